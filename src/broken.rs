@@ -153,6 +153,12 @@ pub enum Broken {
     CutUnflushed,
     /// A writer hands the lease over while its engine still runs.
     CutHandedEarly,
+    /// A replica lands the markers of a table that was made again beside those of the former one.
+    CutSpliced,
+    /// A replica lands a new log beside one whose end it lacks.
+    CutLogGap,
+    /// A writer deletes the segments of a kept cut like those of any former one.
+    KeptCutCollected,
     /// A large put gets its name before a majority has its bytes.
     ObjectNamedEarly,
     /// A node removes the source of a rename before the renamed file has landed.

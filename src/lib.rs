@@ -189,6 +189,7 @@ mod copy;
 mod host;
 mod offline;
 mod root;
+mod trash;
 mod types;
 
 // Rows 10 and 11: the running node, and its handles.

@@ -119,10 +119,11 @@ pub(crate) enum Command {
     ///
     /// `ringway status` names such files.
     Repair(repair::Repair),
-    /// Decide about a mass deletion in a watched directory.
+    /// Decide about a mass deletion in a watched directory, or about a kept cut.
     ///
     /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this
-    /// command confirms it. Ask the node that watches the directory.
+    /// command confirms it. With markers they are deleted, and the cut before is kept. Ask the node that watches the
+    /// directory, or that makes its cuts.
     #[command(subcommand)]
     Deletions(deletions::DeletionsCommand),
     /// Compare every segment of a data root with its digest.

@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(13);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(13);
+    pub const READ: Self = Self(14);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -67,6 +67,8 @@ impl Level {
     pub const CUTS: Self = Self(12);
     /// Level from which on a shard has puts, copies and renames.
     pub const OBJECTS: Self = Self(13);
+    /// Level from which on a shard keeps the last cut before a large loss, and the trash has folders and links.
+    pub const KEPT_CUTS: Self = Self(14);
 }
 
 impl Default for Level {

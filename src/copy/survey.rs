@@ -67,20 +67,9 @@ pub(crate) struct Survey {
 /// # Errors
 /// The root cannot be read.
 pub(crate) fn survey(root: &Path, rules: Rules) -> io::Result<Survey> {
-    survey_folders(root, rules, &mut |_, _| {})
-}
-
-/// Surveys like [`survey`], and calls `enter` with the path and the descriptor of each folder before it lists the
-/// folder. The path of the root is empty.
-pub(crate) fn survey_folders(
-    root: &Path,
-    rules: Rules,
-    enter: &mut dyn FnMut(&str, &File),
-) -> io::Result<Survey> {
     let folder = File::open(root).map(Folder).map_err(|error| at(root, &error))?;
-    enter("", &folder.0);
     let entries = folder.entries().map_err(|error| at(root, &error))?;
-    let mut surveyor = Surveyor { rules, found: Survey::default(), enter };
+    let mut surveyor = Surveyor { rules, found: Survey::default() };
     surveyor.note(ROOT, None, &folder.0.metadata()?);
     surveyor.visit_all(&folder, entries, root, "", 0);
     let mut found = surveyor.found;
@@ -136,13 +125,12 @@ fn is_part(folder: &Folder) -> bool {
 }
 
 /// Survey in progress.
-struct Surveyor<'a> {
+struct Surveyor {
     rules: Rules,
     found: Survey,
-    enter: &'a mut dyn FnMut(&str, &File),
 }
 
-impl Surveyor<'_> {
+impl Surveyor {
     fn visit_all(&mut self, folder: &Folder, entries: Vec<Entry>, dir: &Path, prefix: &str, depth: usize) {
         for (name, facts) in entries {
             let mut raw = prefix.as_bytes().to_vec();
@@ -200,7 +188,6 @@ impl Surveyor<'_> {
             let error = io::Error::new(io::ErrorKind::InvalidInput, "nested too deeply");
             return self.fail(dir, path.into_bytes(), &error);
         }
-        (self.enter)(&path, &folder.0);
         let entries = match folder.entries() {
             Ok(entries) => entries,
             Err(error) => return self.fail(dir, path.into_bytes(), &error),
@@ -262,8 +249,7 @@ mod tests {
         fs::rename(&inner, dir.path().join("moved")).expect("moved");
         symlink(&outside, &inner).expect("made");
         assert!(Folder::open(&inner).expect("no error").is_none(), "a link");
-        let mut surveyor =
-            Surveyor { rules: Rules::Manifest, found: Survey::default(), enter: &mut |_, _| {} };
+        let mut surveyor = Surveyor { rules: Rules::Manifest, found: Survey::default() };
         surveyor.descend(&folder, &inner, "inner".to_owned(), 1);
         let paths: Vec<_> = surveyor.found.files.iter().map(|found| found.path.as_str()).collect();
         assert_eq!(paths, ["inner/ours"]);

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use super::left_out::{LeftOutReason, Omitted};
-use super::survey::{Rules, Seen, Survey, is_swapped, survey, survey_folders};
+use super::survey::{Rules, Seen, Survey, is_swapped, survey};
 
 pub use crate::journal::Facts;
 
@@ -66,21 +66,6 @@ pub fn walk(root: &Path) -> io::Result<Walk> {
 /// The root cannot be read.
 pub fn walk_readable(root: &Path) -> io::Result<(Walk, Vec<String>)> {
     survey(root, Rules::Manifest).map(readable)
-}
-
-/// Walks like [`walk_readable`], and calls `enter` with the path and the descriptor of each folder before it lists the
-/// folder. The path of the root is empty. Also returns the permission bits of the files, in their order.
-///
-/// # Errors
-/// The root cannot be read.
-pub fn walk_folders(
-    root: &Path,
-    enter: &mut dyn FnMut(&str, &File),
-) -> io::Result<(Walk, Vec<String>, Vec<u32>)> {
-    let survey = survey_folders(root, Rules::Manifest, enter)?;
-    let modes = survey.files.iter().map(|seen| seen.attributes.mode).collect();
-    let (walk, unreadable) = readable(survey);
-    Ok((walk, unreadable, modes))
 }
 
 fn readable(survey: Survey) -> (Walk, Vec<String>) {

@@ -10,7 +10,6 @@ use super::files::{clear_private, copy, is_absent, present};
 use super::format::{Content, Entry, Piece};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
-use super::land::COPIED_BYTES_MAX;
 use super::listing::{Seen, UNREADABLE};
 use super::rules::Class;
 use super::tenure::Tenure;
@@ -19,6 +18,8 @@ use crate::broken::{self, Broken};
 
 /// Private folder of the pieces that are not registered yet.
 pub(super) const CAPTURED: &str = "cuts/captured";
+/// Size up to which a marker is a copy of its piece and no link, because an engine may rewrite it in place.
+pub(super) const COPIED_BYTES_MAX: u64 = 1 << 20;
 /// Looks of one attempt.
 const LOOKS_MAX: usize = 32;
 /// Number of ranges of an appended file that become one, so that a file has few pieces.
@@ -40,6 +41,16 @@ pub(super) struct Captured {
     pub(super) is_linked: bool,
     /// Checksum of the ends of an appended file.
     pub(super) ends: Option<u32>,
+    /// Whether the piece is a copy of a file that the engine still writes to. A later cut takes the file again.
+    pub(super) is_provisional: bool,
+}
+
+impl Captured {
+    fn of(stat: Stat) -> Self {
+        let entry =
+            Entry { content: Content::Folder, mode: stat.mode, modified: stat.modified, is_held: false };
+        Self { stat, entry, new: None, is_linked: false, ends: None, is_provisional: false }
+    }
 }
 
 impl Piece {
@@ -85,7 +96,7 @@ impl<H: Host> Keeper<H> {
             if broken::is(Broken::CutLookedOnce) {
                 return Ok(takes_data);
             }
-            let changes = self.look()?;
+            let changes = self.look_for_cut(tenure)?;
             let breaks = |path: &&String| match (self.rules.class(path), changes.get(*path)) {
                 // A marker may name a file that has only got another mode or time.
                 (Class::Data, Some(Seen::Changed)) => tenure
@@ -93,7 +104,7 @@ impl<H: Host> Keeper<H> {
                     .get(*path)
                     .zip(self.listing.entries.get(*path))
                     .is_some_and(|(was, is)| was.stat.bytes == is.bytes),
-                (Class::Data, Some(Seen::Written)) => false,
+                (Class::Data, Some(Seen::Written | Seen::Grown)) => false,
                 (Class::Log, Some(Seen::Grown)) => {
                     !tenure.captured.contains_key(*path) && missed.contains(path)
                 }
@@ -113,6 +124,21 @@ impl<H: Host> Keeper<H> {
         Err(Trouble::at(&cause, "the directory changes faster than the node reads it", remedy))
     }
 
+    /// Looks, and opens the new logs. A file that is copied for a wait may grow as a log does.
+    fn look_for_cut(&mut self, tenure: &Tenure) -> Result<BTreeMap<String, Seen>, Trouble> {
+        let mut changes = self.look()?;
+        self.open_listed_logs();
+        for (path, seen) in changes.iter_mut().filter(|(path, _)| tenure.copied.contains(*path)) {
+            let is_same_inode = |(was, is): (&Captured, &Stat)| was.stat.inode == is.inode;
+            if self.rules.class(path) == Class::Data
+                && tenure.captured.get(path).zip(self.listing.entries.get(path)).is_some_and(is_same_inode)
+            {
+                *seen = Seen::Grown;
+            }
+        }
+        Ok(changes)
+    }
+
     /// Refuses a marker that is not complete, and leaves out the open data that is newer than all markers.
     pub(super) fn leave_unfinished(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         let (mut newest, mut open) = (None, Vec::new());
@@ -121,7 +147,10 @@ impl<H: Host> Keeper<H> {
         {
             let class = self.rules.class(path);
             if class == Class::Data {
-                open.extend(self.host.is_open(path).then_some((path, stat.modified)));
+                open.extend(
+                    (self.host.is_open(path) && !tenure.copied.contains(path))
+                        .then_some((path, stat.modified)),
+                );
                 continue;
             }
             newest = newest.max(Some(stat.modified));
@@ -182,58 +211,80 @@ impl<H: Host> Keeper<H> {
     /// Captures a path as the listing has it. Returns `None` if it has changed since.
     fn capture_one(&mut self, tenure: &mut Tenure, path: &str) -> io::Result<Option<Captured>> {
         let stat = self.listing.entries[path].clone();
-        let entry =
-            Entry { content: Content::Folder, mode: stat.mode, modified: stat.modified, is_held: false };
-        let mut captured = Captured { stat: stat.clone(), entry, new: None, is_linked: false, ends: None };
-        let (known, before) = (self.memory.known(path, &stat), self.tree.entries.get(path));
-        match (&stat.kind, known.zip(before)) {
-            (Kind::Folder { .. } | Kind::Special, _) => {}
-            (Kind::Link(target), _) => {
+        let mut captured = Captured::of(stat.clone());
+        match &stat.kind {
+            Kind::Folder { .. } | Kind::Special => {}
+            Kind::Link(target) => {
                 captured.entry.content = Content::Link(String::from_utf8_lossy(target).into())
             }
-            (Kind::File, Some((known, before)))
-                if (before.lineage(), before.bytes()) == (Some(known.lineage), stat.bytes) =>
-            {
-                (captured.entry.content, captured.is_linked) = (before.content.clone(), known.is_linked);
-            }
-            (Kind::File, _) => return self.capture_file(tenure, path, captured),
+            Kind::File => match self.earlier_content(path, &stat) {
+                Some(earlier) => (captured.entry.content, captured.is_linked) = earlier,
+                None if self.is_doubtful(path) && !tenure.is_confirmed => return Ok(None),
+                None => {
+                    let (file, now) = self.host.disk().open(At::Directory(path))?;
+                    let may_grow = self.rules.is_appended(path) || tenure.copied.contains(path);
+                    let is_listed = now.is_same_file(&stat)
+                        || (may_grow && now.inode == stat.inode && now.bytes >= stat.bytes);
+                    return is_listed.then(|| self.capture_open(tenure, path, &file, stat)).transpose();
+                }
+            },
         }
         Ok(Some(captured))
     }
 
-    fn capture_file(
+    /// Returns the content of a file if the last cut or a kept one has it, and whether the file is its piece.
+    fn earlier_content(&self, path: &str, stat: &Stat) -> Option<(Content, bool)> {
+        let known = self.memory.known(path, stat)?;
+        let kept = self.kept.all.values().filter(|_| self.kept.is_whole);
+        let kept = kept.filter_map(|one| one.tree.entries.get(path).filter(|entry| one.has(path, entry)));
+        let mut entries = self.tree.entries.get(path).into_iter().chain(kept);
+        let entry =
+            entries.find(|entry| (entry.lineage(), entry.bytes()) == (Some(known.lineage), stat.bytes))?;
+        Some((entry.content.clone(), known.is_linked))
+    }
+
+    /// Captures the bytes of a file that no cut has yet.
+    pub(super) fn capture_open(
         &mut self,
         tenure: &mut Tenure,
         path: &str,
-        mut captured: Captured,
-    ) -> io::Result<Option<Captured>> {
-        let (disk, stat, is_appended) = (self.host.disk(), &captured.stat, self.rules.is_appended(path));
-        let (file, now) = disk.open(At::Directory(path))?;
-        if !(now.is_same_file(stat) || (is_appended && now.inode == stat.inode && now.bytes >= stat.bytes)) {
-            return Ok(None);
-        }
+        file: &<H::Disk as Disk>::File,
+        stat: Stat,
+    ) -> io::Result<Captured> {
+        let (disk, is_appended) = (self.host.disk(), self.rules.is_appended(path));
+        let mut captured =
+            Captured { is_provisional: tenure.copied.contains(path), ..Captured::of(stat.clone()) };
         let id = tenure.next_id();
         let (mut lineage, mut pieces) = (id, Vec::new());
         let mut piece = Piece { id, bytes: stat.bytes, merges: is_appended.then_some(0) };
         if is_appended {
-            captured.ends = Some(ends(disk, &file, stat.bytes)?);
-            if let Some(before) = self.tree.entries.get(path).filter(|before| before.bytes() < stat.bytes)
+            // A log with the same size was rewritten, unless this is its last capture.
+            let is_deleted = !self.listing.entries.contains_key(path);
+            captured.ends = Some(ends(disk, file, stat.bytes)?);
+            if let Some(before) = self
+                .tree
+                .entries
+                .get(path)
+                .filter(|before| before.bytes() < stat.bytes + u64::from(is_deleted))
                 && before.pieces().len() < PIECES_MAX
-                && tenure.appended.get(path) == Some(&(stat.inode, ends(disk, &file, before.bytes())?))
+                && self.appended.get(path) == Some(&(stat.inode, ends(disk, file, before.bytes())?))
             {
                 (lineage, pieces) = (before.lineage().unwrap_or(id), before.pieces().to_vec());
                 piece.bytes -= before.bytes();
-                merge(&mut pieces, &mut piece);
+                if !is_deleted {
+                    merge(&mut pieces, &mut piece);
+                }
             }
         }
         if piece.bytes > 0 {
             let name = piece.captured_path();
-            let may_link =
-                !is_appended && (self.rules.class(path) == Class::Data || stat.bytes > COPIED_BYTES_MAX);
-            captured.is_linked = may_link && disk.link(&file, At::Private(&name)).is_ok();
+            let may_link = !is_appended
+                && !captured.is_provisional
+                && !self.rules.is_rewritten(path)
+                && (self.rules.class(path) == Class::Data || stat.bytes > COPIED_BYTES_MAX);
+            captured.is_linked = may_link && disk.link(file, At::Private(&name)).is_ok();
             if !captured.is_linked
-                && let Err(error) =
-                    copy(disk, &file, stat.bytes - piece.bytes..stat.bytes, At::Private(&name))
+                && let Err(error) = copy(disk, file, stat.bytes - piece.bytes..stat.bytes, At::Private(&name))
             {
                 return present(disk.remove(At::Private(&name))).and(Err(error));
             }
@@ -241,7 +292,7 @@ impl<H: Host> Keeper<H> {
             captured.new = Some(piece);
         }
         captured.entry.content = Content::File { lineage, pieces };
-        Ok(Some(captured))
+        Ok(captured)
     }
 }
 
@@ -258,7 +309,7 @@ pub(super) fn merge(pieces: &mut Vec<Piece>, new: &mut Piece) {
 }
 
 /// Returns a checksum of the first and the last bytes that a file had at some size.
-fn ends<D: Disk>(disk: &mut D, file: &D::File, bytes: u64) -> io::Result<u32> {
+pub(super) fn ends<D: Disk>(disk: &mut D, file: &D::File, bytes: u64) -> io::Result<u32> {
     let first = disk.read(file, 0..bytes.min(ENDS_BYTES))?;
     Ok(crc32fast::hash(&[first, disk.read(file, bytes.saturating_sub(ENDS_BYTES)..bytes)?].concat()))
 }

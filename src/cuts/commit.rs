@@ -2,20 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
+use std::rc::Rc;
 
-use super::capture::Captured;
+use super::capture::{COPIED_BYTES_MAX, Captured};
 use super::control::CutSummary;
 use super::files::{have_folder, present};
-use super::format::{Basis, Content, Entry, Head, Id, Record};
-use super::garbage::{Cause, Garbage, REPLACED};
+use super::format::{Basis, Content, Entry, Head, Id, Keeping, Record, Step};
+use super::garbage::{Cause, REPLACED};
 use super::host::{At, Disk, Host, Kind};
 use super::keeper::{Keeper, RETRY, TICK};
-use super::land::COPIED_BYTES_MAX;
+use super::kept::{Losses, is_lost};
 use super::memory::Known;
 use super::paths::parent;
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{IN_PLACE, Trouble, on};
+use super::trouble::{CLUSTER, IN_PLACE, Trouble, on};
 use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
@@ -36,10 +37,23 @@ struct Draft {
     captured: BTreeMap<String, Captured>,
     /// Steps without content: deletions, and times of folders.
     others: BTreeMap<String, Option<Entry>>,
+    /// Last states of the deleted logs.
+    ends: BTreeMap<String, Captured>,
+    losses: Losses,
     /// Segments that no majority has yet, with their sizes.
     unsent: BTreeMap<String, (NewSegment, u64)>,
     /// Engine's path of each piece that is a link.
     links: BTreeMap<String, String>,
+}
+
+impl Draft {
+    /// Returns each path with its new entry, or with `None` if it is gone.
+    fn steps(&self) -> impl Iterator<Item = (&String, Option<&Entry>)> {
+        let others = self.others.iter().filter(|(path, _)| !self.captured.contains_key(*path));
+        others
+            .map(|(path, entry)| (path, entry.as_ref()))
+            .chain(self.captured.iter().map(|(path, one)| (path, Some(&one.entry))))
+    }
 }
 
 impl<H: Host> Keeper<H> {
@@ -48,9 +62,17 @@ impl<H: Host> Keeper<H> {
         &mut self,
         tenure: &mut Tenure,
         others: BTreeMap<String, Option<Entry>>,
+        ends: BTreeMap<String, Captured>,
     ) -> Result<(), Trouble> {
         let captured = mem::take(&mut tenure.captured);
-        let mut draft = Draft { captured, others, unsent: BTreeMap::new(), links: BTreeMap::new() };
+        let mut draft = Draft {
+            captured,
+            others,
+            ends,
+            losses: Losses::default(),
+            unsent: BTreeMap::new(),
+            links: BTreeMap::new(),
+        };
         let number = self.tree.head.map_or(1, |head| head.summary.number + 1);
         let summary = CutSummary { number, node: self.engine.config().node, time: self.host.wall() };
         self.hide(tenure, &mut draft)?;
@@ -58,15 +80,13 @@ impl<H: Host> Keeper<H> {
             self.sleep(REST).await;
         }
         self.flush(&mut draft)?;
+        self.keep_formers(tenure, &mut draft)?;
         loop {
             let links = Vec::from_iter(draft.links.keys().cloned());
             self.drop_written(&mut draft, &links)?;
-            let mut steps = draft.others.clone();
-            steps.extend(draft.captured.iter().map(|(path, one)| (path.clone(), Some(one.entry.clone()))));
-            let (records, files) = (
-                self.tree.next(self.rules.patterns(), steps, &mut || tenure.next_id()),
-                draft.captured.len(),
-            );
+            let steps = draft.steps().map(|(path, entry)| (path.clone(), entry.cloned())).collect();
+            let (ends, files) = ((self.ended_logs.steps(), self.ended_steps(&draft)), draft.captured.len());
+            let records = self.tree.next(self.rules.patterns(), steps, ends, &mut || tenure.next_id());
             for (id, record) in &records {
                 let (path, bytes) = (id.record_path(), encode_value(record));
                 self.create(tenure, &path, &bytes)?;
@@ -91,11 +111,36 @@ impl<H: Host> Keeper<H> {
         }
     }
 
+    /// Returns the logs that a cut deletes, each with its last entry if that is known.
+    fn ended_steps(&self, draft: &Draft) -> Vec<Step> {
+        let is_lost =
+            |path: &&String| self.rules.class(path) == Class::Log && !draft.ends.contains_key(*path);
+        let others =
+            draft.others.iter().filter(|(_, entry)| entry.is_none()).map(|(path, _)| path).filter(is_lost);
+        let ends = draft.ends.iter().map(|(path, one)| (path.clone(), Some(one.entry.clone())));
+        ends.chain(others.map(|path| (path.clone(), None))).collect()
+    }
+
+    /// Adds the segments to a cut that keep former ones because of its loss.
+    fn keep_formers(&mut self, tenure: &mut Tenure, draft: &mut Draft) -> Result<(), Trouble> {
+        let lost = draft.steps().filter_map(|(path, now)| {
+            let before =
+                self.tree.entries.get(path).filter(|before| is_lost(&self.rules, path, before, now))?;
+            Some((path.as_str(), before.bytes()))
+        });
+        draft.losses = self.losses(tenure, &Vec::from_iter(lost));
+        for segment in &draft.losses.segments {
+            self.create(tenure, segment, b"\n")?;
+            draft.unsent.insert(segment.clone(), (NewSegment::at(segment), 1));
+        }
+        Ok(())
+    }
+
     /// Gives the new pieces their paths in the hidden folder.
     fn hide(&mut self, tenure: &mut Tenure, draft: &mut Draft) -> Result<(), Trouble> {
         let disk = self.host.disk();
         have_folder(disk, At::Directory(CUTS_FOLDER)).map_err(on(CUTS_FOLDER))?;
-        for (path, Captured { stat, new, is_linked, .. }) in &draft.captured {
+        for (path, Captured { stat, new, is_linked, .. }) in draft.captured.iter().chain(&draft.ends) {
             let Some(piece) = new else { continue };
             let hidden = piece.path(path);
             tenure.useless.insert(hidden.clone());
@@ -137,7 +182,7 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
-    fn create(&mut self, tenure: &mut Tenure, path: &str, bytes: &[u8]) -> Result<(), Trouble> {
+    pub(super) fn create(&mut self, tenure: &mut Tenure, path: &str, bytes: &[u8]) -> Result<(), Trouble> {
         tenure.useless.insert(path.to_owned());
         self.host.disk().append(At::Directory(path), bytes).map_err(on(path))
     }
@@ -147,15 +192,18 @@ impl<H: Host> Keeper<H> {
         let mut dropped = Vec::new();
         for piece in pieces {
             let Some(path) = draft.links.get(piece).cloned() else { continue };
-            if !self
-                .host
-                .disk()
-                .stat(At::Directory(piece))
-                .map_err(on(&path))?
-                .is_same_file(&draft.captured[&path].stat)
-            {
+            let (now, before) = (
+                self.host.disk().stat(At::Directory(piece)).map_err(on(&path))?,
+                &draft.captured[&path].stat,
+            );
+            if !now.is_same_file(before) {
                 if self.rules.class(&path) != Class::Data {
                     return Err(Trouble::at(&path, "the marker is written in place", IN_PLACE));
+                } else if now.bytes == before.bytes
+                    && draft.captured.keys().any(|path| self.rules.class(path) != Class::Data)
+                {
+                    // A marker may name a file that has only got another time.
+                    return Err(Trouble::at(&path, "it has changed while its cut was on the way", CLUSTER));
                 }
                 draft.captured.remove(&path);
                 draft.unsent.remove(piece);
@@ -179,7 +227,15 @@ impl<H: Host> Keeper<H> {
             self.check_lease(tenure)?;
             self.report(Some(&Trouble::of_shard("no majority has the files of the next cut yet")));
             // The replicas may wait for this space.
-            let _repeated_later = self.collect_garbage(tenure).await;
+            let takes_kept = |one: &Captured| one.new.is_none() && !one.entry.pieces().is_empty();
+            // The segments of an earlier cut that this one keeps are still garbage.
+            let is_earlier =
+                |segment: &String| Keeping::parse(segment).map(|(_, head)| head) != self.tree.head;
+            if !draft.losses.segments.iter().any(is_earlier) || self.shard.lacks_space().await {
+                let _repeated_later =
+                    self.collect_garbage(tenure, !draft.captured.values().any(takes_kept)).await;
+            }
+            self.open_next_logs();
             // No node can fetch such a piece any more, so only its deletion ends the wait.
             spoilt.extend(self.drop_written(draft, &paths)?);
             if let Some(first) = spoilt.first()
@@ -238,7 +294,7 @@ impl<H: Host> Keeper<H> {
         self.check_lease(tenure)
     }
 
-    /// Deletes segments, unless the shard has another cut than the tree.
+    /// Changes segments, unless the shard has another cut than the tree.
     pub(super) async fn delete(&mut self, changes: Vec<Change>) -> Result<(), Trouble> {
         let condition = self.tree.head.map(|head| Condition::registered(head.path()));
         self.shard
@@ -248,45 +304,86 @@ impl<H: Host> Keeper<H> {
             .map_err(|error| refused(&error))
     }
 
-    /// Makes a committed cut the tree, and notes the segments that it no longer needs.
-    fn committed(&mut self, tenure: &mut Tenure, draft: Draft, head: Head, records: Vec<(Id, Record)>) {
-        let mut unneeded = Vec::new();
-        let deleted = draft.others.iter().filter(|(_, entry)| entry.is_none()).map(|(path, _)| (path, None));
-        for (path, now) in deleted.chain(draft.captured.iter().map(|(path, one)| (path, Some(one)))) {
-            tenure.appended.remove(path);
+    /// Notes the segments that a committed cut no longer needs, and those that it needs again.
+    fn note_garbage(&mut self, tenure: &mut Tenure, draft: &Draft, begins_chain: bool) {
+        let now = self.host.now();
+        for (path, entry) in draft.steps() {
+            let (pieces, captured) = (entry.map_or(&[][..], Entry::pieces), draft.captured.get(path));
+            if captured.is_some_and(|one| one.new.is_none()) {
+                for piece in pieces.iter().map(|piece| piece.path(path)) {
+                    self.garbage.all.remove(&piece);
+                    tenure.useless.remove(&piece);
+                }
+            }
             let Some(before) = self.tree.entries.get(path) else { continue };
-            let kept = now.map_or(&[][..], |one| one.entry.pieces());
+            tenure
+                .gone
+                .0
+                .extend(before.shape().filter(|_| entry.is_none()).map(|shape| (path.clone(), shape)));
             for (_, piece) in
-                before.pieces().iter().enumerate().filter(|(at, piece)| kept.get(*at) != Some(piece))
+                before.pieces().iter().enumerate().filter(|(at, piece)| pieces.get(*at) != Some(piece))
             {
                 let hidden = piece.path(path);
-
                 let is_spoilt = self.host.disk().stat(At::Directory(&hidden)).is_ok_and(|stat| {
-                    stat.bytes != piece.bytes || now.is_some_and(|one| one.stat.inode == stat.inode)
+                    stat.bytes != piece.bytes || captured.is_some_and(|one| one.stat.inode == stat.inode)
                 });
-                let cause = if now.is_some() { Cause::Replaced } else { Cause::Deleted };
-                unneeded.push((hidden, if is_spoilt { Cause::Spoilt } else { cause }));
+                let cause = if entry.is_some() { Cause::Replaced } else { Cause::Deleted };
+                self.kept
+                    .all
+                    .values_mut()
+                    .filter(|_| is_spoilt)
+                    .for_each(|one| _ = one.segments.remove(&hidden));
+                self.garbage.add(hidden, if is_spoilt { Cause::Spoilt } else { cause }, now);
             }
         }
-        if matches!(records[0].1.basis, Basis::Empty(_)) {
-            unneeded.extend(self.tree.chain.iter().map(|id| (id.record_path(), Cause::Replaced)));
+        let records = self.tree.chain.iter().filter(|_| begins_chain).map(|id| id.record_path());
+        for path in records.chain(draft.ends.iter().filter_map(|(path, one)| Some(one.new?.path(path)))) {
+            tenure.useless.remove(&path);
+            self.garbage.add(path, Cause::Replaced, now);
         }
-        let since = self.host.now();
-        tenure.garbage.extend(unneeded.into_iter().map(|(path, cause)| Garbage::new(path, cause, since)));
-        for path in records.iter().map(|(id, _)| id.record_path()).chain([head.path()]) {
+    }
+
+    /// Makes a committed cut the tree.
+    fn committed(&mut self, tenure: &mut Tenure, mut draft: Draft, head: Head, records: Vec<(Id, Record)>) {
+        let now = self.host.now();
+        self.note_garbage(tenure, &draft, matches!(records[0].1.basis, Basis::Empty(_)));
+        self.ended_logs.note(now, self.ended_steps(&draft).into_iter());
+        let is_new = |(path, one): &(&String, &Captured)| {
+            self.tree
+                .entries
+                .get(*path)
+                .is_none_or(|before| is_lost(&self.rules, path, before, Some(&one.entry)))
+        };
+        let new = draft.captured.iter().filter(is_new).map(|(path, _)| path.clone()).collect();
+        self.kept.formers.note((head.summary.number, now), draft.losses.formers.take(), new);
+        let is_of_last = |segment: &&String| Keeping::parse(segment).map(|(_, head)| head) == self.tree.head;
+        let last =
+            draft.losses.segments.iter().find(is_of_last).map(|segment| (segment.clone(), self.tree.clone()));
+        self.kept.is_whole &= draft.losses.segments.len() == usize::from(last.is_some());
+        for path in
+            records.iter().map(|(id, _)| id.record_path()).chain([head.path()]).chain(draft.losses.segments)
+        {
             tenure.useless.remove(&path);
         }
+        draft.others.keys().chain(draft.captured.keys()).for_each(|path| _ = self.appended.remove(path));
         let mut changed = self.tree.advance(head, records);
-        for (path, Captured { stat, entry, new, is_linked, ends }) in draft.captured {
+        self.tree.ended.clear();
+        for (path, Captured { stat, entry, new, is_linked, ends, is_provisional }) in draft.captured {
             new.iter().for_each(|piece| _ = tenure.useless.remove(&piece.path(&path)));
-            tenure.appended.extend(ends.map(|ends| (path.clone(), (stat.inode, ends))));
+            self.appended.extend(ends.map(|ends| (path.clone(), (stat.inode, ends))));
             stat.remounted().iter().for_each(|before| self.memory.note(&path, before, None));
-            self.memory.note(
-                &path,
-                &stat,
-                Some(Known { lineage: entry.lineage().unwrap_or_default(), is_linked }),
-            );
+            let known = Known { lineage: entry.lineage().unwrap_or_default(), is_linked };
+            self.memory.note(&path, &stat, Some(known).filter(|_| !is_provisional));
+            self.listing.written.extend(is_provisional.then(|| path.clone()));
             changed.push(path);
+        }
+        self.kept.compare(&self.rules, &self.tree, &changed);
+        if let Some((segment, tree)) = last {
+            let mut segments = tree.segments();
+            segments
+                .retain(|path| self.garbage.all.get(path).is_none_or(|(_, cause)| *cause != Cause::Spoilt));
+            segments.remove(&tree.head.map(|head| head.path()).unwrap_or_default());
+            self.add_kept(segment, self.host.wall(), Rc::new(tree), segments);
         }
         changed.into_iter().for_each(|path| self.compare(path));
         self.memory.shrink(&self.listing.entries);

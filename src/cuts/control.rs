@@ -35,8 +35,29 @@ pub struct CutStatus {
     pub is_writer: bool,
     /// Time since which the directory has commits that are in no cut, in nanoseconds since 1970.
     pub uncut_since: Option<i128>,
-    /// Files whose deletion waits for an operator, with their sizes.
+    /// Whether the writer's directory gives no cut. An operator's decision is about the directory then.
+    pub gives_no_cut: bool,
+    /// Files whose deletion waits for an operator, with their sizes. Without a cut, these are all that have gone.
     pub held: Arc<BTreeMap<String, u64>>,
+    /// Cuts that are kept after a large loss, the oldest first. A node that makes no cuts knows them after a `List`.
+    pub kept: Vec<KeptCut>,
+    /// Whether that list is current without such a request.
+    pub has_all_kept: bool,
+}
+
+/// Cut that the manifest keeps after a large loss.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct KeptCut {
+    /// The cut.
+    pub cut: CutSummary,
+    /// Path that its head had.
+    pub head: String,
+    /// Whether only an operator ends it, because it has deletions that an earlier level has held.
+    pub is_held: bool,
+    /// Files that the last cut lacks, with their sizes.
+    pub files: Arc<BTreeMap<String, u64>>,
+    /// Sum of these sizes.
+    pub bytes: u64,
 }
 
 /// Request to a keeper.
@@ -44,15 +65,32 @@ pub struct CutStatus {
 pub enum CutRequest {
     /// Answers when a majority has everything that the directory had before the request.
     Wait,
-    /// Accepts the directory as it is: held deletions, folders without their disks, and files that no node has.
+    /// Accepts a directory that gives no cut as it is. Otherwise ends the kept cuts.
     Confirm,
-    /// Brings the files of the last cut back that the directory lacks.
+    /// Brings the files of the last cut back that the directory lacks. If it gives cuts, also those of a kept one,
+    /// which is the answer then.
     Discard,
+    /// Answers when the status has the kept cuts.
+    List,
+}
+
+/// Subject of a request.
+#[derive(Clone, Debug, Default)]
+pub struct About {
+    /// Paths that the cut of a `Wait` has to have.
+    pub paths: Vec<String>,
+    /// Number of the kept cut to confirm or to discard.
+    pub cut: Option<u64>,
 }
 
 /// Answer of a keeper: the last cut, or the reason why the request cannot be met.
 pub type CutAnswer = Result<Option<CutSummary>, String>;
-pub(super) type Waiting = (CutRequest, Replier<Result<CutAnswer, NoAnswer>>);
+
+pub(super) struct Waiting {
+    pub(super) request: CutRequest,
+    pub(super) about: About,
+    pub(super) replier: Replier<Result<CutAnswer, NoAnswer>>,
+}
 
 /// Handle of the keeper of one shard's directory.
 #[derive(Clone)]
@@ -84,12 +122,17 @@ impl CutControl {
 
     /// Sends a request. The reply has no time-out.
     pub fn ask(&self, request: CutRequest) -> Reply<CutAnswer> {
+        self.ask_about(request, About::default())
+    }
+
+    /// Sends a request with a subject.
+    pub fn ask_about(&self, request: CutRequest, about: About) -> Reply<CutAnswer> {
         let (mut shared, (replier, answer)) = (self.lock(), reply());
-        shared.requests.retain(|(_, replier)| !replier.is_abandoned());
+        shared.requests.retain(|one| !one.replier.is_abandoned());
         if shared.is_stopped || shared.requests.len() >= REQUESTS_MAX {
             return Reply::none(if shared.is_stopped { NoAnswer::Stopped } else { NoAnswer::Busy });
         }
-        shared.requests.push((request, replier));
+        shared.requests.push(Waiting { request, about, replier });
         shared.waker.take().into_iter().for_each(Waker::wake);
         answer
     }

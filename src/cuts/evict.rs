@@ -1,16 +1,16 @@
 //! Takes paths out of a directory that the last cut does not have. Only what a committed cut has had is removed.
 //! Everything else goes to the quarantine.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::{io, mem};
 
 use super::files::{STAGING, make_private, present, remove_private};
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
-use super::land::Staged;
-use super::paths::{folders, join, parent};
-use super::rules::Class;
+use super::paths::{below, folders, join, parent};
+use super::rules::{Class, Rank};
+use super::stage::Staged;
 use super::trouble::{Trouble, on};
 use crate::ids::Nanos;
 use crate::problems::{Problem, ProblemKind};
@@ -25,7 +25,7 @@ const SET_ASIDE: &str = "cut-";
 
 impl<H: Host> Keeper<H> {
     /// Returns the paths that only the directory has, in the order of landing. A marker folder counts as one path.
-    fn surplus(&self, is_known: bool) -> Vec<(Class, usize, String)> {
+    fn surplus(&self, is_known: bool) -> Vec<Rank> {
         let is_surplus = |path: &&String| {
             let is_whole = |unit: &str| unit == *path || self.tree.entries.contains_key(unit);
             !self.tree.entries.contains_key(*path)
@@ -46,10 +46,11 @@ impl<H: Host> Keeper<H> {
     /// Sets aside what no cut has had, the last marker first.
     pub(super) fn evict_strangers(&mut self, are_markers: bool) -> Result<(), Trouble> {
         // Another marker may name an appended one until the cut has landed.
-        let is_marker = |(class, _, path): &(Class, usize, String)| {
+        let is_marker = |(class, _, path): &Rank| {
             *class == Class::Log || (*class != Class::Data && !self.rules.is_appended(path))
         };
         let mut paths = self.surplus(false);
+        paths.retain(|(.., path)| !self.staged.contains_key(path));
         if are_markers {
             let is_rival = |path: &&String| {
                 self.staged.get(*path).is_some_and(Staged::has_rival) && self.rules.unit(path).is_none()
@@ -66,22 +67,38 @@ impl<H: Host> Keeper<H> {
                 let first = logs.filter(|(class, ..)| *class == Class::Log).min();
                 paths.retain(|one| one.0 != Class::Log || first.as_ref().is_none_or(|first| one > first));
             }
-            paths.sort_unstable();
+            // A former writer's logs go before its markers, which they follow.
+            paths.sort_unstable_by(|one, other| {
+                (one.0 == Class::Log, one).cmp(&(other.0 == Class::Log, other))
+            });
         }
         self.evict_all(paths.into_iter().rev().collect())
     }
 
-    /// Gives each path of an earlier cut a time for its removal.
+    /// Gives each path of an earlier cut a time for its removal. A reader may have just listed it. But a marker stays
+    /// only beside a later one, because it would otherwise show a state that has ended.
     pub(super) fn schedule_removals(&mut self) {
-        let soon = self.host.now().plus(self.engine.config().transfer.delete_grace);
+        let now = self.host.now();
+        let (soon, mut has_successor) =
+            (now.plus(self.engine.config().transfer.delete_grace), BTreeMap::new());
         self.leaving.retain(|path, _| !self.tree.entries.contains_key(path));
         for (class, _, path) in self.surplus(true) {
-            if class == Class::Log {
-                // This log may lack its end. A reader with the former markers must find no later record beside it.
-                self.logs_wait_until = soon;
-            }
-            self.leaving
-                .insert(path, if matches!(class, Class::Marker(_)) { soon } else { soon.plus(DATA_GRACE) });
+            let folder_of = |path| parent(self.rules.unit(path).unwrap_or(path));
+            let is_later = |other: &String| {
+                self.listing.marked[other] == class
+                    && self.tree.entries.contains_key(other)
+                    && parent(self.rules.unit(other).unwrap_or(other)) == folder_of(&path)
+            };
+            let mut stays = || {
+                let beside = || below(&self.listing.marked, folder_of(&path)).any(is_later);
+                *has_successor.entry((class, folder_of(&path).to_owned())).or_insert_with(beside)
+            };
+            let due = match class {
+                Class::Marker(_) if self.rules.is_loose(&path) || !stays() => now,
+                Class::Marker(_) => soon,
+                Class::Data | Class::Log => soon.plus(DATA_GRACE),
+            };
+            self.leaving.insert(path, due);
         }
     }
 
@@ -98,12 +115,12 @@ impl<H: Host> Keeper<H> {
             .filter(is_known)
             .map(|path| rules.order(&path))
             .partition(|(class, ..)| *class == Class::Data);
-        all.sort_unstable();
+        all.sort_unstable_by(|one, other| (one.0 == Class::Log, one).cmp(&(other.0 == Class::Log, other)));
         all.extend(data.into_iter().rev());
         self.evict_all(all)
     }
 
-    fn evict_all(&mut self, paths: Vec<(Class, usize, String)>) -> Result<(), Trouble> {
+    fn evict_all(&mut self, paths: Vec<Rank>) -> Result<(), Trouble> {
         let Some((mut last, ..)) = paths.first().cloned() else { return Ok(()) };
         let mut touched = BTreeSet::new();
         for (class, _, path) in paths {
@@ -179,9 +196,16 @@ impl<H: Host> Keeper<H> {
     pub(super) fn report_quarantine(&mut self) {
         let Ok(names) = present(self.host.disk().list(At::Private(QUARANTINE))) else { return };
         let has_any = names.iter().flatten().any(|name| name.starts_with(SET_ASIDE.as_bytes()));
+        self.damaged.take_if(|_| !has_any);
         self.set_aside.set(has_any.then(|| {
             let folder = beside(self.shard.directory()).join(PRIVATE_FOLDER).join(QUARANTINE);
-            let message = format!("files that no cut has were moved to {}/{SET_ASIDE}*", folder.display());
+            let damaged =
+                self.damaged.as_ref().map(|path| format!(", among them the damaged bytes of {path:?}"));
+            let message = format!(
+                "files that no cut has were moved to {}/{SET_ASIDE}*{}",
+                folder.display(),
+                damaged.unwrap_or_default()
+            );
             let remedy = "take from them what you need, and remove these folders";
             Problem::new(ProblemKind::FilesSetAside, message, remedy).in_shard(self.shard.id())
         }));

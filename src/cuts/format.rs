@@ -6,6 +6,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::control::CutSummary;
 use super::rules::Patterns;
+use crate::host::outline::Shape;
 use crate::ids::NodeId;
 use crate::manifest::SafePath;
 use crate::segment::{CUTS_FOLDER, is_inside_link};
@@ -51,7 +52,7 @@ pub(super) struct Entry {
     pub(super) mode: u32,
     /// Nanoseconds since 1970.
     pub(super) modified: i128,
-    /// Whether the writer has lost the entry in a mass deletion.
+    /// Whether the writer has lost the entry in a mass deletion. No cut has such an entry from level 14 on.
     pub(super) is_held: bool,
 }
 
@@ -78,6 +79,37 @@ pub(super) struct Head {
     pub(super) summary: CutSummary,
     /// Last record of the cut.
     pub(super) record: Id,
+}
+
+/// Reason why the manifest keeps a former cut. A segment with the name of its head, after another word, says so.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Keeping {
+    /// The cut has lost a tenth of its bytes, and waits for further losses.
+    Former,
+    /// The cut has lost half.
+    Kept,
+    /// The cut has the deletions that an earlier level has held.
+    Held,
+}
+
+impl Keeping {
+    pub(super) const ALL: [Self; 3] = [Self::Former, Self::Kept, Self::Held];
+
+    pub(super) fn prefix(self) -> String {
+        format!("{CUTS_FOLDER}/{}-", ["former", "kept", "held"][self as usize])
+    }
+
+    /// Returns the path of the segment. The id is that of its maker.
+    pub(super) fn path(self, head: Head, id: Id) -> String {
+        format!("{}.{id}", head.path().replacen(&Head::prefix(), &self.prefix(), 1))
+    }
+
+    pub(super) fn parse(path: &str) -> Option<(Self, Head)> {
+        Self::ALL.into_iter().find_map(|keeping| {
+            let (head, _id) = path.strip_prefix(&keeping.prefix())?.split_once('.')?;
+            Some((keeping, Head::parse(&format!("{}{head}", Head::prefix()))?))
+        })
+    }
 }
 
 impl Id {
@@ -114,6 +146,14 @@ impl Entry {
         match &self.content {
             Content::File { lineage, .. } => Some(*lineage),
             Content::Folder | Content::Link(_) => None,
+        }
+    }
+
+    pub(super) fn shape(&self) -> Option<Shape> {
+        match &self.content {
+            Content::File { .. } => None,
+            Content::Folder => Some(Shape::Folder(self.mode & 0o777)),
+            Content::Link(target) => Some(Shape::Link(target.clone())),
         }
     }
 

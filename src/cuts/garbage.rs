@@ -1,27 +1,34 @@
 //! Keeps the manifest in step with the last cut: deletes the segments that no cut needs, and sends lost ones again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use super::commit::BATCH_MAX;
 use super::files::present;
+use super::format::Keeping;
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
+use super::kept::KeptCuts;
 use super::paths::join;
 use super::rules::Class;
 use super::saved::real_path;
 use super::tenure::Tenure;
 use super::trouble::{Trouble, on};
+use crate::host::outline::Outline;
 use crate::ids::Nanos;
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::segment::{CUT_OUTDATED, CUTS_FOLDER, is_cut_file};
-use crate::types::change::Change;
+use crate::types::change::{Change, NewSegment};
 use crate::types::lookup::{SegmentFilter, SegmentInfo};
 
 /// Time for which the manifest keeps the segments of a former cut. A slow replica still works towards that cut.
 const RETENTION: Nanos = Nanos::from_secs(60);
 /// Shorter time for a spoilt piece, which counts as a changed file at its origin.
 const RETENTION_SPOILT: Nanos = Nanos::from_secs(5);
+/// Time for which the disks have to stay full without other garbage before a kept cut goes.
+const FREEING_TIME: Nanos = Nanos::from_secs(2);
+/// Most entries of the log for one search. The next cut waits for them.
+const BATCHES_MAX: usize = 4;
 /// Pause between two sweeps, for each entry of the cut and a thousand more.
 const SWEEP_MILLIS: u64 = 5;
 /// Reasons of deletions. The trash keeps a deleted file longer than overwritten data, and nothing else.
@@ -29,25 +36,36 @@ pub(super) const REPLACED: &str = CUT_OUTDATED;
 pub(super) const OVERWRITTEN: &str = "compaction:overwritten";
 pub(super) const DELETED: &str = "gone from the directory";
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     Replaced,
     Deleted,
     /// The engine has written to the inode of the piece. The store takes that for a file that it must not remove.
     Spoilt,
+    /// An operator wants the space.
+    Confirmed,
 }
 
-/// Segment of a former cut.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// Segments of former cuts, with the times of their deletion. They outlast a tenure, so that no lapse renews a time.
+#[derive(Default)]
 pub(super) struct Garbage {
-    due: Nanos,
-    path: String,
-    cause: Cause,
+    pub(super) all: BTreeMap<String, (Nanos, Cause)>,
+    /// Time of the next search for due ones.
+    search_at: Nanos,
 }
 
 impl Garbage {
-    pub(super) fn new(path: String, cause: Cause, now: Nanos) -> Self {
-        Self { due: now.plus(if cause == Cause::Spoilt { RETENTION_SPOILT } else { RETENTION }), path, cause }
+    /// Adds a segment, unless it is due earlier anyway.
+    pub(super) fn add(&mut self, path: String, cause: Cause, now: Nanos) {
+        let due = now.plus(match cause {
+            Cause::Replaced | Cause::Deleted => RETENTION,
+            Cause::Spoilt => RETENTION_SPOILT,
+            Cause::Confirmed => Nanos(0),
+        });
+        let noted = self.all.entry(path).or_insert((due, cause));
+        if due < noted.0 && noted.1 != Cause::Spoilt {
+            *noted = (due, cause);
+        }
     }
 }
 
@@ -55,14 +73,24 @@ impl<H: Host> Keeper<H> {
     /// Finds the segments that an earlier writer has left, and makes the files count as new whose pieces are deleted.
     pub(super) async fn take_stock(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         let (mut needed, now) = (self.tree.segments(), self.host.now());
-        for SegmentInfo { path, here, .. } in self.segments(&|one| is_cut_file(&one.path)).await? {
+        let hidden = self.segments(SegmentFilter::All, &|one| is_cut_file(&one.path)).await?;
+        // These segments have been garbage since the last cut at least. A wrong clock leaves them half of their time.
+        let age = self.tree.head.map_or(0, |head| self.host.wall() - head.summary.time);
+        let rest = Nanos(RETENTION.0 - u64::try_from(age.max(0)).unwrap_or(u64::MAX).min(RETENTION.0 / 2));
+        let mut earlier = mem::take(&mut self.garbage.all);
+        for SegmentInfo { path, here, .. } in hidden {
             // Without a head, a restore may still bring one for these segments.
             match here || self.tree.head.is_none() {
-                _ if needed.remove(&path) => {}
-                true => _ = tenure.garbage.insert(Garbage::new(path, Cause::Deleted, now)),
+                _ if needed.remove(&path) || Keeping::parse(&path).is_some() => {}
+                true => {
+                    let noted = earlier.remove(&path).unwrap_or((now.plus(rest), Cause::Deleted));
+                    self.garbage.all.insert(path, noted);
+                }
                 false => _ = tenure.useless.insert(path),
             }
         }
+        self.kept = KeptCuts::default();
+        tenure.captured.clear();
         self.has_losses = false;
         if needed.is_empty() {
             return Ok(());
@@ -76,15 +104,16 @@ impl<H: Host> Keeper<H> {
             if let Ok(stat) = self.host.disk().stat(At::Directory(&path)) {
                 self.memory.note(&path, &stat, None);
             }
-            tenure.appended.remove(&path);
+            self.appended.remove(&path);
             self.compare(path);
         }
-        tenure.captured.clear();
         Ok(())
     }
 
     /// Deletes the segments that nobody needs. A head and a record of an unfinished cut go before its pieces.
     pub(super) async fn collect(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
+        self.read_kept().await?;
+        tenure.useless.retain(|path| !self.kept.needs(path));
         while !tenure.useless.is_empty() {
             let paths = Vec::from_iter(tenure.useless.iter().rev().take(BATCH_MAX).cloned());
             self.delete(paths.iter().map(|path| Change::delete(path, REPLACED)).collect()).await?;
@@ -93,7 +122,9 @@ impl<H: Host> Keeper<H> {
                 tenure.useless.remove(&path);
             }
         }
-        self.collect_garbage(tenure).await?;
+        let tended = self.tend_kept(tenure).await;
+        tended.and(self.collect_garbage(tenure, true).await)?;
+        self.note_gone(tenure).await?;
         self.sweep_if_due().await?;
         if self.tree.head.is_some() && self.listing.is_whole && mem::take(&mut self.has_plain) {
             let retired = self.retire_plain().await;
@@ -104,36 +135,76 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Deletes the segments of former cuts whose time has come, and all of them if the disks are full. Those of one
-    /// second share an entry of the log.
-    pub(super) async fn collect_garbage(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
-        let now = self.host.now();
-        let Some(first) = tenure.garbage.first().filter(|_| self.tree.head.is_some()) else { return Ok(()) };
-        let is_due = now >= first.due.plus(Nanos::SECOND);
-        let lacks_space = self.shard.lacks_space().await;
-        if !is_due && !lacks_space {
+    /// second share an entry of the log. With `frees_kept`, the kept cuts give way to full disks too.
+    pub(super) async fn collect_garbage(
+        &mut self,
+        tenure: &mut Tenure,
+        frees_kept: bool,
+    ) -> Result<(), Trouble> {
+        let (now, is_idle) = (self.host.now(), self.garbage.all.is_empty() && self.kept.all.is_empty());
+        if is_idle || now < self.garbage.search_at || self.tree.head.is_none() || !self.kept.is_whole {
             return Ok(());
         }
-        let due = tenure.garbage.iter().take(BATCH_MAX).take_while(|one| lacks_space || one.due <= now);
-        let due = Vec::from_iter(due.cloned());
-        self.delete(due.iter().map(|one| Change::delete(&one.path, self.reason(one))).collect()).await?;
-        for one in due {
-            if one.cause == Cause::Spoilt {
-                present(self.host.disk().remove(At::Directory(&one.path))).map_err(on(&one.path))?;
+        self.garbage.search_at = now.plus(Nanos::SECOND);
+        let lacks_space = self.shard.lacks_space().await;
+        // The space of deleted segments takes a moment to be free.
+        if !lacks_space || !self.garbage.all.is_empty() {
+            tenure.full_since = now;
+        } else if frees_kept && now.since(tenure.full_since) >= FREEING_TIME {
+            self.free_kept(tenure).await?;
+        }
+        let is_due = |_: &String, (due, _): &mut (Nanos, Cause)| lacks_space || *due <= now;
+        let mut due = Vec::from_iter(self.garbage.all.extract_if(.., is_due).take(BATCH_MAX * BATCHES_MAX));
+        if due.len() == BATCH_MAX * BATCHES_MAX {
+            self.garbage.search_at = now;
+        }
+        due.retain(|(path, (_, cause))| *cause == Cause::Spoilt || !self.kept.needs(path));
+        self.garbage.all.extend(due.iter().cloned());
+        for some in due.chunks(BATCH_MAX) {
+            let changes =
+                some.iter().map(|(path, (_, cause))| Change::delete(path, self.reason(path, *cause)));
+            self.delete(changes.collect()).await?;
+            for (path, (_, cause)) in some {
+                if *cause == Cause::Spoilt {
+                    present(self.host.disk().remove(At::Directory(path))).map_err(on(path))?;
+                }
+                self.garbage.all.remove(path);
             }
-            tenure.garbage.remove(&one);
         }
         Ok(())
     }
 
-    /// Returns the reason of a deletion. An earlier writer does not tell which of its pieces were replaced markers.
-    fn reason(&self, one: &Garbage) -> &'static str {
-        let marker = real_path(&one.path).filter(|of| self.rules.class(of) != Class::Data);
-        match (one.cause, marker) {
-            (Cause::Spoilt, _) | (Cause::Replaced, Some(_)) => REPLACED,
-            (Cause::Deleted, Some(of)) if self.tree.entries.contains_key(&of) => REPLACED,
-            (Cause::Replaced, None) => OVERWRITTEN,
-            (Cause::Deleted, _) => DELETED,
+    /// Returns the reason of a deletion. The trash gets no marker that the engine replaces with each commit.
+    fn reason(&self, piece: &str, cause: Cause) -> &'static str {
+        let Some(of) = real_path(piece).filter(|_| cause != Cause::Confirmed) else {
+            return match cause {
+                Cause::Confirmed => REPLACED,
+                Cause::Replaced | Cause::Spoilt => OVERWRITTEN,
+                Cause::Deleted => DELETED,
+            };
+        };
+        let has_number =
+            || of.rsplit('/').next().is_some_and(|name| name.contains(|one: char| one.is_ascii_digit()));
+        match cause == Cause::Replaced || self.tree.entries.contains_key(&of) {
+            true if self.rules.class(&of) == Class::Data || has_number() => OVERWRITTEN,
+            true => REPLACED,
+            false => DELETED,
         }
+    }
+
+    /// Registers the deleted folders and links as a segment, which goes to the trash with their files.
+    async fn note_gone(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
+        let gone = mem::take(&mut tenure.gone);
+        if gone.0.is_empty() || !self.has_level || self.shard.lacks_space().await {
+            return Ok(());
+        }
+        let path = format!("{}{}", Outline::GONE_PREFIX, tenure.next_id());
+        self.create(tenure, &path, &gone.encode().0)?;
+        self.delete(vec![Change::Register(NewSegment::at(&path).with_attributes(0o600, self.host.wall()))])
+            .await?;
+        tenure.useless.remove(&path);
+        self.garbage.add(path, Cause::Deleted, self.host.now());
+        Ok(())
     }
 
     /// Deletes the segments under the engine's own names that the cut has taken over. The store would go on writing
@@ -142,7 +213,7 @@ impl<H: Host> Keeper<H> {
         let is_plain =
             |one: &SegmentInfo| self.rules.selects(&one.path) && self.listing.hides(&one.path).is_none();
         let (covered, waiting): (Vec<_>, Vec<_>) =
-            self.segments(&is_plain).await?.into_iter().partition(|one| {
+            self.segments(SegmentFilter::All, &is_plain).await?.into_iter().partition(|one| {
                 self.tree.entries.contains_key(&one.path)
                     || (one.here && !self.listing.entries.contains_key(&one.path))
             });
@@ -155,20 +226,13 @@ impl<H: Host> Keeper<H> {
         Ok(waiting.is_empty())
     }
 
-    async fn segments(&self, is_wanted: &dyn Fn(&SegmentInfo) -> bool) -> Result<Vec<SegmentInfo>, Trouble> {
-        let (mut found, mut after) = (Vec::new(), None);
-        loop {
-            let page = self.shard.find(SegmentFilter::All, after).await.map_err(Trouble::of_shard)?;
-            found.extend(page.segments.into_iter().filter(is_wanted));
-            after = page.next;
-            if after.is_none() {
-                return Ok(found);
-            }
-        }
+    /// Returns the number in the ids of this directory's cuts.
+    pub(super) fn new_writer(&mut self) -> u64 {
+        self.memory.position.writer.unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag()))
     }
 
     /// Returns the low half of the numbers that this node draws as a writer.
-    pub(super) fn writer_tag(&self) -> u32 {
+    fn writer_tag(&self) -> u32 {
         self.tag_of(u64::MAX)
     }
 

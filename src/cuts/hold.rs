@@ -1,4 +1,5 @@
-//! Keeps the deletions out of a cut that do not look like an engine's work (decisions D33 and D41).
+//! Finds the deletions of the next cut. Below the level of kept cuts, it leaves out those that do not look like an
+//! engine's work, because an older writer would collect a kept cut (decisions D33 and D41).
 
 use std::collections::BTreeMap;
 
@@ -6,15 +7,11 @@ use super::format::Entry;
 use super::host::{Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::listing::UNREADABLE;
+use super::loss::Loss;
 use super::paths::{below, folders};
 use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::{EXCLUDE, RESTORE, Trouble};
-
-/// Nanoseconds for which a file can be the result of a compaction.
-const WINDOW: i128 = 15 * 60 * 1_000_000_000;
-/// Size below which a single file is no mass deletion.
-const SINGLE_BYTES_MIN: u128 = 1 << 20;
 
 impl<H: Host> Keeper<H> {
     /// Returns the steps for the entries that the directory has lost, and the bytes that these steps delete.
@@ -47,12 +44,12 @@ impl<H: Host> Keeper<H> {
         let holds = !tenure.is_confirmed && self.section.as_ref().is_some_and(|(_, holds)| *holds);
         let may_stay = |path: &str| {
             let is_free = |above| !self.listing.entries.contains_key(above) || self.listing.is_folder(above);
-            holds
+            (holds && !self.has_level)
                 && !self.rules.is_appended(path)
                 && !self.rules.filter().excludes(path)
                 && folders(path).all(is_free)
         };
-        // An engine has begun anew. Its markers beside the held ones would be two histories in one directory.
+        // An engine has begun anew in a directory that may have lost its disk.
         if holds && tenure.was_bare && gone.values().any(|entry| entry.lineage().is_some()) {
             return Err(Trouble::new("it has lost its markers, and lacks files of the last cut", RESTORE));
         }
@@ -99,9 +96,7 @@ impl<H: Host> Keeper<H> {
     fn is_mass_deletion(&self, tenure: &Tenure, mut gone: Vec<(i128, u128, &str)>, bytes: u128) -> bool {
         let remaining =
             self.tree.bytes - bytes - self.tree.held.values().map(|bytes| u128::from(*bytes)).sum::<u128>();
-        if bytes + tenure.vanished <= remaining
-            || (gone.len() == 1 && bytes + tenure.vanished < SINGLE_BYTES_MIN)
-        {
+        if !(Loss { bytes: bytes + tenure.vanished, files: gone.len() as u64 }).exceeds(remaining) {
             return false;
         }
         gone.sort_unstable();
@@ -111,7 +106,7 @@ impl<H: Host> Keeper<H> {
             older * 2 >= bytes
         });
         let Some((middle, _, of)) = middle else { return false };
-        let (since, class) = ((*middle).max(self.host.wall() - WINDOW), self.rules.class(of));
+        let (since, class) = ((*middle).max(self.host.wall() - Loss::WINDOW), self.rules.class(of));
         let newer = |since: i128, is_wanted: &dyn Fn(Class) -> bool| {
             let files = self
                 .listing

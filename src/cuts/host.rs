@@ -61,6 +61,8 @@ pub trait Disk {
     fn open(&mut self, at: At<'_>) -> io::Result<(Self::File, Stat)>;
     /// Opens a file of the shard's store by its whole path.
     fn open_stored(&mut self, path: &Path) -> io::Result<(Self::File, Stat)>;
+    /// Returns the metadata of an open file, which may have lost its name.
+    fn stat_file(&mut self, file: &Self::File) -> io::Result<Stat>;
     /// Reads a range. Fails with `UnexpectedEof` if the file is shorter.
     fn read(&mut self, file: &Self::File, range: Range<u64>) -> io::Result<Vec<u8>>;
     /// Appends bytes to a file, and creates it if there is none.
@@ -79,6 +81,10 @@ pub trait Disk {
     fn remove(&mut self, at: At<'_>) -> io::Result<()>;
     /// Flushes a file or a folder.
     fn sync(&mut self, at: At<'_>) -> io::Result<()>;
+    /// Sets space aside for a full disk, if there is room.
+    fn fill_ballast(&mut self) {}
+    /// Says whether `append` may use that space.
+    fn use_ballast(&mut self, _is_used: bool) {}
 }
 
 /// Changes of a directory since the last question.
@@ -90,10 +96,12 @@ pub struct Changes {
     pub paths: BTreeSet<String>,
     /// Files that were written to, and folders that were created or renamed.
     pub written: BTreeSet<String>,
+    /// Files that were created or renamed. Only a watcher needs these.
+    pub arrived: BTreeSet<String>,
 }
 
-/// Surroundings of one shard's directory.
-pub trait Host {
+/// Directory with its notifications.
+pub trait Source {
     /// File system of the directory.
     type Disk: Disk;
 
@@ -101,10 +109,14 @@ pub trait Host {
     fn disk(&mut self) -> &mut Self::Disk;
     /// Asks for the changes of a folder from now on. The call comes before the folder is listed.
     fn watch(&mut self, folder: &str);
-    /// Returns whether `take_changes` has anything. Changes of paths that the filter excludes need not count.
-    fn has_changes(&mut self, filter: &PathFilter) -> bool;
     /// Takes the changes, with every one whose system call has returned.
     fn take_changes(&mut self, filter: &PathFilter) -> Changes;
+}
+
+/// Surroundings of one shard's directory.
+pub trait Host: Source {
+    /// Returns whether `take_changes` has anything. Changes of paths that the filter excludes need not count.
+    fn has_changes(&mut self, filter: &PathFilter) -> bool;
     /// Returns whether a process has just written to a file and has not closed it, if the host can tell.
     fn is_open(&self, _path: &str) -> bool {
         false

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn};
-use std::io::Write;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,20 +9,22 @@ use std::task::{Context, Poll};
 
 use super::control::{CutAnswer, CutControl, CutRequest, CutStatus, Waiting};
 use super::files::present;
-use super::format::{Basis, Content, Head, Record};
-use super::garbage::{DELETED, OVERWRITTEN, REPLACED};
+use super::format::{Content, Entry, Head};
+use super::garbage::{DELETED, Garbage, OVERWRITTEN, REPLACED};
 use super::host::{At, Disk, Host, Kind};
-use super::land::Staged;
+use super::kept::KeptCuts;
 use super::listing::{Listing, Seen};
+use super::logs::EndedLogs;
 use super::memory::{Memory, Position};
 use super::rules::{Patterns, Rules};
+use super::stage::Staged;
 use super::tree::Tree;
-use super::trouble::{Trouble, on};
+use super::trouble::{FROM_BACKUP, Trouble, on};
 use crate::cluster::{Level, OfferedDirectory, WriterOffer};
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
-use crate::limits::{ENTRY_BYTES_MAX, GENERATION_INDEX_LEAP, PROPOSE_TIMEOUT};
+use crate::limits::{GENERATION_INDEX_LEAP, PROPOSE_TIMEOUT};
 use crate::node::state::section::HandOverDelay;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::is_cut_file;
@@ -52,11 +53,13 @@ const FAILED_ROUNDS_MAX: u64 = 40;
 pub struct Section {
     /// Patterns of the engine's files.
     pub rules: Rules,
-    /// Whether a mass deletion waits for an operator.
+    /// Whether the last cut before a large loss is kept. Below that level, a mass deletion waits for an operator.
     pub holds_deletions: bool,
+    /// Time for which such a cut is kept.
+    pub keeps_for: Nanos,
 }
 
-pub(super) struct Keeper<H> {
+pub(super) struct Keeper<H: Host> {
     pub(super) host: H,
     pub(super) engine: Engine,
     pub(super) shard: Shard,
@@ -72,8 +75,24 @@ pub(super) struct Keeper<H> {
     pub(super) differing: BTreeSet<String>,
     /// Paths of earlier cuts, with the times of their removal.
     pub(super) leaving: BTreeMap<String, Nanos>,
-    /// Time before which no log gets further bytes.
-    pub(super) logs_wait_until: Nanos,
+    /// Whether the level of the cluster has kept cuts, and the time for which this node keeps one.
+    pub(super) has_level: bool,
+    pub(super) keeps_for: Nanos,
+    pub(super) kept: KeptCuts,
+    pub(super) garbage: Garbage,
+    /// Inode of each appended file, and the checksum of its ends, as of the last cut.
+    pub(super) appended: BTreeMap<String, (u64, u32)>,
+    /// Open logs of the engine, with their inodes.
+    pub(super) logs: BTreeMap<String, (<H::Disk as Disk>::File, u64)>,
+    pub(super) ended_logs: EndedLogs,
+    /// Whether the disk may have the plan of an unfinished landing.
+    pub(super) has_plan: bool,
+    /// Path that is staged as a copy, whatever its class.
+    pub(super) unlinked: Option<String>,
+    /// Whether all files may have got new inodes, as in a move to another disk.
+    pub(super) may_be_moved: bool,
+    /// Last file whose damaged bytes went to the quarantine.
+    pub(super) damaged: Option<String>,
     /// Time of the next search for rotten files.
     pub(super) verify_at: Nanos,
     /// Whether the manifest may have another head, and whether it may have files under their own names.
@@ -109,51 +128,17 @@ pub(super) struct Keeper<H> {
     failed_rounds: u64,
     /// Number that rises with each recovery of the shard or the cluster, because the log indexes leap.
     pub(super) generation: u64,
+    /// Generation in which the last head was committed.
+    pub(super) head_generation: u64,
+    /// Cut with lost files that the directory has gone on without.
+    pub(super) abandoned: Option<Head>,
     /// Epoch in which this node has made its last cut for a hand-over.
     pub(super) released: Option<u64>,
 }
 
 /// Looks after the directory of a shard until the future is dropped. Without a section, the node only lands cuts.
 pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>, host: impl Host) {
-    let mut keeper = Box::new(Keeper {
-        host,
-        shard: control.shard.clone(),
-        starting: section.as_ref().map(|_| control.shard.delay_hand_over()),
-        control,
-        section: section.as_ref().map(|one| (one.rules.patterns().clone(), one.holds_deletions)),
-        rules: Rc::new(
-            section.map_or_else(|| Rules::new(Patterns::default()).expect("no pattern"), |one| one.rules),
-        ),
-        listing: Listing::default(),
-        tree: Tree::default(),
-        memory: Memory::default(),
-        differing: BTreeSet::new(),
-        leaving: BTreeMap::new(),
-        logs_wait_until: Nanos::default(),
-        verify_at: Nanos::default(),
-        has_news: true,
-        has_plain: true,
-        has_losses: false,
-        has_captures: true,
-        has_staged: true,
-        has_deletions: true,
-        sweep_at: Nanos::default(),
-        staged: BTreeMap::new(),
-        status: CutStatus::default(),
-        requests: Vec::new(),
-        failure: engine.problem_reporter(),
-        left_out: engine.problem_reporter(),
-        set_aside: engine.problem_reporter(),
-        engine,
-        events: None,
-        offered: OfferedDirectory::Unknown,
-        given_up: BTreeSet::new(),
-        root: None,
-        failed_rounds: 0,
-        generation: 0,
-        check_at: Nanos::default(),
-        released: None,
-    });
+    let mut keeper = Box::new(Keeper::new(engine, control, section, host));
     loop {
         match Box::pin(keeper.round()).await {
             Ok(()) => {
@@ -177,7 +162,62 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
 }
 
 impl<H: Host> Keeper<H> {
+    fn new(engine: Engine, control: CutControl, section: Option<Section>, host: H) -> Self {
+        Self {
+            host,
+            shard: control.shard.clone(),
+            starting: section.as_ref().map(|_| control.shard.delay_hand_over()),
+            control,
+            section: section.as_ref().map(|one| (one.rules.patterns().clone(), one.holds_deletions)),
+            keeps_for: section.as_ref().map_or(Nanos(0), |one| one.keeps_for),
+            rules: Rc::new(
+                section.map_or_else(|| Rules::new(Patterns::default()).expect("no pattern"), |one| one.rules),
+            ),
+            listing: Listing::default(),
+            tree: Tree::default(),
+            memory: Memory::default(),
+            differing: BTreeSet::new(),
+            leaving: BTreeMap::new(),
+            has_level: false,
+            kept: KeptCuts::default(),
+            garbage: Garbage::default(),
+            appended: BTreeMap::new(),
+            logs: BTreeMap::new(),
+            ended_logs: EndedLogs::default(),
+            has_plan: true,
+            unlinked: None,
+            may_be_moved: false,
+            damaged: None,
+            verify_at: Nanos::default(),
+            has_news: true,
+            has_plain: true,
+            has_losses: false,
+            has_captures: true,
+            has_staged: true,
+            has_deletions: true,
+            sweep_at: Nanos::default(),
+            staged: BTreeMap::new(),
+            status: CutStatus::default(),
+            requests: Vec::new(),
+            failure: engine.problem_reporter(),
+            left_out: engine.problem_reporter(),
+            set_aside: engine.problem_reporter(),
+            engine,
+            events: None,
+            offered: OfferedDirectory::Unknown,
+            given_up: BTreeSet::new(),
+            root: None,
+            failed_rounds: 0,
+            generation: 0,
+            head_generation: 0,
+            abandoned: None,
+            check_at: Nanos::default(),
+            released: None,
+        }
+    }
+
     async fn round(&mut self) -> Result<(), Trouble> {
+        self.finish_plan(self.events.is_some())?;
         self.take_requests();
         if self.events.is_none() && !self.open().await? {
             self.answer(|_| true, &Err("this node does not hold the shard".to_owned()));
@@ -194,6 +234,12 @@ impl<H: Host> Keeper<H> {
         }
         if self.has_news || epoch.is_some() {
             self.load().await?;
+        }
+        if epoch.is_none() && self.is_asked(CutRequest::List) {
+            self.follow(&self.tree.patterns.clone())?;
+            let read = self.read_kept().await.map(|()| None).map_err(|trouble| trouble.to_string());
+            (self.status.kept, self.kept) = (self.kept.status(), KeptCuts::default());
+            self.answer(|request| request == CutRequest::List, &read);
         }
         let Some(head) = self.tree.head else { return self.round_without_cut(epoch).await };
         if self.memory.position.has(&head) {
@@ -214,7 +260,7 @@ impl<H: Host> Keeper<H> {
     async fn round_without_cut(&mut self, epoch: Option<u64>) -> Result<(), Trouble> {
         self.remove_staged()?;
         (self.status.landed, self.status.has_caught_up) = (None, true);
-        if let Some((patterns, _)) = self.section.clone() {
+        if let Some(patterns) = self.section_patterns() {
             self.follow(&patterns)?;
             self.look()?;
             let has_files = self.listing.entries.values().any(|stat| !stat.is_folder());
@@ -280,11 +326,18 @@ impl<H: Host> Keeper<H> {
                 .restore_missing_files(vec![Head::prefix()], PROPOSE_TIMEOUT)
                 .await
                 .map_err(Trouble::of_shard)?;
-            (self.root, self.listing.is_whole) = (root, false);
+            (self.root, self.listing.is_whole, self.listing.has_looked) = (root, false, false);
+            self.may_be_moved = true;
         }
         if self.host.now() >= self.check_at {
             (self.check_at, self.has_news) = (self.host.now().plus(CHECK), true);
             self.report_quarantine();
+            if self.status.is_writer {
+                self.host.disk().fill_ballast();
+            }
+        }
+        if self.section.is_some() && !self.has_level {
+            self.has_level = self.engine.level().await.is_ok_and(|now| now.level >= Level::KEPT_CUTS.0);
         }
         Ok(())
     }
@@ -297,7 +350,9 @@ impl<H: Host> Keeper<H> {
     pub(super) async fn last_head(&mut self) -> Result<Option<Head>, Trouble> {
         let found =
             self.shard.find(SegmentFilter::prefix(Head::prefix()), None).await.map_err(Trouble::of_shard)?;
-        let head = found.segments.iter().rev().find_map(|segment| Head::parse(&segment.path));
+        let last = found.segments.iter().rev().find_map(|one| Some((Head::parse(&one.path)?, one.id.index)));
+        let (head, index) = last.unzip();
+        self.head_generation = index.map_or(0, |index| index.0 / GENERATION_INDEX_LEAP);
         self.generation = found.index.0 / GENERATION_INDEX_LEAP;
         self.status.last = head.map(|head| head.summary);
         Ok(head)
@@ -321,21 +376,19 @@ impl<H: Host> Keeper<H> {
             self.begin_anew();
             return Ok(());
         };
-        let (mut records, mut next, mut read) = (Vec::new(), Some(head.record), BTreeSet::new());
-        while let Some(id) = next.filter(|id| self.tree.chain.last() != Some(id)) {
-            let path = id.record_path();
-            let bad = |why: String| Trouble::at(&path, why, "restore the shard from a backup");
-            let stored = self.await_segment(head, &path).await?.ok_or_else(|| bad("it is lost".into()))?;
-            let (mut bytes, range) = (Vec::new(), 0..stored.stat.bytes.min(ENTRY_BYTES_MAX as u64));
-            self.read_stored(&stored, range, &mut |_, chunk| bytes.write_all(chunk)).await?;
-            let record = Record::decode(&bytes).map_err(bad)?;
-            if !read.insert(id) {
-                return Err(bad("the records form a circle".into()));
+        let has_gone_on =
+            self.memory.position.writer.is_some() && self.memory.position.landed == Some(head.record);
+        let may_go_on = has_gone_on || self.is_survivor_behind(head);
+        let open =
+            async |keeper: &mut Self, record: &str| keeper.await_segment(head, record, may_go_on).await;
+        let Some(records) = self.read_records(head, self.tree.chain.last().copied(), open).await? else {
+            if !may_go_on {
+                return Err(Trouble::new("a record of the last cut is lost", FROM_BACKUP));
             }
-            next = if let Basis::After(before) = record.basis { Some(before) } else { None };
-            records.push((id, record));
-        }
-        records.reverse();
+            self.tree = Tree::default();
+            (self.tree.head, self.tree.patterns) = (Some(head), self.section_patterns().unwrap_or_default());
+            return self.go_on_without("a record");
+        };
         self.tree.advance(head, records).into_iter().for_each(|path| self.compare(path));
         Ok(())
     }
@@ -345,6 +398,12 @@ impl<H: Host> Keeper<H> {
         let (landed, number) = self.tree.head.map(|head| (head.record, head.summary.number)).unzip();
         let position = Position { landed, number: number.unwrap_or(0), generation: self.generation, writer };
         self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))
+    }
+
+    /// Returns the patterns of the section, as far as the level of the cluster allows them.
+    pub(super) fn section_patterns(&self) -> Option<Patterns> {
+        let (patterns, _) = self.section.as_ref()?;
+        Some(if self.has_level { patterns.clone() } else { patterns.without_rewritten() })
     }
 
     /// Makes the listing obey other patterns.
@@ -393,9 +452,8 @@ impl<H: Host> Keeper<H> {
     pub(super) fn compare(&mut self, path: String) {
         let is_same = match (self.listing.entries.get(&path), self.tree.entries.get(&path)) {
             (Some(stat), Some(entry)) => match &entry.content {
-                Content::File { lineage, .. } => {
-                    (stat.bytes, stat.mode | 0o400) == (entry.bytes(), entry.mode | 0o400)
-                        && self.memory.known(&path, stat).is_some_and(|known| known.lineage == *lineage)
+                Content::File { .. } => {
+                    stat.mode | 0o400 == entry.mode | 0o400 && self.has_file(&path, entry)
                 }
                 Content::Folder => {
                     stat.is_folder()
@@ -408,9 +466,17 @@ impl<H: Host> Keeper<H> {
         };
         if is_same {
             self.differing.remove(&path);
+            self.listing.written.remove(&path);
         } else {
             self.differing.insert(path);
         }
+    }
+
+    /// Returns whether the directory has the content of an entry.
+    pub(super) fn has_file(&self, path: &str, entry: &Entry) -> bool {
+        let stat = self.listing.entries.get(path).filter(|stat| stat.bytes == entry.bytes());
+        stat.and_then(|stat| self.memory.known(path, stat))
+            .is_some_and(|known| Some(known.lineage) == entry.lineage())
     }
 
     /// Reports the changes that no cut takes, because this node lacks the lease. A wait for them goes on.
@@ -419,6 +485,7 @@ impl<H: Host> Keeper<H> {
             !self.leaving.contains_key(*path)
                 && !self.listing.is_folder(path)
                 && !self.tree.held.contains_key(*path)
+                && !self.rules.is_rewritten(path)
         };
         let first = self.differing.iter().find(is_change).cloned();
         self.status.uncut_since = first.as_ref().map(|_| self.status.uncut_since.unwrap_or(self.host.wall()));
@@ -429,28 +496,46 @@ impl<H: Host> Keeper<H> {
             Problem::new(ProblemKind::NotRegistered, message, remedy).in_shard(self.shard.id())
         }));
         if first.is_none() && self.memory.position.writer.is_some() {
+            self.refuse_waits(self.first_left_out(&BTreeSet::new()));
             self.answer(|request| request == CutRequest::Wait, &Ok(self.status.landed));
         }
         let waits = first.is_some() && self.section.is_some();
         let refusal = Err("this node does not hold the shard's writer lease".to_owned());
-        self.answer(|request| request != CutRequest::Wait || !waits, &refusal);
+        // The survivor of a recovery is about to get the lease.
+        let confirms = waits && self.abandoned == self.tree.head;
+        let stays =
+            |request| (request == CutRequest::Wait && waits) || (request == CutRequest::Confirm && confirms);
+        self.answer(|request| !stays(request) && request != CutRequest::List, &refusal);
         self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))
     }
 
     /// Takes the new requests. A look has to follow before a wait is answered.
     pub(super) fn take_requests(&mut self) {
-        self.requests.retain(|(_, replier)| !replier.is_abandoned());
-        self.requests.append(&mut self.control.lock().requests);
+        self.requests.retain(|one| !one.replier.is_abandoned());
+        let new = std::mem::take(&mut self.control.lock().requests);
+        let has_wait = new.iter().any(|one| one.request == CutRequest::Wait);
+        self.requests.extend(new);
+        if has_wait {
+            self.doubt_commits();
+        }
     }
 
     pub(super) fn is_asked(&self, request: CutRequest) -> bool {
-        self.requests.iter().any(|(asked, _)| *asked == request)
+        self.requests.iter().any(|one| one.request == request)
     }
 
+    /// Answers requests. One that names another cut than the first of its kind waits, and a path has to be in the cut.
     pub(super) fn answer(&mut self, is_due: impl Fn(CutRequest) -> bool, answer: &CutAnswer) {
         self.publish();
-        for (_, replier) in self.requests.extract_if(.., |(request, _)| is_due(*request)) {
-            replier.answer(Ok(answer.clone()));
+        let named =
+            [CutRequest::Confirm, CutRequest::Discard].map(|request| (request, self.named_cut(request)));
+        let is_due = |one: &mut Waiting| {
+            is_due(one.request)
+                && named.iter().all(|(request, cut)| one.request != *request || one.about.cut == *cut)
+        };
+        for Waiting { about, replier, .. } in Vec::from_iter(self.requests.extract_if(.., is_due)) {
+            let lack = about.paths.iter().filter(|_| answer.is_ok()).find_map(|path| self.lacks(path));
+            replier.answer(Ok(lack.map_or_else(|| answer.clone(), Err)));
         }
     }
 
@@ -460,7 +545,15 @@ impl<H: Host> Keeper<H> {
     }
 
     pub(super) fn publish(&mut self) {
-        self.status.held = if self.status.is_writer { Arc::clone(&self.tree.held) } else { Arc::default() };
+        self.status.gives_no_cut &= self.status.is_writer;
+        if !self.status.gives_no_cut {
+            self.status.held =
+                if self.status.is_writer { Arc::clone(&self.tree.held) } else { Arc::default() };
+        }
+        if self.status.is_writer {
+            self.status.kept = self.kept.status();
+        }
+        self.status.has_all_kept = self.status.is_writer && self.kept.is_whole;
         if self.offered != OfferedDirectory::Unknown && self.status.last.is_some() && self.events.is_some() {
             self.offered = OfferedDirectory::Replica;
         } else if self.status.is_writer && self.listing.entries.values().any(|stat| !stat.is_folder()) {
@@ -544,7 +637,7 @@ impl<H: Host> Keeper<H> {
     }
 }
 
-impl<H> Drop for Keeper<H> {
+impl<H: Host> Drop for Keeper<H> {
     fn drop(&mut self) {
         self.shard.offer_writer(WriterOffer::default());
         let mut shared = self.control.lock();

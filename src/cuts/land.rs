@@ -1,50 +1,23 @@
-//! Gives the files of a cut their names: data first, then the markers in their order, then the logs. Each of these
-//! steps is durable before the next one, so the directory opens at every moment, also after a power cut.
+//! Gives the files of a cut their names: data first, then the logs, then the markers in their order. Each of these
+//! steps is durable before the next one, and none waits for a timer or a fetch. `order` has the exceptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::{io, mem};
 
 use super::control::CutRequest;
-use super::files::{
-    STAGING, clear_private, copy, empty_private, have_folder, make_private, present, remove_private,
-};
-use super::format::{Content, Entry, Head};
+use super::files::{copy, have_folder, present};
+use super::format::{Content, Entry, Head, Keeping};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
-use super::memory::{Known, Position};
+use super::memory::Position;
+use super::order::Order;
 use super::paths::{below, parent};
-use super::rules::Class;
+use super::rules::{Class, Rank};
+use super::stage::{Staged, seal, staged_path};
 use super::trouble::{Trouble, on};
 use crate::broken::{self, Broken};
-use crate::ids::Nanos;
-
-/// Size up to which a marker is a copy of its piece and no link, because an engine may rewrite it in place.
-pub(super) const COPIED_BYTES_MAX: u64 = 1 << 20;
-/// Interval at which the copies are compared with their pieces.
-const VERIFY_INTERVAL: Nanos = Nanos::from_secs(24 * 3600);
-
-/// Entry that waits in the staging folder, under its own path.
-pub(super) struct Staged {
-    entry: Entry,
-    is_linked: bool,
-    /// Entry that the directory has at the path, and whether nothing is lost if that is replaced.
-    old: Option<Stat>,
-    is_expendable: bool,
-    /// Whether the staged bytes go to the end of that file.
-    appends: bool,
-}
-
-impl Staged {
-    /// Returns whether the path has a file that no cut has had.
-    pub(super) fn has_rival(&self) -> bool {
-        !self.is_expendable && self.old.as_ref().is_some_and(|old| !old.is_folder())
-    }
-}
-
-fn staged_path(path: &str) -> String {
-    format!("{STAGING}/new/{path}")
-}
+use crate::types::lookup::SegmentInfo;
 
 impl<H: Host> Keeper<H> {
     /// Makes the directory equal to the tree.
@@ -52,6 +25,9 @@ impl<H: Host> Keeper<H> {
         self.answer(|request| request == CutRequest::Wait, &Err("another node makes the cuts".to_owned()));
         if self.host.has_engine() {
             return Err(Trouble::new("the engine still runs on this node", "end its processes"));
+        }
+        if self.is_survivor_behind(head) {
+            self.await_or_go_on(head).await?;
         }
         let position = self.memory.position;
         let has_lost_cuts = head.summary.number <= position.number || self.generation != position.generation;
@@ -68,17 +44,18 @@ impl<H: Host> Keeper<H> {
         self.follow(&self.tree.patterns.clone())?;
         self.look()?;
         self.remove_due(false)?;
-        let wanted =
-            self.differing.iter().filter(|path| self.tree.entries.contains_key(*path)).cloned().collect();
-        self.stage_all(head, wanted).await?;
-        self.look()?;
+        let order = self.stage_in_order(head, self.differing_entries(&|_, _| true)).await?;
         self.evict_strangers(true)?;
-        self.place_all().await?;
+        self.place_all(&order)?;
         self.evict_strangers(false)?;
         self.schedule_removals();
-        self.store_position(None)?;
-        self.answer(|request| request != CutRequest::Wait, &Ok(Some(head.summary)));
         self.remove_due(false)?;
+        self.tree.ended.clear();
+        self.store_position(None)?;
+        self.answer(
+            |request| matches!(request, CutRequest::Confirm | CutRequest::Discard),
+            &Ok(Some(head.summary)),
+        );
         self.memory.shrink(&self.listing.entries);
         Ok(())
     }
@@ -99,7 +76,13 @@ impl<H: Host> Keeper<H> {
             return self.land_anew();
         }
         if !has_gone_on || (!has_lease && self.is_asked(CutRequest::Discard)) {
-            self.bring_back(head, !has_gone_on).await?;
+            // No engine starts with a file that a reader has rewritten.
+            let replaces =
+                |keeper: &Self, path: &str| !has_gone_on && (has_lease || !keeper.rules.is_rewritten(path));
+            self.bring_back(head, &replaces).await?;
+            if !has_lease {
+                self.answer_discards_without_lease(head).await?;
+            }
         }
         if is_replica {
             self.store_position(None)?;
@@ -115,172 +98,92 @@ impl<H: Host> Keeper<H> {
         Err(Trouble::Outdated)
     }
 
-    /// Lands the entries of the tree that the directory lacks, and with `replaces` also those that differ.
-    pub(super) async fn bring_back(&mut self, head: Head, replaces: bool) -> Result<(), Trouble> {
-        let is_wanted = |path: &&String| {
-            let is_given_up =
-                |entry: &Entry| entry.pieces().iter().any(|one| self.given_up.contains(&one.path(path)));
-            let is_free = || !self.listing.entries.contains_key(*path) && self.listing.hides(path).is_none();
-            self.tree.entries.get(*path).is_some_and(|entry| !is_given_up(entry)) && (replaces || is_free())
-        };
-        let wanted: Vec<String> = self.differing.iter().filter(is_wanted).cloned().collect();
+    /// Lands the entries of the tree that the directory lacks, and those that differ and that `replaces` selects.
+    pub(super) async fn bring_back(
+        &mut self,
+        head: Head,
+        replaces: &dyn Fn(&Self, &str) -> bool,
+    ) -> Result<(), Trouble> {
+        let wanted = self.differing_entries(&|path, entry| {
+            let is_given_up = entry.pieces().iter().any(|one| self.given_up.contains(&one.path(path)));
+            let is_free = || !self.listing.entries.contains_key(path) && self.listing.hides(path).is_none();
+            !is_given_up && (replaces(self, path) || is_free())
+        });
         if !wanted.is_empty() {
             tracing::info!(shard = %self.shard.id(), paths = wanted.len(), "files of the last cut land again");
-            self.stage_all(head, wanted).await?;
-            self.place_all().await?;
+            self.stage_all(head, &wanted, true).await?;
+            self.place_all(&Order::default())?;
         }
-        self.answer(|request| request == CutRequest::Discard, &Ok(Some(head.summary)));
         Ok(())
     }
 
-    /// Replaces rotten files. A scrub repairs the piece, and the engine's name keeps the old inode.
-    pub(super) async fn verify(&mut self, reads_copies: bool) -> Result<(), Trouble> {
-        let Some(head) = self.tree.head.filter(|_| self.host.now() >= self.verify_at) else { return Ok(()) };
-        self.verify_at = self.host.now().plus(VERIFY_INTERVAL);
-        let mut suspects = Vec::new();
-        for (path, entry) in self.tree.entries.iter().filter(|(path, _)| !self.differing.contains(*path)) {
-            let (Some(stat), Some(piece)) = (self.listing.entries.get(path), entry.pieces().first()) else {
-                continue;
-            };
-            let is_suspect = match self.memory.known(path, stat).is_some_and(|known| known.is_linked) {
-                true => self
-                    .host
-                    .disk()
-                    .stat(At::Directory(&piece.path(path)))
-                    .is_ok_and(|it| it.inode != stat.inode),
-                false => reads_copies,
-            };
-            suspects.extend(is_suspect.then(|| (path.clone(), entry.clone(), stat.clone())));
-        }
-        for (path, entry, stat) in suspects {
-            // A piece that cannot be read is repaired, and that begins the next search.
-            if matches!(self.is_part_of(&path, &entry).await, Ok(false)) {
-                let next = mem::take(&mut self.verify_at);
-                self.stage_all(head, vec![path.clone()]).await?;
-                self.look()?;
-                if !self.differing.contains(&path) && self.listing.entries.get(&path) == Some(&stat) {
-                    tracing::warn!(shard = %self.shard.id(), path, "a damaged file gets the content of the last cut");
-                    self.staged.values_mut().for_each(|one| one.is_expendable = false);
-                    self.place_all().await?;
+    /// Answers after the directory has got the files of the last cut. Those of a kept cut need a writer.
+    async fn answer_discards_without_lease(&mut self, head: Head) -> Result<(), Trouble> {
+        if self.is_asked(CutRequest::Discard) {
+            let is_kept = |one: &SegmentInfo| !one.path.starts_with(&Keeping::Former.prefix());
+            let answer = match self.keeping_segments().await?.iter().any(is_kept) {
+                true => {
+                    Err("only the node that makes the cuts brings a kept cut back; `ringway status` shows it"
+                        .to_owned())
                 }
-                self.verify_at = next;
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes what an interrupted landing has left. A writer lands no further cut that would do so.
-    pub(super) fn remove_staged(&mut self) -> Result<(), Trouble> {
-        self.staged.clear();
-        clear_private(self.host.disk(), STAGING, &mut self.has_staged).map_err(on(STAGING))
-    }
-
-    /// Prepares entries beside the directory. Markers come first, because the writer gives their pieces up first.
-    async fn stage_all(&mut self, head: Head, mut paths: Vec<String>) -> Result<(), Trouble> {
-        let mut all = mem::take(&mut self.staged);
-        self.has_staged = true;
-        if all.is_empty() {
-            empty_private(self.host.disk(), STAGING).map_err(on(STAGING))?;
-        }
-        let wanted = |path: &String| paths.binary_search(path).ok().map(|_| &self.tree.entries[path]);
-        let is_stale = |path: &String, one: &mut Staged| {
-            wanted(path) != Some(&one.entry) || self.listing.entries.get(path) != one.old.as_ref()
-        };
-        for (path, one) in all.extract_if(.., is_stale) {
-            let is_folder = |entry: &Entry| entry.content == Content::Folder;
-            if !is_folder(&one.entry) || !self.tree.entries.get(&path).is_some_and(is_folder) {
-                remove_private(self.host.disk(), &staged_path(&path)).map_err(on(&path))?;
-            }
-        }
-        paths.retain(|path| !all.contains_key(path));
-        paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
-        let mut folder = String::new();
-        for path in paths {
-            let to = staged_path(&path);
-            if parent(&to) != folder {
-                parent(&to).clone_into(&mut folder);
-                make_private(self.host.disk(), &folder).map_err(on(&path))?;
-            }
-            match self.stage(head, &path, At::Private(&to)).await {
-                Err(Trouble::Outdated) => {
-                    // A first copy takes longer than the writer keeps a cut, so the next attempt goes on from here.
-                    remove_private(self.host.disk(), &to).map_err(on(&path))?;
-                    self.staged = all;
-                    self.report(Some(&Trouble::new(
-                        "it is too far behind",
-                        "give this node a faster disk or network",
-                    )));
-                    return Err(Trouble::Outdated);
-                }
-                staged => all.extend(staged?.map(|staged| (path, staged))),
-            }
-        }
-        self.staged = all;
-        Ok(())
-    }
-
-    async fn stage(&mut self, head: Head, path: &str, to: At<'_>) -> Result<Option<Staged>, Trouble> {
-        let (entry, class) = (self.tree.entries[path].clone(), self.rules.class(path));
-        let listed = self.listing.entries.get(path).cloned();
-        let old = listed.clone().filter(|stat| !stat.is_folder());
-        let known = old.as_ref().and_then(|stat| self.memory.known(path, stat));
-        // A marker is never extended in place: its states between two cuts name files that no cut has.
-        let appends = class == Class::Log
-            && known.is_some_and(|known| Some(known.lineage) == entry.lineage() && !known.is_linked)
-            && old.as_ref().is_some_and(|stat| stat.bytes < entry.bytes() && stat.mode & 0o200 != 0);
-        let (mut skipped, mut is_linked) =
-            (old.as_ref().filter(|_| appends).map_or(0, |stat| stat.bytes), false);
-        for piece in entry.pieces() {
-            let from = skipped.min(piece.bytes);
-            skipped -= from;
-            if from == piece.bytes {
-                continue;
-            }
-            let Some(stored) = self.await_segment(head, &piece.path(path)).await? else {
-                return present(self.host.disk().remove(to)).map(|_| None).map_err(on(path));
+                false => Ok(Some(head.summary)),
             };
-            is_linked = piece.merges.is_none()
-                && entry.pieces().len() == 1
-                && (class == Class::Data || piece.bytes > COPIED_BYTES_MAX)
-                && stored.stat.modified == entry.modified
-                && self.host.disk().link(&stored.file, to).is_ok();
-            if !is_linked {
-                self.read_stored(&stored, from..piece.bytes, &mut |disk, bytes| disk.append(to, bytes))
-                    .await?;
-            }
+            self.answer(|request| request == CutRequest::Discard, &answer);
         }
-        let disk = self.host.disk();
-        let finished = match &entry.content {
-            Content::Folder => have_folder(disk, to),
-            Content::Link(target) => disk.symlink(target, to),
-            Content::File { .. } if appends => Ok(()),
-            Content::File { .. } if is_linked => disk.set_attributes(to, entry.mode | 0o400, entry.modified),
-            Content::File { .. } => disk.append(to, &[]).and_then(|()| seal(disk, to, &entry)),
-        };
-        finished.map_err(on(path))?;
-        let is_expendable = known.is_some() || (old.is_some() && self.is_part_of(path, &entry).await?);
-        Ok(Some(Staged { entry, is_linked, old: listed, is_expendable, appends }))
+        Ok(())
     }
 
-    async fn place_all(&mut self) -> Result<(), Trouble> {
-        let staged = mem::take(&mut self.staged);
-        let rules = Rc::clone(&self.rules);
-        let mut order: Vec<_> = staged.keys().map(|path| rules.order(path)).collect();
-        for (class, bytes, path) in &mut order {
-            if staged[path].entry.content == Content::Folder && rules.unit(path).is_none() {
-                (*class, *bytes) = (Class::Data, 0);
-            }
-        }
-        order.sort_unstable();
-        if broken::is(Broken::CutMarkersFirst) {
-            order.sort_by_key(|(class, _, path)| {
-                *class == Class::Data && staged[path].entry.lineage().is_some()
-            });
-        }
+    fn differing_entries(&self, is_wanted: &dyn Fn(&str, &Entry) -> bool) -> BTreeMap<String, Entry> {
+        let entries = self.differing.iter().filter_map(|path| self.tree.entries.get_key_value(path));
+        entries
+            .filter(|(path, entry)| is_wanted(path, entry))
+            .map(|(path, entry)| (path.clone(), entry.clone()))
+            .collect()
+    }
+
+    /// Gives the staged entries their names.
+    pub(super) fn place_all(&mut self, order: &Order) -> Result<(), Trouble> {
+        let (staged, rules) = (mem::take(&mut self.staged), Rc::clone(&self.rules));
+        let is_folder =
+            |path: &&String| staged[*path].entry.content == Content::Folder && rules.unit(path).is_none();
+        let (folders, others): (Vec<_>, Vec<_>) = staged.keys().partition(is_folder);
+        let mut others = Vec::from_iter(others.into_iter().map(|path| rules.order(path)));
+        others.sort_unstable();
+        others.sort_by_key(|(class, _, path)| {
+            order.late.contains(path) || (broken::is(Broken::CutMarkersFirst) && *class == Class::Data)
+        });
         have_folder(self.host.disk(), At::Directory("")).map_err(on(""))?;
-        let (mut touched, mut whole) = (BTreeSet::new(), BTreeSet::new());
-        let mut present_class = Class::Data;
-        for (class, _, path) in &order {
+        let folders =
+            Vec::from_iter(folders.into_iter().map(|path| (Class::Data, String::new(), path.clone())));
+        let mut touched = self.place_each(&folders, &staged, BTreeSet::new())?;
+        if !order.is_usual() {
+            self.settle(mem::take(&mut touched))?;
+            let placed = others.iter().map(|(.., path)| (path.clone(), staged[path].known())).collect();
+            self.store_plan(&order.first_out, placed).map_err(on(".ringway/cuts"))?;
+            for path in &order.first_out {
+                self.evict(path).map_err(on(path))?;
+                self.settle([parent(path).to_owned()].into())?;
+            }
+        }
+        let touched = self.place_each(&others, &staged, touched)?;
+        self.settle(touched)?;
+        if !order.is_usual() {
+            self.remove_plan()?;
+        }
+        self.look()?;
+        staged.into_keys().for_each(|path| self.compare(path));
+        self.remove_staged()
+    }
+
+    /// Places entries in this order. `touched` has the folders whose names are not durable yet, before and after.
+    fn place_each(
+        &mut self,
+        paths: &[Rank],
+        staged: &BTreeMap<String, Staged>,
+        mut touched: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, Trouble> {
+        let (rules, mut whole) = (Rc::clone(&self.rules), BTreeSet::new());
+        for (class, _, path) in paths {
             if rules.unit(path).is_some_and(|unit| whole.contains(unit)) {
                 continue;
             }
@@ -288,32 +191,24 @@ impl<H: Host> Keeper<H> {
             if *class != Class::Data {
                 self.settle(mem::take(&mut touched))?;
             }
-            if mem::replace(&mut present_class, *class) != Class::Log && *class == Class::Log {
-                self.schedule_removals();
-            }
-            if *class == Class::Log && one.entry.bytes() > 0 && self.host.now() < self.logs_wait_until {
-                self.sleep(self.logs_wait_until.since(self.host.now())).await;
-            }
             if rules.unit(path) == Some(path) && !self.listing.is_folder(path) && whole.insert(path.as_str())
             {
-                self.place_whole(path, &staged).map_err(on(path))?;
+                self.place_whole(path, staged).map_err(on(path))?;
             } else {
                 self.place(path, one).map_err(on(path))?;
             }
             touched.extend((!one.appends).then(|| parent(path).to_owned()));
             touched.extend((one.entry.content == Content::Folder).then(|| path.clone()));
         }
-        self.settle(touched)?;
-        self.look()?;
-        staged.into_keys().for_each(|path| self.compare(path));
-        self.remove_staged()
+        Ok(touched)
     }
 
     fn place(&mut self, path: &str, staged: &Staged) -> io::Result<()> {
         let (from, to) = (staged_path(path), At::Directory(path));
         let found = present(self.host.disk().stat(to))?;
-        let is_expected = staged.is_expendable
-            && found.as_ref().zip(staged.old.as_ref()).is_some_and(|(is, was)| is.is_same_file(was));
+        let is_unchanged =
+            found.as_ref().zip(staged.old.as_ref()).is_some_and(|(is, was)| is.is_same_file(was));
+        let is_expected = staged.is_expendable && (is_unchanged || self.rules.is_rewritten(path));
         let is_folder = staged.entry.content == Content::Folder;
         match found {
             _ if staged.appends && !is_expected => {
@@ -353,9 +248,7 @@ impl<H: Host> Keeper<H> {
 
     /// Notes that the file at a place has the content of a staged entry.
     fn remember(&mut self, path: &str, at: At<'_>, staged: &Staged) -> io::Result<()> {
-        let known =
-            Known { lineage: staged.entry.lineage().unwrap_or_default(), is_linked: staged.is_linked };
-        self.memory.note(path, &self.host.disk().stat(at)?, Some(known));
+        self.memory.note(path, &self.host.disk().stat(at)?, Some(staged.known()));
         if self.rules.class(path) == Class::Data || self.rules.unit(path).is_some_and(|unit| unit != path) {
             return self.memory.store(self.host.disk());
         }
@@ -376,11 +269,4 @@ impl<H: Host> Keeper<H> {
         }
         Ok(())
     }
-}
-
-/// Gives a file or a folder the attributes of its entry, and flushes it.
-fn seal(disk: &mut impl Disk, at: At<'_>, entry: &Entry) -> io::Result<()> {
-    let own = if entry.content == Content::Folder { 0o700 } else { 0o400 };
-    disk.set_attributes(at, entry.mode | own, entry.modified)?;
-    disk.sync(at)
 }

@@ -1,11 +1,11 @@
 //! Follows the entries of a directory. A look reads only the paths that the host has reported.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::mem;
 
 use super::files::{is_absent, present};
-use super::host::{At, Disk, Host, Kind, Stat};
+use super::host::{At, Disk, Kind, Source, Stat};
 use super::paths::{below, folders, join, parent};
 use super::rules::{Class, Rules};
 use super::trouble::{Trouble, on};
@@ -14,6 +14,10 @@ use crate::segment::is_inside_link;
 
 /// Reason for an entry whose content is unknown.
 pub(super) const UNREADABLE: &str = "the node's user cannot read it";
+/// Reason for an entry without content.
+pub(super) const SPECIAL: &str = "it is neither a file, a folder nor a link";
+/// Most deleted logs that are noted.
+const GONE_LOGS_MAX: usize = 1024;
 
 /// Change of a path between two looks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -27,13 +31,22 @@ pub(super) enum Seen {
     Gone,
 }
 
+/// Entries of a directory that its patterns select.
 #[derive(Default)]
-pub(super) struct Listing {
+pub struct Listing {
     pub(super) entries: BTreeMap<String, Stat>,
     /// Entries that no cut can have, with the reason.
     pub(super) skipped: BTreeMap<String, &'static str>,
     /// Number of files that are markers.
     pub(super) markers: usize,
+    /// Markers and logs.
+    pub(super) marked: BTreeMap<String, Class>,
+    /// Files that were seen to be written to or renamed. The keeper takes out those that a cut has.
+    pub(super) written: BTreeSet<String>,
+    /// Logs that have gone, also unseen ones. `None` after a look without notifications, which misses those.
+    pub(super) gone_logs: Option<Vec<String>>,
+    /// Whether an earlier look has seen this very directory, so that a new inode shows a rename.
+    pub(super) has_looked: bool,
     /// Whether the last look has come to its end.
     pub(super) is_whole: bool,
     /// Paths that the next look visits in any case.
@@ -42,10 +55,37 @@ pub(super) struct Listing {
 }
 
 impl Listing {
+    /// Brings the listing of a watched directory up to date.
+    ///
+    /// # Errors
+    /// The directory itself cannot be read.
+    pub fn refresh(&mut self, source: &mut impl Source, rules: &Rules) -> Result<(), String> {
+        let looked = self.look(source, rules);
+        self.written.clear();
+        looked.map(drop).map_err(|trouble| trouble.to_string())
+    }
+
+    /// Returns the files, folders and links.
+    #[must_use]
+    pub fn entries(&self) -> &BTreeMap<String, Stat> {
+        &self.entries
+    }
+
+    /// Returns the other entries, each with its path, a printable form of that, and the reason.
+    pub fn skipped(&self) -> impl Iterator<Item = (&str, String, &'static str)> {
+        self.skipped.iter().map(|(path, why)| (path.as_str(), shown(path), *why))
+    }
+
+    /// Returns whether an entry could not be read. That may end without a notification.
+    #[must_use]
+    pub fn has_unreadable(&self) -> bool {
+        self.skipped.values().any(|why| *why == UNREADABLE)
+    }
+
     /// Returns the changes since the last look. It finds each change that was complete before the call.
     pub(super) fn look(
         &mut self,
-        host: &mut impl Host,
+        host: &mut impl Source,
         rules: &Rules,
     ) -> Result<BTreeMap<String, Seen>, Trouble> {
         let mut changes = host.take_changes(rules.filter());
@@ -54,11 +94,13 @@ impl Listing {
             if self.entries.get(path).is_some_and(|stat| stat.kind == Kind::File) && !rules.is_appended(path)
             {
                 self.see(path, Seen::Written);
+                self.written.insert(path.clone());
             }
         }
         let mut unread = Vec::new();
         if !mem::take(&mut self.is_whole) || changes.is_unknown {
             unread.push(String::new());
+            self.gone_logs = None;
         } else {
             for path in &changes.paths {
                 let above = parent(path);
@@ -75,7 +117,7 @@ impl Listing {
             let paths = self.read(host, rules, &folder)?;
             unread.extend(paths.into_iter().filter(|path| self.is_folder(path)));
         }
-        self.is_whole = true;
+        (self.is_whole, self.has_looked) = (true, true);
         Ok(mem::take(&mut self.seen))
     }
 
@@ -91,13 +133,13 @@ impl Listing {
     /// Visits the entries of a folder, and returns their paths.
     fn read(
         &mut self,
-        host: &mut impl Host,
+        host: &mut impl Source,
         rules: &Rules,
         folder: &str,
     ) -> Result<BTreeSet<String>, Trouble> {
         host.watch(folder);
         let names = match present(host.disk().list(At::Directory(folder))) {
-            Err(error) if error.kind() == ErrorKind::PermissionDenied && !folder.is_empty() => {
+            Err(error) if is_skipped(&error, rules) && !folder.is_empty() => {
                 self.skipped.insert(folder.to_owned(), UNREADABLE);
                 Vec::new()
             }
@@ -122,20 +164,25 @@ impl Listing {
         Ok(paths)
     }
 
-    fn visit(&mut self, host: &mut impl Host, rules: &Rules, path: &str) -> Result<(), Trouble> {
+    fn visit(&mut self, host: &mut impl Source, rules: &Rules, path: &str) -> Result<(), Trouble> {
         if rules.filter().excludes(path) {
             return Ok(());
         }
         let is_inside = |target| str::from_utf8(target).is_ok_and(|target| is_inside_link(path, target));
+        // A watcher names the links that no pattern includes, and knows the folders of a `Log`.
+        let is_selected = |stat: &Stat| match rules.is_plain() {
+            true => matches!(stat.kind, Kind::Link(_)) || rules.filter().selects(path),
+            false => rules.selects(path),
+        };
         let found = host.disk().stat(At::Directory(path));
         let judged = match &found {
             Err(error) if is_absent(error) => Ok(None),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(UNREADABLE),
             Err(error) if error.kind() == ErrorKind::InvalidFilename => Err("its path is too long"),
+            Err(error) if is_skipped(error, rules) => Err(UNREADABLE),
             Err(_) => return found.map(drop).map_err(on(path)),
-            Ok(stat) if !stat.is_folder() && !rules.selects(path) => Ok(None),
+            Ok(stat) if !stat.is_folder() && !is_selected(stat) => Ok(None),
             Ok(_) if SafePath::parse(path).is_err() => Err("a manifest does not take its name"),
-            Ok(Stat { kind: Kind::Special, .. }) => Err("it is neither a file, a folder nor a link"),
+            Ok(Stat { kind: Kind::Special, .. }) => Err(SPECIAL),
             Ok(Stat { kind: Kind::Link(to), .. }) if !is_inside(to) => {
                 Err("the link may lead out of the directory")
             }
@@ -153,7 +200,15 @@ impl Listing {
             inside.iter().rev().for_each(|path| self.set(rules, path, None));
         }
         self.skipped.remove(path);
-        let before = self.entries.get(path);
+        let (before, class) = (self.entries.get(path), rules.class(path));
+        if now.is_none() {
+            self.written.remove(path);
+            self.gone_logs.take_if(|gone| gone.len() >= GONE_LOGS_MAX);
+            self.gone_logs
+                .iter_mut()
+                .filter(|_| class == Class::Log)
+                .for_each(|gone| gone.push(path.to_owned()));
+        }
         let seen = match (before, &now) {
             (before, now) if before == now.as_ref() => return,
             // The time of a folder also changes with its excluded files.
@@ -167,10 +222,18 @@ impl Listing {
             (_, Some(_)) => Seen::Changed,
             (_, None) => Seen::Gone,
         };
-        if matches!(rules.class(path), Class::Marker(_)) {
+        let is_new = |is: &Stat| is.kind == Kind::File && before.is_none_or(|was| !was.is_same_file(is));
+        if self.has_looked && now.as_ref().is_some_and(is_new) {
+            self.written.insert(path.to_owned());
+        }
+        if matches!(class, Class::Marker(_)) {
             let count = |stat: Option<&Stat>| usize::from(stat.is_some_and(|stat| !stat.is_folder()));
             self.markers = self.markers + count(now.as_ref()) - count(before);
         }
+        match now.as_ref().filter(|stat| class != Class::Data && !stat.is_folder()) {
+            Some(_) => self.marked.insert(path.to_owned(), class),
+            None => self.marked.remove(path),
+        };
         self.see(path, seen);
         match now {
             Some(now) => self.entries.insert(path.to_owned(), now),
@@ -182,4 +245,14 @@ impl Listing {
         let noted = self.seen.entry(path.to_owned()).or_insert(seen);
         *noted = seen.max(*noted);
     }
+}
+
+/// Returns whether an error leaves one entry out. Other errors end the look, because a marker may name the entry.
+fn is_skipped(error: &io::Error, rules: &Rules) -> bool {
+    error.kind() == ErrorKind::PermissionDenied || rules.is_plain()
+}
+
+/// Returns a path without control characters.
+pub(super) fn shown(path: &str) -> String {
+    if path.contains(char::is_control) { path.escape_debug().to_string() } else { path.to_owned() }
 }

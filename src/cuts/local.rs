@@ -2,7 +2,7 @@
 
 use std::ffi::CString;
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, fchown};
@@ -13,6 +13,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
+use super::ballast;
 use super::host::{At, Disk, Kind, Stat};
 use super::paths::parent;
 use crate::root::layout::beside;
@@ -28,13 +29,19 @@ pub struct LocalDisk {
     private: PathBuf,
     /// User and group of the files that get attributes.
     owner: (Option<u32>, Option<u32>),
+    uses_ballast: bool,
 }
 
 impl LocalDisk {
     /// Describes a directory. Each call opens it anew, so that it may be removed and made again.
     #[must_use]
     pub fn new(directory: &Path, owner: (Option<u32>, Option<u32>)) -> Self {
-        Self { directory: directory.to_owned(), private: beside(directory).join(PRIVATE_FOLDER), owner }
+        Self {
+            directory: directory.to_owned(),
+            private: beside(directory).join(PRIVATE_FOLDER),
+            owner,
+            uses_ballast: false,
+        }
     }
 
     /// Returns the path of the private folder.
@@ -73,7 +80,7 @@ impl LocalDisk {
         let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         match fs::openat(folder, name, flags, Mode::RUSR | Mode::WUSR) {
             // A link or a socket has taken the name.
-            Err(Errno::LOOP | Errno::NXIO) => Err(io::ErrorKind::NotFound.into()),
+            Err(Errno::LOOP | Errno::NXIO) => Err(ErrorKind::NotFound.into()),
             opened => Ok(opened?.into()),
         }
     }
@@ -103,7 +110,7 @@ fn stat_at(folder: impl AsFd, name: &str) -> io::Result<Stat> {
 
 fn regular(file: File) -> io::Result<(File, Stat)> {
     let stat = stat_at(&file, "")?;
-    if stat.kind == Kind::File { Ok((file, stat)) } else { Err(io::ErrorKind::NotFound.into()) }
+    if stat.kind == Kind::File { Ok((file, stat)) } else { Err(ErrorKind::NotFound.into()) }
 }
 
 fn descriptor_path(file: &File) -> PathBuf {
@@ -132,13 +139,30 @@ impl Disk for LocalDisk {
         regular(File::open(descriptor_path(&found))?)
     }
 
+    fn stat_file(&mut self, file: &File) -> io::Result<Stat> {
+        stat_at(file, "")
+    }
+
     fn read(&mut self, file: &File, range: Range<u64>) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; usize::try_from(range.end - range.start).map_err(io::Error::other)?];
         file.read_exact_at(&mut bytes, range.start).map(|()| bytes)
     }
 
     fn append(&mut self, at: At<'_>, bytes: &[u8]) -> io::Result<()> {
-        self.open_with(at, OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE)?.write_all(bytes)
+        let open = |disk: &Self| disk.open_with(at, OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE);
+        let before = self.uses_ballast.then(|| self.stat(at).map_or(0, |stat| stat.bytes));
+        let written = open(self).and_then(|mut file| file.write_all(bytes));
+        let is_full =
+            |error: &io::Error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        match before.filter(|_| written.as_ref().is_err_and(is_full)) {
+            None => written,
+            Some(0) => self.rename(At::Private(&ballast::take(&self.private, bytes)?), at),
+            Some(before) => {
+                let mut file = open(self)?;
+                file.set_len(before).and_then(|()| ballast::release(&self.private, bytes.len()))?;
+                file.write_all(bytes)
+            }
+        }
     }
 
     fn link(&mut self, file: &File, to: At<'_>) -> io::Result<()> {
@@ -191,5 +215,15 @@ impl Disk for LocalDisk {
 
     fn sync(&mut self, at: At<'_>) -> io::Result<()> {
         self.open_with(at, OFlags::RDONLY)?.sync_all()
+    }
+
+    fn fill_ballast(&mut self) {
+        if let Err(error) = ballast::fill(&self.private) {
+            tracing::debug!(%error, "the ballast of the cuts is not full");
+        }
+    }
+
+    fn use_ballast(&mut self, is_used: bool) {
+        self.uses_ballast = is_used;
     }
 }

@@ -165,7 +165,7 @@ fn stamp(path: &str, stat: &Stat) -> u64 {
     u64::from_le_bytes(hasher.finish().0.as_chunks().0[0])
 }
 
-fn replace(disk: &mut impl Disk, path: &str, bytes: &[u8], is_durable: bool) -> io::Result<()> {
+pub(super) fn replace(disk: &mut impl Disk, path: &str, bytes: &[u8], is_durable: bool) -> io::Result<()> {
     make_private(disk, FOLDER)?;
     present(disk.remove(At::Private(NEW)))?;
     disk.append(At::Private(NEW), bytes)?;

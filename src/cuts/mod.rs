@@ -4,15 +4,21 @@
 //! never touches a name of the engine. On each node a `keeper` looks after these names:
 //!
 //! - `listing` follows the directory, `tree` follows the cuts, and `memory` knows which file has which content.
-//! - With the writer lease, `tenure` lets `capture` take a cut, and `commit` replicate it. `hold` keeps a mass deletion
-//!   out of the cut, and `garbage` deletes the segments of former cuts.
-//! - Without the lease, `land` gives the files of the last cut their names in order, and `evict` removes the others.
+//! - With the writer lease, `tenure` lets `capture` take a cut, `logs` add the ends of deleted logs, and `commit`
+//!   replicate it. `wait` confirms it, and `damage` keeps rot out of it.
+//! - `kept` keeps the last cut before a large `loss`, and `deletions` brings it back. `hold` does that job below the
+//!   level of kept cuts. `garbage` deletes the segments of the other former cuts.
+//! - Without the lease, `stage` prepares the files of the last cut, `land` gives them their names in the right `order`,
+//!   and `evict` removes the others. `plan` outlasts a crash meanwhile, and `recovery` the loss of a majority.
 //!
 //! The keeper is one future with blocking calls of the file system (`host`), so the daemon gives it a thread.
 
+mod ballast;
 mod capture;
 mod commit;
 mod control;
+mod damage;
+mod deletions;
 mod evict;
 mod files;
 mod format;
@@ -20,24 +26,34 @@ mod garbage;
 mod hold;
 mod host;
 mod keeper;
+mod kept;
 mod land;
 mod listing;
 mod local;
+mod logs;
+mod loss;
 mod memory;
+mod order;
 mod paths;
+mod plan;
+mod recovery;
 mod rules;
 pub(crate) mod saved;
+mod stage;
 mod stored;
 mod tenure;
 #[cfg(test)]
 mod tests;
 mod tree;
 mod trouble;
+mod wait;
 
 pub use crate::segment::CUTS_FOLDER;
-pub use control::{CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, Runner};
-pub use host::{At, Changes, Disk, Host, Kind, Stat};
+pub use control::{About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Runner};
+pub use host::{At, Changes, Disk, Host, Kind, Source, Stat};
 pub use keeper::{Section, keep};
+pub use listing::Listing;
 pub use local::LocalDisk;
+pub use loss::Loss;
 pub use rules::{Patterns, Rules};
-pub use saved::has_cuts;
+pub use saved::{StoredContent, StoredCut, has_cuts};

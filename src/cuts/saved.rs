@@ -1,10 +1,8 @@
 //! Cuts as other parts of the node see them, without a keeper: backups, the trash, and the watcher of plain files.
 
-#![cfg_attr(not(feature = "backup"), expect(dead_code, reason = "only backups read a whole cut"))]
-
 use std::collections::BTreeSet;
 
-use super::format::{Basis, Content, Head, Record};
+use super::format::{Basis, Head, Record};
 use super::tree::Tree;
 use crate::handles::shard::Shard;
 use crate::host::outline::Shape;
@@ -13,18 +11,22 @@ use crate::types::lookup::SegmentFilter;
 use crate::types::reply::NoAnswer;
 
 /// Cut that was read from its segments.
-pub(crate) struct StoredCut(Tree);
+pub struct StoredCut(Tree);
 
 /// Content of an entry of a cut.
-pub(crate) enum StoredContent {
+pub enum StoredContent {
     /// Paths of the segments that make up a file.
     Pieces(Vec<String>),
+    /// A folder or a link.
     Shape(Shape),
 }
 
 impl StoredCut {
     /// Reads the last cut among the segments with these paths. Returns `None` if there is no head.
-    pub(crate) fn read<'a>(
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn read<'a>(
         paths: impl Iterator<Item = &'a str>,
         read: &dyn Fn(&str) -> Result<Vec<u8>, String>,
     ) -> Result<Option<Self>, String> {
@@ -50,21 +52,17 @@ impl StoredCut {
     }
 
     /// Returns the paths of all segments of the cut.
-    pub(crate) fn segments(&self) -> BTreeSet<String> {
+    #[must_use]
+    pub fn segments(&self) -> BTreeSet<String> {
         self.0.segments()
     }
 
     /// Returns the engine's files, folders and links.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, StoredContent, Attributes)> {
+    pub fn entries(&self) -> impl Iterator<Item = (&str, StoredContent, Attributes)> {
         self.0.entries.iter().map(|(path, entry)| {
             let mode = entry.mode & 0o777;
-            let content = match &entry.content {
-                Content::File { pieces, .. } => {
-                    StoredContent::Pieces(pieces.iter().map(|one| one.path(path)).collect())
-                }
-                Content::Folder => StoredContent::Shape(Shape::Folder(mode)),
-                Content::Link(target) => StoredContent::Shape(Shape::Link(target.clone())),
-            };
+            let pieces = || StoredContent::Pieces(entry.pieces().iter().map(|one| one.path(path)).collect());
+            let content = entry.shape().map_or_else(pieces, StoredContent::Shape);
             (path.as_str(), content, Attributes { mode, modified: entry.modified })
         })
     }
@@ -88,6 +86,7 @@ pub(crate) fn is_head(path: &str) -> bool {
 }
 
 /// Returns whether a hidden segment has bytes of an engine's file. A head, a record and an outline have none.
+#[cfg(feature = "backup")]
 pub(crate) fn is_piece(path: &str) -> bool {
     path.ends_with(['~', '+'])
 }

@@ -1,19 +1,22 @@
 //! Reads the hidden segments of a cut from the shard's store.
 
-use std::io;
+use std::collections::BTreeSet;
+use std::io::{self, Write};
 use std::ops::Range;
 
 use super::control::CutRequest;
 use super::files::{present, reads};
-use super::format::{Entry, Head};
+use super::format::{Basis, Entry, Head, Id, Record};
 use super::host::{At, Disk, Host, Stat};
 use super::keeper::{BREATH, Keeper, TICK};
-use super::trouble::{Trouble, on};
+use super::trouble::{FROM_BACKUP, Trouble, on};
 use crate::cluster::OfferedDirectory;
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::Facts;
+use crate::limits::ENTRY_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::types::error::LocateError;
+use crate::types::lookup::{SegmentFilter, SegmentInfo};
 
 /// Open file of a segment.
 pub(super) struct Stored<D: Disk> {
@@ -54,11 +57,12 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Waits for a segment of a cut, also while later cuts come: a slow replica would otherwise never land one. Returns
-    /// `None` if the segment is lost, and an operator has accepted that.
+    /// `None` if the segment is lost, and an operator has accepted that or the segment `is_optional`.
     pub(super) async fn await_segment(
         &mut self,
         head: Head,
         path: &str,
+        is_optional: bool,
     ) -> Result<Option<Stored<H::Disk>>, Trouble> {
         let (since, mut has_waited) = (self.host.now(), false);
         loop {
@@ -81,8 +85,17 @@ impl<H: Host> Keeper<H> {
             if self.last_head().await? != Some(head) && is_lost {
                 return Err(Trouble::Outdated);
             }
-            self.take_requests();
-            if is_lost && (self.is_asked(CutRequest::Confirm) || self.given_up.contains(path)) {
+            if is_lost && is_optional {
+                return Ok(None);
+            }
+            // A writer takes requests only before it looks.
+            if !self.status.is_writer {
+                self.take_requests();
+            }
+            let is_confirmed =
+                self.control.lock().requests.iter().any(|one| one.request == CutRequest::Confirm);
+            if is_lost && (is_confirmed || self.is_asked(CutRequest::Confirm) || self.given_up.contains(path))
+            {
                 tracing::warn!(shard = %self.shard.id(), path, "the cut lands without this lost file");
                 self.given_up.insert(path.to_owned());
                 return Ok(None);
@@ -99,6 +112,49 @@ impl<H: Host> Keeper<H> {
             self.report(Some(&Trouble::at(path, error, remedy)));
             has_waited = true;
             self.sleep(Nanos(waited.0 / 4).clamp(BREATH, TICK)).await;
+        }
+    }
+
+    /// Reads the records of a cut, the first one first, after `known` if the chain has that. Returns `None` if `open`
+    /// finds no file of a record.
+    pub(super) async fn read_records(
+        &mut self,
+        head: Head,
+        known: Option<Id>,
+        open: impl AsyncFn(&mut Self, &str) -> Result<Option<Stored<H::Disk>>, Trouble>,
+    ) -> Result<Option<Vec<(Id, Record)>>, Trouble> {
+        let (mut records, mut next, mut read) = (Vec::new(), Some(head.record), BTreeSet::new());
+        while let Some(id) = next.filter(|id| known != Some(*id)) {
+            let path = id.record_path();
+            let bad = |why: String| Trouble::at(&path, why, FROM_BACKUP);
+            let Some(stored) = open(self, &path).await? else { return Ok(None) };
+            let (mut bytes, range) = (Vec::new(), 0..stored.stat.bytes.min(ENTRY_BYTES_MAX as u64));
+            self.read_stored(&stored, range, &mut |_, chunk| bytes.write_all(chunk)).await?;
+            let record = Record::decode(&bytes).map_err(bad)?;
+            if !read.insert(id) {
+                return Err(bad("the records form a circle".into()));
+            }
+            next = if let Basis::After(before) = record.basis { Some(before) } else { None };
+            records.push((id, record));
+        }
+        records.reverse();
+        Ok(Some(records))
+    }
+
+    /// Returns the segments of the manifest that a filter and a function select.
+    pub(super) async fn segments(
+        &self,
+        filter: SegmentFilter,
+        is_wanted: &dyn Fn(&SegmentInfo) -> bool,
+    ) -> Result<Vec<SegmentInfo>, Trouble> {
+        let (mut found, mut after) = (Vec::new(), None);
+        loop {
+            let page = self.shard.find(filter.clone(), after).await.map_err(Trouble::of_shard)?;
+            found.extend(page.segments.into_iter().filter(is_wanted));
+            after = page.next;
+            if after.is_none() {
+                return Ok(found);
+            }
         }
     }
 

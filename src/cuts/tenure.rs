@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::capture::{CAPTURED, Captured};
+use super::capture::{CAPTURED, Captured, ends};
 use super::control::CutRequest;
 use super::files::empty_private;
 use super::format::Id;
-use super::garbage::Garbage;
-use super::host::Host;
+use super::host::{At, Disk, Host};
 use super::keeper::{Keeper, RETRY, TICK};
-use super::listing::UNREADABLE;
+use super::listing::{UNREADABLE, shown};
+use super::logs::EndedLogs;
 use super::rules::Class;
-use super::trouble::{EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
+use super::trouble::{CLUSTER, EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
 use crate::broken::{self, Broken};
 use crate::cluster::LeaseId;
+use crate::host::outline::Outline;
 use crate::ids::Nanos;
 use crate::node::state::section::HandOverDelay;
 use crate::problems::{Problem, ProblemKind};
@@ -35,10 +36,13 @@ pub(super) struct Tenure {
     hand_over: HandOverDelay,
     last_id: Id,
     pub(super) captured: BTreeMap<String, Captured>,
-    /// Inode of each appended file, and the checksum of its ends, as of the last cut.
-    pub(super) appended: BTreeMap<String, (u64, u32)>,
+    /// Files that the next cut copies, because a wait needs them and the engine still writes to them.
+    pub(super) copied: BTreeSet<String>,
     pub(super) unreadable: BTreeSet<String>,
-    pub(super) garbage: BTreeSet<Garbage>,
+    /// Deleted folders and links that no segment tells the trash about yet.
+    pub(super) gone: Outline,
+    /// Last time at which the disks had room, or garbage that makes some.
+    pub(super) full_since: Nanos,
     /// Hidden files that no replica can use. They may be registered.
     pub(super) useless: BTreeSet<String>,
     /// Times of the last change in the directory, and of the last cut that has left no data out.
@@ -84,6 +88,7 @@ impl<H: Host> Keeper<H> {
             }
         }
         (self.status.is_writer, self.control.lock().permit) = (false, None);
+        (self.logs, self.kept) = Default::default();
         tracing::info!(shard = %self.shard.id(), epoch, "this node makes no more cuts");
         self.starting = self.released.is_none().then_some(tenure.hand_over);
         self.left_out.clear();
@@ -93,7 +98,7 @@ impl<H: Host> Keeper<H> {
     async fn take_over(&mut self, epoch: u64) -> Result<Option<Tenure>, Trouble> {
         let hand_over = self.shard.delay_hand_over();
 
-        let Some((patterns, _)) = self.section.clone() else { return Ok(None) };
+        let Some(patterns) = self.section_patterns() else { return Ok(None) };
         if hand_over.is_asked() && self.released == Some(epoch) {
             return Ok(None);
         }
@@ -105,13 +110,7 @@ impl<H: Host> Keeper<H> {
         self.follow(&patterns)?;
 
         self.sweep(false).await?;
-        let (now, writer) = (
-            self.host.now(),
-            self.memory
-                .position
-                .writer
-                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag())),
-        );
+        let (now, writer) = (self.host.now(), self.new_writer());
         let mut tenure = Tenure {
             epoch,
             held_at: now,
@@ -119,9 +118,10 @@ impl<H: Host> Keeper<H> {
             hand_over,
             last_id: Id { writer, serial: self.host.random() >> 1 },
             captured: BTreeMap::new(),
-            appended: BTreeMap::new(),
+            copied: BTreeSet::new(),
             unreadable: BTreeSet::new(),
-            garbage: BTreeSet::new(),
+            gone: Outline::default(),
+            full_since: now,
             useless: BTreeSet::new(),
             changed_at: now,
             whole_at: now,
@@ -129,12 +129,43 @@ impl<H: Host> Keeper<H> {
             was_bare: false,
             is_confirmed: false,
         };
+        self.take_logs_over()?;
         self.take_stock(&mut tenure).await?;
         if self.shard.writer() != Some(epoch) || self.last_head().await? != self.tree.head {
             return Err(Trouble::Outdated);
         }
         self.store_position(Some(writer))?;
         Ok(Some(tenure))
+    }
+
+    /// Opens the logs, and notes the appended files that are those of the last cut, so that only new bytes are sent.
+    fn take_logs_over(&mut self) -> Result<(), Trouble> {
+        if self.memory.position.writer.is_none()
+            || self.tree.head.map(|head| head.record.writer) != self.memory.position.writer
+        {
+            (self.appended, self.ended_logs) = (BTreeMap::new(), EndedLogs::default());
+        }
+        self.look()?;
+        self.logs.clear();
+        self.open_logs(self.listing.marked.keys().rev().cloned().collect());
+        // The engine may have gone on while this node made no cuts.
+        let has_gone_on = self
+            .differing
+            .iter()
+            .any(|path| self.rules.class(path) == Class::Log && !self.logs.contains_key(path));
+        self.listing.gone_logs = (!has_gone_on).then(Vec::new);
+        let is_appended = |path: &&String| self.rules.is_appended(path) && !self.differing.contains(*path);
+        for path in self.listing.marked.keys().filter(is_appended) {
+            let disk = self.host.disk();
+            let opened = disk
+                .open(At::Directory(path))
+                .ok()
+                .filter(|(_, stat)| stat.is_same_file(&self.listing.entries[path]));
+            let noted =
+                opened.and_then(|(file, stat)| Some((stat.inode, ends(disk, &file, stat.bytes).ok()?)));
+            self.appended.extend(noted.map(|noted| (path.clone(), noted)));
+        }
+        Ok(())
     }
 
     /// Checks the lease while a cut is on its way. The cut outlasts a lapse: on an overloaded host, a large one would
@@ -168,20 +199,27 @@ impl<H: Host> Keeper<H> {
         if self.has_losses {
             self.take_stock(tenure).await?;
         }
-        self.take_requests();
-        if self.is_asked(CutRequest::Discard) || self.host.now() >= self.verify_at {
+        if let Some(patterns) = self.section_patterns().filter(|patterns| patterns != self.rules.patterns()) {
+            self.follow(&patterns)?;
             tenure.captured.clear();
-            self.look()?;
-            match self.tree.head.filter(|_| self.is_asked(CutRequest::Discard)) {
-                Some(_) if tenure.was_bare || self.is_bare() => return self.land_anew(),
-                Some(head) => self.bring_back(head, false).await?,
-                None => self.verify(false).await?,
-            }
         }
-        tenure.is_confirmed = self.is_asked(CutRequest::Confirm);
+        self.take_requests();
+        if is_last {
+            self.doubt_commits();
+        }
+        if self.is_asked(CutRequest::List) {
+            let read = self.read_kept().await.map(|()| None).map_err(|trouble| trouble.to_string());
+            self.answer(|request| request == CutRequest::List, &read);
+        }
+        let decided = Box::pin(self.decide(tenure)).await?;
         let cut = self.cut(tenure, is_last || !self.requests.is_empty()).await;
+        self.note_refusal(matches!(&cut, Err(Trouble::Failed { remedy, .. }) if *remedy != CLUSTER));
         self.report_left_out(tenure);
-        let is_whole = cut.is_ok() && self.first_unreadable(tenure).is_none();
+        let is_whole = matches!(cut, Ok(None));
+        let cut = match cut {
+            Ok(lack) => self.answer_after_cut(tenure, lack, decided).await,
+            Err(trouble) => Err(trouble),
+        };
         if is_last
             && tenure.hand_over.is_asked()
             && (is_whole || self.is_bare() || (self.listing.is_whole && self.listing.markers == 0))
@@ -195,17 +233,24 @@ impl<H: Host> Keeper<H> {
         cut.and(self.collect(tenure).await)
     }
 
-    /// Makes a cut if one is due, and answers the requests.
-    async fn cut(&mut self, tenure: &mut Tenure, is_asked: bool) -> Result<(), Trouble> {
+    /// Makes a cut if one is due. Returns what the last cut lacks of the directory.
+    async fn cut(&mut self, tenure: &mut Tenure, is_asked: bool) -> Result<Option<String>, Trouble> {
         let changes = self.look()?;
         self.forget_captured(tenure, changes, false)?;
+        self.trust_logs();
+        self.open_listed_logs();
+        if !tenure.is_confirmed {
+            Box::pin(self.judge_doubtful()).await?;
+        }
+        let mut changing = None;
         let (mut has_any, mut has_commit, mut has_log, now) =
             (self.tree.is_broken, false, false, self.host.now());
         for path in self.differing.iter().chain(self.tree.held.keys()) {
             let (stat, class) = (self.listing.entries.get(path), self.rules.class(path));
-            has_any |= stat.is_some() || !self.tree.held.contains_key(path) || tenure.is_confirmed;
+            has_any |=
+                stat.is_some() || !self.tree.held.contains_key(path) || tenure.is_confirmed || self.has_level;
             let has_grown =
-                |inode| class == Class::Log && tenure.appended.get(path).is_some_and(|was| was.0 == inode);
+                |inode| class == Class::Log && self.appended.get(path).is_some_and(|was| was.0 == inode);
             match stat.filter(|_| class != Class::Data) {
                 Some(stat) if has_grown(stat.inode) => has_log = true,
                 Some(_) => has_commit = true,
@@ -221,20 +266,31 @@ impl<H: Host> Keeper<H> {
             tenure.unreadable.clear();
             tenure.captured.clear();
             self.remove_captures()?;
+        } else if is_asked {
+            changing = Box::pin(self.make_whole_cut(tenure, has_commit)).await?;
         } else if takes_data || has_log {
             self.make_cut(tenure, takes_data, has_commit).await?;
         }
-        if is_asked {
-            if let Some(path) = self.first_unreadable(tenure) {
-                let refusal = Err(format!("the cut lacks {path:?}: {UNREADABLE}"));
-                self.answer(|request| request == CutRequest::Wait, &refusal);
-            }
-            self.answer(|_| true, &Ok(self.status.landed));
-        }
-        Ok(())
+        let changing =
+            changing.map(|path| format!("the cut lacks {path:?}: it changes faster than the node reads it"));
+        Ok(self.first_left_out(&tenure.unreadable).or(changing))
     }
 
-    async fn make_cut(
+    /// Makes a cut. One that deletes files may use the ballast, because it frees their space.
+    pub(super) async fn make_cut(
+        &mut self,
+        tenure: &mut Tenure,
+        takes_data: bool,
+        has_commit: bool,
+    ) -> Result<(), Trouble> {
+        let deletes = self.differing.iter().any(|path| !self.listing.entries.contains_key(path));
+        self.host.disk().use_ballast(deletes && takes_data);
+        let made = self.capture_and_commit(tenure, takes_data, has_commit).await;
+        self.host.disk().use_ballast(false);
+        made
+    }
+
+    async fn capture_and_commit(
         &mut self,
         tenure: &mut Tenure,
         takes_data: bool,
@@ -258,7 +314,8 @@ impl<H: Host> Keeper<H> {
         let has_steps = !deletions.is_empty() || !tenure.captured.is_empty() || self.tree.is_broken;
         if has_steps {
             self.store_position(Some(tenure.last_id.writer))?;
-            Box::pin(self.commit(tenure, deletions)).await?;
+            let ends = if has_data { self.capture_ends(tenure) } else { BTreeMap::new() };
+            Box::pin(self.commit(tenure, deletions, ends)).await?;
             self.store_position(Some(tenure.last_id.writer))?;
         }
         if has_data {
@@ -290,17 +347,11 @@ impl<H: Host> Keeper<H> {
         }
     }
 
-    fn first_unreadable<'a>(&'a self, tenure: &'a Tenure) -> Option<&'a String> {
-        let skipped = self.listing.skipped.iter().find(|(_, why)| **why == UNREADABLE);
-        tenure.unreadable.first().or(skipped.map(|(path, _)| path))
-    }
-
     fn report_left_out(&self, tenure: &Tenure) {
         let unreadable = tenure.unreadable.iter().map(|path| (path, &UNREADABLE));
         let skipped = self.listing.skipped.iter().chain(unreadable).map(|(path, why)| {
-            let path =
-                if path.contains(char::is_control) { path.escape_debug().to_string() } else { path.clone() };
-            Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE).at_path(path)
+            Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE)
+                .at_path(shown(path))
         });
         let held = self.tree.held.keys().next().map(|first| {
             let count = self.tree.held.len();

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::capture::{MERGED_BYTES_MAX, MERGED_PIECES, merge};
 use super::control::CutSummary;
-use super::format::{Basis, Content, Entry, Head, Id, Piece, Record, Step};
-use super::rules::Patterns;
+use super::format::{Basis, Content, Entry, Head, Id, Keeping, Piece, Record, Step};
+use super::loss::{Former, Formers, Loss, RECENT};
+use super::rules::{Patterns, Rules};
 use super::tree::Tree;
-use crate::ids::NodeId;
+use crate::ids::{Nanos, NodeId};
 use crate::manifest::SafePath;
 use crate::segment::{CUTS_FOLDER, PRIVATE_FOLDER, is_cut_file, is_inside_link};
 use crate::wire::encode_value;
@@ -73,6 +74,10 @@ fn a_head_has_one_name_and_the_names_sort_by_the_numbers() {
         let mut path = one.path();
         assert_eq!(Head::parse(&path), Some(one), "seed {seed}");
         assert!(SafePath::parse(&path).is_ok() && is_cut_file(&path), "seed {seed}");
+        let keeping = Keeping::ALL[chance.below(3)];
+        let kept = keeping.path(one, other.record);
+        assert_eq!((Keeping::parse(&kept), Head::parse(&kept)), (Some((keeping, one)), None), "seed {seed}");
+        assert!(SafePath::parse(&kept).is_ok() && Keeping::parse(&path).is_none(), "seed {seed}");
         assert!(one.summary.number >= other.summary.number || path < other.path(), "seed {seed}");
         path.insert(chance.below(path.len() + 1), ['0', '+', '-', 'A'][chance.below(4)]);
         assert_ne!(Head::parse(&path), Some(one), "seed {seed}: {path}");
@@ -169,7 +174,7 @@ fn a_tree_that_skips_cuts_equals_that_of_the_writer_and_chains_stay_short() {
             patterns.markers.extend((chance.below(150) == 0).then(|| "marker".to_owned()));
             let steps = BTreeMap::from_iter((0..chance.below(6)).map(|_| chance.step()));
             model.extend(steps.clone());
-            let records = writer.next(&patterns, steps, &mut || chance.id());
+            let records = writer.next(&patterns, steps, Default::default(), &mut || chance.id());
             let head = chance.head(records.last().unwrap().0);
             stored.extend(records);
             follow(&mut writer, head, &stored, seed);
@@ -264,4 +269,100 @@ fn no_chain_of_accepted_links_leaves_the_tree() {
         upwards > 500 && leaving > 500,
         "{upwards} accepted links lead upwards, and {leaving} drawn ones out"
     );
+}
+
+#[test]
+fn markers_land_by_their_numbers_and_after_data_and_logs() {
+    let owned = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
+    let rules =
+        Rules::new(Patterns { markers: owned(&["m/*"]), appended: owned(&["*.wal"]), ..Patterns::default() })
+            .unwrap();
+    let series: [&[&str]; 5] = [
+        &["z", "9.wal", "10.wal", "m/9", "m/10"],
+        &[
+            "m/01.json",
+            "m/01.crc",
+            "m/01.checkpoint.parquet",
+            "m/02.json",
+            "m/01.02.compacted.json",
+            "m/03.json",
+        ],
+        &["m/18446744073709551614.manifest", "m/18446744073709551613.manifest"],
+        &["m/000000010000000000000009", "m/00000001000000000000000A", "m/000000010000000000000010"],
+        &["m/segments_z", "m/segments_10"],
+    ];
+    for paths in series {
+        assert!(paths.is_sorted_by_key(|path| rules.order(path)), "{paths:?}");
+    }
+}
+
+#[test]
+fn the_loss_of_each_recent_cut_is_that_of_its_own_files() {
+    let mut chosen = 0;
+    for seed in 0..30 {
+        let (mut chance, mut formers, mut now) = (Chance(seed), Formers::default(), Nanos(0));
+        let mut cuts = vec![BTreeMap::from_iter((0..60).map(|file| (format!("0-{file}"), 1000)))];
+        for number in 1..150 {
+            now = now.plus(Nanos(chance.below(RECENT.0 as usize / 10) as u64));
+            let last = cuts.last().unwrap().clone();
+            let lost = Vec::from_iter(
+                last.iter().filter(|_| chance.below(40) == 0).map(|(path, bytes)| (path.as_str(), *bytes)),
+            );
+            let new = Vec::from_iter((0..chance.below(4)).map(|file| format!("{number}-{file}")));
+            let mut next = last.clone();
+            lost.iter().for_each(|(path, _)| _ = next.remove(*path));
+            next.extend(new.iter().map(|path| (path.clone(), chance.below(2000) as u64)));
+            let mut head = chance.head(Id::default());
+            head.summary.number = number - 1;
+            let former = Former {
+                head,
+                bytes: Loss::of(last.values().copied()).bytes,
+                loss: Loss::default(),
+                ended: now,
+            };
+            let after = (!lost.is_empty()).then(|| formers.after(former, &lost));
+            for one in after.iter().flatten() {
+                let own = cuts[one.head.summary.number as usize]
+                    .iter()
+                    .filter(|(path, _)| !next.contains_key(*path));
+                assert_eq!(one.loss, Loss::of(own.map(|(_, bytes)| *bytes)), "seed {seed}, cut {number}");
+            }
+            for one in Formers::chosen(after.as_deref().unwrap_or_default()) {
+                assert!(one.loss.bytes * 10 >= one.bytes && one.loss.files > 1, "seed {seed}");
+                chosen += 1;
+            }
+            formers.note((number, now), after, new);
+            cuts.push(next);
+        }
+    }
+    assert!(chosen > 500, "{chosen} cuts were chosen");
+}
+
+#[test]
+fn a_reader_of_records_knows_the_end_of_a_log_only_from_a_pair_of_steps() {
+    for seed in 0..200 {
+        let (mut chance, mut tree, patterns) = (Chance(seed), Tree::default(), Patterns::default());
+        let mut log = || {
+            let content = Content::File { lineage: chance.id(), pieces: vec![chance.piece()] };
+            Some(Entry { content, mode: 0, modified: 0, is_held: false })
+        };
+        let (partial, whole, earlier) = (log(), log(), log());
+        let steps =
+            |entry: &Option<Entry>| BTreeMap::from(["a", "b"].map(|path| (path.to_owned(), entry.clone())));
+        let mut records = tree.next(&patterns, steps(&partial), Default::default(), &mut || chance.id());
+        tree.advance(chance.head(records[0].0), records.clone());
+        tree.is_broken = seed % 2 == 0;
+        let ends = vec![("a".to_owned(), whole.clone()), ("b".to_owned(), None)];
+        records.extend(tree.next(
+            &patterns,
+            steps(&None),
+            (vec![("c".to_owned(), earlier.clone())], ends),
+            &mut || chance.id(),
+        ));
+        let mut replica = Tree::default();
+        replica.advance(chance.head(records[1].0), records);
+        let ended = Vec::from_iter(replica.ended.into_values());
+        assert_eq!(ended, [whole, None, earlier][..if tree.is_broken { 3 } else { 2 }], "seed {seed}");
+        assert!(replica.entries.is_empty() && replica.bytes == 0, "seed {seed}");
+    }
 }

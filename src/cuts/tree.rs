@@ -12,7 +12,7 @@ const RECORD_STEPS: usize = 16;
 /// Steps that a chain may have in any case.
 const STEPS_FREE: usize = 1024;
 
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Tree {
     pub(super) head: Option<Head>,
     pub(super) patterns: Patterns,
@@ -20,6 +20,8 @@ pub(super) struct Tree {
     /// Entries whose deletion is held, with their sizes.
     pub(super) held: Arc<BTreeMap<String, u64>>,
     pub(super) bytes: u128,
+    /// Paths that the records have deleted since this was last cleared. A log has its last entry, if that is whole.
+    pub(super) ended: BTreeMap<String, Option<Entry>>,
     /// Records of the cut, the first one first.
     pub(super) chain: Vec<Id>,
     steps: usize,
@@ -37,7 +39,15 @@ impl Tree {
             }
             self.chain.push(id);
             self.steps += RECORD_STEPS + steps.len();
+            let mut previous = None;
             for (path, entry) in steps {
+                if entry.is_some() {
+                    self.ended.remove(&path);
+                } else {
+                    let last = self.entries.get(&path).filter(|_| previous.as_ref() == Some(&path));
+                    self.ended.entry(path.clone()).or_insert(last.cloned());
+                }
+                previous = Some(path.clone());
                 if before.remove(&path) != entry || entry.is_none() {
                     changed.push(path.clone());
                 }
@@ -66,22 +76,36 @@ impl Tree {
     }
 
     /// Returns the records of the next cut. They begin a new chain if the present one has twice the needed length.
+    ///
+    /// `ends` has the logs that the cut deletes, with their last entries. A new chain also repeats the `earlier` ones.
     pub(super) fn next(
         &self,
         patterns: &Patterns,
         mut steps: BTreeMap<String, Option<Entry>>,
+        (earlier, ends): (Vec<Step>, Vec<Step>),
         next: &mut dyn FnMut() -> Id,
     ) -> Vec<(Id, Record)> {
         let goes_on =
             !self.is_broken && self.patterns == *patterns && self.steps < 2 * self.entries.len() + STEPS_FREE;
+        let both = |(path, entry): Step| {
+            entry.map(|last| (path.clone(), Some(last))).into_iter().chain([(path, None)])
+        };
         if let Some(last) = self.chain.last().filter(|_| goes_on) {
-            return Record::chain(Basis::After(*last), steps.into_iter().collect(), next);
+            return Record::chain(
+                Basis::After(*last),
+                ends.into_iter().flat_map(both).chain(steps).collect(),
+                next,
+            );
         }
         for (path, entry) in &self.entries {
             steps.entry(path.clone()).or_insert_with(|| Some(entry.clone()));
         }
-        let all: Vec<Step> = steps.into_iter().filter(|(_, entry)| entry.is_some()).collect();
-        Record::chain(Basis::Empty(patterns.clone()), all, next)
+        let all = earlier
+            .into_iter()
+            .chain(ends)
+            .flat_map(both)
+            .chain(steps.into_iter().filter(|step| step.1.is_some()));
+        Record::chain(Basis::Empty(patterns.clone()), all.collect(), next)
     }
 
     /// Returns the paths of all segments of the cut.

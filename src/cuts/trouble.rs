@@ -1,6 +1,7 @@
 //! Reasons why a keeper cannot go on, with the problems that tell an operator.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
+use std::io::{self, ErrorKind};
 
 use crate::problems::{Problem, ProblemKind};
 
@@ -12,6 +13,8 @@ pub(super) const RESTORE: &str = "mount the disk if it is missing; on this node,
 /// Remedy for a marker that is not complete.
 pub(super) const IN_PLACE: &str = "let the engine write it under an excluded name, and rename it; remove a marker that \
     a power cut has emptied; `ringway deletions confirm --shard N` accepts it";
+/// Remedy for a cut that cannot be read.
+pub(super) const FROM_BACKUP: &str = "restore the shard from a backup";
 /// Remedy for a call that the shard does not answer.
 pub(super) const CLUSTER: &str = "the node tries again; `ringway cluster` shows the members that are down";
 
@@ -38,20 +41,35 @@ impl Trouble {
 
     /// Returns the problem for a node that makes cuts, or for one that lands them.
     pub(super) fn problem(&self, is_writer: bool) -> Option<Problem> {
-        let Self::Failed { path, why, remedy } = self else { return None };
+        let Self::Failed { remedy, .. } = self else { return None };
         let (kind, what) = match is_writer {
             true => (ProblemKind::NotRegistered, "the directory gives no cut"),
             false => (ProblemKind::CutNotLanded, "the directory does not follow the cuts"),
         };
         // The path is no key of the problem: attempts that fail at ever new files are one problem, which lasts.
-        let at = path.as_ref().map(|path| format!("{path:?}: ")).unwrap_or_default();
-        Some(Problem::new(kind, format!("{what}: {at}{why}"), *remedy))
+        Some(Problem::new(kind, format!("{what}: {self}"), *remedy))
+    }
+}
+
+impl Display for Trouble {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Outdated => f.write_str("the shard has another cut now"),
+            Self::Failed { path: Some(path), why, .. } => write!(f, "{path:?}: {why}"),
+            Self::Failed { why, .. } => f.write_str(why),
+        }
     }
 }
 
 /// Returns a function that blames a failed call of the file system on a path.
-pub(super) fn on(path: &str) -> impl Fn(std::io::Error) -> Trouble {
+pub(super) fn on(path: &str) -> impl Fn(io::Error) -> Trouble {
     move |error| {
-        Trouble::at(path, error, "check the disk, and the rights of the node's user; the node tries again")
+        let remedy = match error.kind() == ErrorKind::CrossesDevices {
+            true => {
+                "put mounts, subvolumes and project quotas on the folder above the directory, and none below it"
+            }
+            false => "check the disk, and the rights of the node's user; the node tries again",
+        };
+        Trouble::at(path, error, remedy)
     }
 }

@@ -54,6 +54,8 @@ pub struct Builder {
     sections: Vec<ShardId>,
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
+    /// Shards in which the node does that in any case.
+    formerly_watched: Vec<ShardId>,
     may_have_engine: bool,
     owners: FileOwners,
     trash: Option<TrashRules>,
@@ -97,6 +99,7 @@ impl Default for Builder {
             sections: Vec::new(),
             own_data: None,
             removes_deleted: false,
+            formerly_watched: Vec::new(),
             may_have_engine: true,
             owners: FileOwners::default(),
             trash: None,
@@ -271,6 +274,14 @@ impl Builder {
         Self { sections: shards.into_iter().collect(), ..self }
     }
 
+    /// Names the shards whose directories this node has watched and no longer watches. No engine here removes the files
+    /// that it has registered there, so the node does when they are deleted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn formerly_watched(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
+        Self { formerly_watched: shards.into_iter().collect(), ..self }
+    }
+
     /// Lets the engine take part in the comparison of replicas, once a minute for each shard: it tells the others about
     /// its own data, and repairs what differs.
     #[must_use]
@@ -398,6 +409,7 @@ impl Builder {
             scrub_period: self.scrub_period,
             own_data: self.own_data.clone(),
             removes_deleted: self.removes_deleted,
+            formerly_watched: self.formerly_watched.clone(),
             may_have_engine: self.may_have_engine,
             owners: self.owners.clone(),
             duties: Arc::clone(&duties),

@@ -15,7 +15,6 @@ mod join_token;
 mod log;
 mod replica_data;
 mod token;
-mod trash;
 mod versioned;
 
 pub use crate::auth::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
@@ -73,6 +72,7 @@ pub use crate::shard::{
 };
 pub use crate::stats::Sent;
 pub use crate::tail::{ParsePlaceError, TailPlace};
+pub use crate::trash::{TrashSelection, TrashSource};
 pub use crate::types::access::{Access, AccessStatus, PlainConnection};
 pub use crate::types::batch::Batch;
 pub use crate::types::change::{
@@ -133,7 +133,6 @@ pub use join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};
 pub use log::{Log, LogReader};
 pub use replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
 pub use token::{TokenError, TokenRight, admin_token, limited_token, same_token, token_right};
-pub use trash::{TrashSelection, TrashSource};
 pub use versioned::{VERSION_LABEL, VersionedUpdate};
 // Public in the first release without being meant for embedders.
 #[doc(hidden)]

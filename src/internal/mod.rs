@@ -6,7 +6,7 @@
 mod sim;
 
 pub use crate::cluster::{OfferedDirectory, WriterOffer};
-pub use crate::copy::walk::{walk_folders, walk_readable};
+pub use crate::copy::walk::walk_readable;
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
@@ -21,7 +21,8 @@ pub use crate::root::identity::check_root;
 pub use crate::root::layout::ELSEWHERE;
 pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::tail::is_log_file;
-pub use crate::uring::{ProcessGroup, ignore_terminal_stops, raise_open_files, sync_together};
+pub use crate::trash::{restore_folders, watchers};
+pub use crate::uring::{ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together};
 #[cfg(feature = "sim")]
 pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 

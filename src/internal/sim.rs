@@ -112,6 +112,7 @@ impl Opening {
             scrub_period: Some(SCRUB_PERIOD),
             own_data: None,
             removes_deleted: false,
+            formerly_watched: Vec::new(),
             may_have_engine: true,
             owners: FileOwners::default(),
             duties: Arc::clone(&self.duties),

@@ -21,7 +21,7 @@ use super::file::reader::{ReadError, open_past_cache};
 use super::file::stat::Folders;
 use super::inventory::record::{Change, Ownership, Record};
 use super::landing::land::Landed;
-use super::path::RelativePath;
+use super::path::{RelativePath, is_cut_file};
 use super::private_names::SegmentVersion;
 use super::staging::error::{BeginError, WriteError};
 use super::staging::handle::Landing;
@@ -265,7 +265,10 @@ impl Inner {
         }
         drop(file);
         self.unlink_staged(version).await?;
-        if !source.may_link || !self.may_be_one_file(want, source).await {
+        // An engine may get such a file, and write to it.
+        let is_engines =
+            source.has_attributes || is_cut_file(source.path.as_str()) || is_cut_file(want.path.as_str());
+        if !source.may_link || is_engines || !self.may_be_one_file(want, source).await {
             return Ok(None);
         }
         let folder = source.folder().await.map_err(failed(Doing::Open, &source.path))?;

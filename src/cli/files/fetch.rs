@@ -73,22 +73,29 @@ impl Write for Target<'_> {
     }
 }
 
-/// Writes the content from the requested offset on. No byte is written before its chunk was verified.
 fn fetch(args: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
-    let endpoint = write_client(&args.node)?;
-    let shard = args.shard.id;
-    let body = ChunksBody { shard, path: args.path.clone() };
+    fetch_segment(&write_client(&args.node)?, (args.shard.id, &args.path), args.from, out)
+}
+
+/// Writes the content of a segment from an offset on. No byte is written before its chunk was verified.
+pub(super) fn fetch_segment(
+    endpoint: &Endpoint,
+    (shard, path): (u32, &str),
+    from: u64,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let body = ChunksBody { shard, path: path.to_owned() };
     let report: ChunksReport = again(|| endpoint.post("/v1/chunks", &body))?;
     let chunks = read(&report).ok_or_else(|| damaged("the list of chunks"))?;
-    if args.from > chunks.bytes() {
-        let why = format!("{} has {} bytes, and not {}", args.path, chunks.bytes(), args.from);
+    if from > chunks.bytes() {
+        let why = format!("{path} has {} bytes, and not {from}", chunks.bytes());
         return Err(Failure::new(Exit::Usage, why));
     }
     let size = SegmentChunks::CHUNK_BYTES as u64;
-    let first = u32::try_from(args.from / size).unwrap_or(u32::MAX);
-    let mut skipped = usize::try_from(args.from % size).expect("less than a chunk");
+    let first = u32::try_from(from / size).unwrap_or(u32::MAX);
+    let mut skipped = usize::try_from(from % size).expect("less than a chunk");
     for chunk in first..chunks.count() {
-        let content = chunk_of(&endpoint, &chunks, (shard, chunk))?;
+        let content = chunk_of(endpoint, &chunks, (shard, chunk))?;
         let written = out.write_all(&content[skipped..]);
         written.map_err(Failure::failed)?;
         skipped = 0;

@@ -5,6 +5,7 @@ pub(super) mod cuts;
 pub(super) mod deletions;
 pub(super) mod fetch;
 pub(super) mod follow;
+mod kept_cut;
 pub(super) mod repair;
 pub(super) mod runner;
 pub(super) mod segments;

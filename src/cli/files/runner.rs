@@ -167,7 +167,7 @@ impl Runner<'_> {
     /// Waits for the cut of an engine that has ended. The command does not succeed without that cut.
     fn last_cut(&mut self, status: ExitStatus) -> Result<ExitStatus, Failure> {
         self.say(format!("the engine has ended ({status}); waiting for the last cut"));
-        let cut = cuts::wait(&self.args.of);
+        let cut = cuts::wait(&self.args.of, &[]);
         match cut.map_err(|failure| failure.at("the engine's last commits may be on this node only")) {
             Ok(_) => {}
             Err(failure) if status.success() => return Err(failure),

@@ -1,13 +1,15 @@
 //! `ringway config`: writes the secret and the configurations of a new cluster, or checks one configuration.
 
 use std::collections::BTreeSet;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::net::IpAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use ringway::engine::{Problem, new_cluster_id};
+use ringway::internal::project_of;
 use serde::Serialize;
 
 use super::start;
@@ -166,6 +168,27 @@ fn check_root(loaded: &daemon::Loaded) -> Result<(), Failure> {
     }
 }
 
+/// Checks that files can be linked and renamed between a shard's directory and `.ringway` beside it. The start reports
+/// a directory that cannot be opened.
+fn check_directory(directory: &Path) -> Result<(), String> {
+    let open =
+        |path: &Path| File::open(path).and_then(|folder| Ok((folder.metadata()?.dev(), project_of(&folder))));
+    let above = || open(directory.parent().unwrap_or(directory));
+    let (Ok(own), Ok(private)) =
+        (open(directory), open(&directory.with_file_name(".ringway")).or_else(|_| above()))
+    else {
+        return Ok(());
+    };
+    let cause = match own == private {
+        true => return Ok(()),
+        false if own.0 != private.0 => "it is a mount point or a btrfs subvolume",
+        false => "it has another project quota than the folder above it",
+    };
+    Err(format!(
+        "{cause}, so no file can move between it and `.ringway` beside it; name a folder inside of it"
+    ))
+}
+
 /// Checks that a node could start with the configuration, and that peers would accept its certificate.
 pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
@@ -176,6 +199,9 @@ pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let levels = loaded.changeable.log.as_deref().unwrap_or_default();
     log::targets_of("log", levels).map_err(|why| Failure::new(Exit::Config, why).at(config.display()))?;
     check_root(&loaded)?;
+    for directory in loaded.node.segments.values() {
+        check_directory(directory).map_err(|why| Failure::new(Exit::Config, why).at(directory.display()))?;
+    }
     let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
     let problems =
         loaded.changeable.tls_unused.into_iter().chain(tls.and_then(|tls| tls.problem())).collect();

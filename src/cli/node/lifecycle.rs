@@ -176,6 +176,7 @@ fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
     let builder = builder.trash(loaded.trash.clone());
     let builder = builder.pin_shards(loaded.register.iter().map(|watched| ShardId(watched.shard)));
     let builder = builder.cut_shards(loaded.cuts.iter().map(|(shard, _)| ShardId(*shard)));
+    let builder = builder.formerly_watched(watch::former_shards(&loaded.node, &loaded.register));
     let builder =
         if loaded.register.is_empty() && loaded.cuts.is_empty() { builder.without_engine() } else { builder };
     let builder = match &read.previous {

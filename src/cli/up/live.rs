@@ -84,8 +84,10 @@ pub(super) fn first_cut(plan: &Plan) -> Result<JoinHandle<Option<u64>>, Failure>
         report.status.ready && report.cuts.iter().all(|cuts| cuts.last.or(cuts.uncut_age_millis).is_none())
     };
     let wait = move || loop {
-        match node.post("/v1/cuts/wait", &WaitBody { shard: 0, timeout_millis: CUT_MILLIS }) {
-            Ok(WaitReport { cut }) => return cut,
+        match node
+            .post("/v1/cuts/wait", &WaitBody { shard: 0, timeout_millis: CUT_MILLIS, paths: Vec::new() })
+        {
+            Ok(WaitReport { cut, .. }) => return cut,
             Err(error) if error.is_conflict() && node.get("/v1/status").is_ok_and(is_empty) => {
                 return None;
             }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangeReport;
 use crate::daemon::http::Refusal;
+use crate::daemon::watch;
 
 /// Request to change a duty or a lease.
 #[derive(Serialize, Deserialize, Debug)]
@@ -101,6 +102,12 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
     match args {
         DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
             let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
+            // A drained node gives its leases up, without which it may register nothing.
+            if (node, drained) == (engine.config().node.0, Some(true))
+                && let Err(why) = watch::register_closed_files(watch::LEAVING_TIME)
+            {
+                tracing::warn!("the node is drained, although {why}");
+            }
             let changes = [
                 duty.transpose()?.map(PlanChange::Duty),
                 priority.map(PlanChange::Priority),

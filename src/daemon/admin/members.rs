@@ -7,6 +7,7 @@ use ringway::ids::{GroupId, Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Empty, Refusal, json, parse};
+use crate::daemon::watch;
 
 /// Request to wait until every file of the node has a good copy elsewhere.
 #[derive(Serialize, Deserialize, Debug)]
@@ -33,6 +34,10 @@ pub(super) fn remove(
     options: RemovalOptions,
     timeout: Nanos,
 ) -> Result<String, Refusal> {
+    if node == engine.config().node {
+        let registered = watch::register_closed_files(watch::LEAVING_TIME);
+        registered.or_else(|why| if options.accept_loss { Ok(()) } else { Err((424, why)) })?;
+    }
     answer(engine.remove_member_with(node, options, timeout).wait())
 }
 

@@ -138,7 +138,7 @@ fn route(
         ("POST", "/v1/restored") => change::restored(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/compact") => duties::compact(engine, parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/deletions") => deletions(engine, &parse(&access.permitted(request)?)?),
-        ("POST", "/v1/cuts/wait") => cuts::wait(&parse(&access.permitted(request)?)?).map(json),
+        ("POST", "/v1/cuts/wait") => cuts::wait(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/run") => runners::connect(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/duties") => {
             duties::change(engine, parse(&access.permitted(request)?)?).map(|()| json(Empty {}))

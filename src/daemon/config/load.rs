@@ -83,7 +83,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         Some((NodeId(node.parse().ok()?), address))
     };
     let names = file.members.iter().filter_map(named).collect();
-    let (register, cuts) = file.sections(path)?;
+    let (register, mut cuts) = file.sections(path)?;
     let (admin, changeable) = (file.admin, Changeable::read(&file, &text, path, &base)?);
     file.check_admin(path)?;
     let wrong = |key, given, wanted| FileError::value(path, key, given, wanted);
@@ -104,6 +104,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     host.check().map_err(|source| FileError::Host { path: path.to_owned(), source })?;
     let (scrub_period, health) = (file.transfer.scrub_period(), file.health.rules(path)?);
     let trash = file.trash.rules(path, &register)?;
+    cuts.iter_mut().for_each(|(_, section)| section.keeps_for = section.keeps_for.max(trash.keep.into()));
     let node = file.into_config(path, &base)?;
     check_root(path, &node.root, root_must_exist)?;
     if let Some(admin) = admin.filter(|admin| is_one_place(*admin, node.listen)) {

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringway::engine::PathFilter;
-use ringway::internal::cuts::{Rules, Section};
+use ringway::ids::Nanos;
+use ringway::internal::cuts::{Patterns, Rules, Section};
 
 use super::file::{FileError, Registering};
 use crate::daemon::cuts::presets;
@@ -12,6 +12,8 @@ use crate::daemon::watch::Watched;
 
 /// Time without a write after which a file is registered, unless configured.
 const QUIET_SECONDS: u64 = 10;
+/// Shortest time for which a cut is kept after a large loss. A trash that keeps its files longer extends it.
+const KEPT_TIME_MIN: Nanos = Nanos::from_secs(24 * 3600);
 
 impl Registering {
     /// Returns the rules for the cuts of a shard, or `None` if the section registers single files.
@@ -33,16 +35,24 @@ impl Registering {
             return if self.appended.is_empty() { Ok(None) } else { Err(alone()) };
         }
         let rules = Rules::new(patterns).map_err(|error| wrong(error.to_string()))?;
-        Ok(Some(Section { rules, holds_deletions: self.hold_deletions.unwrap_or(true) }))
+        Ok(Some(Section {
+            rules,
+            holds_deletions: self.hold_deletions.unwrap_or(true),
+            keeps_for: KEPT_TIME_MIN,
+        }))
     }
 
     pub(super) fn watched(&self, shard: u32, path: &Path) -> Result<Watched, FileError> {
         let wrong = |given: &str, wanted| FileError::value(path, "register", given, wanted);
-        let filter = PathFilter::new(&self.include, &self.exclude);
+        let rules = Rules::new(Patterns {
+            include: self.include.clone(),
+            exclude: self.exclude.clone(),
+            ..Patterns::default()
+        });
         Ok(Watched {
             shard,
             quiet: Duration::from_secs(self.quiet_seconds.unwrap_or(QUIET_SECONDS)),
-            filter: filter.map_err(|error| wrong(&error.pattern, "a pattern such as *.sst"))?,
+            rules: rules.map_err(|error| wrong(&error.pattern, "a pattern such as *.sst"))?,
             holds_deletions: self.hold_deletions.unwrap_or(true),
         })
     }

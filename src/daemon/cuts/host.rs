@@ -14,7 +14,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{Engine, PathFilter};
 use ringway::ids::Nanos;
-use ringway::internal::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, keep};
+use ringway::internal::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, Source, keep};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 
 use crate::daemon::watch::Notifications;
@@ -99,7 +99,7 @@ pub(super) fn run(
     }
 }
 
-impl Host for LocalHost {
+impl Source for LocalHost {
     type Disk = LocalDisk;
 
     fn disk(&mut self) -> &mut LocalDisk {
@@ -122,12 +122,6 @@ impl Host for LocalHost {
         }
     }
 
-    fn has_changes(&mut self, filter: &PathFilter) -> bool {
-        let notifications = &mut self.waits.borrow_mut().notifications;
-        notifications.receive(filter);
-        notifications.is_changed()
-    }
-
     fn take_changes(&mut self, filter: &PathFilter) -> Changes {
         let notifications = &mut self.waits.borrow_mut().notifications;
         notifications.end_walk();
@@ -135,6 +129,14 @@ impl Host for LocalHost {
         let mut changes = notifications.take_changes();
         changes.is_unknown |= self.walked.elapsed() > WALK_INTERVAL;
         changes
+    }
+}
+
+impl Host for LocalHost {
+    fn has_changes(&mut self, filter: &PathFilter) -> bool {
+        let notifications = &mut self.waits.borrow_mut().notifications;
+        notifications.receive(filter);
+        notifications.is_changed()
     }
 
     fn is_open(&self, path: &str) -> bool {

@@ -21,6 +21,7 @@ struct Preset {
     markers: Vec<String>,
     appended: Vec<String>,
     exclude: Vec<String>,
+    rewritten: Vec<String>,
 }
 
 /// Returns the names of the engines.
@@ -34,7 +35,12 @@ pub(crate) fn patterns(engine: &str) -> Option<Patterns> {
         markers: preset.markers.clone(),
         appended: preset.appended.clone(),
         include: Vec::new(),
-        exclude: preset.exclude.clone(),
+        exclude: preset
+            .exclude
+            .iter()
+            .cloned()
+            .chain(preset.rewritten.iter().map(|one| [Patterns::REWRITTEN, one].concat()))
+            .collect(),
     })
 }
 

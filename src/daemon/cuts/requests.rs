@@ -1,17 +1,20 @@
 //! State of the cuts for the admin endpoint, and its requests to the keepers.
 
+use std::collections::BTreeSet;
+use std::path::{Component, Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ringway::engine::{NodeStatus, Reply};
-use ringway::internal::cuts::{CutAnswer, CutRequest, CutSummary};
+use ringway::engine::{Engine, NodeStatus, Reply};
+use ringway::ids::ShardId;
+use ringway::internal::cuts::{About, CutAnswer, CutRequest, CutSummary, KeptCut};
 use serde::{Deserialize, Serialize};
 
 use super::{Directory, all};
 use crate::daemon::http::Refusal;
-use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport};
+use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
 
 /// Interval at which a request looks for the keeper's answer.
 const LOOK: Duration = Duration::from_millis(5);
@@ -30,6 +33,18 @@ pub(crate) struct ShardCuts {
     pub(crate) landed: Option<u64>,
     /// Age of the oldest commit that is in no cut.
     pub(crate) uncut_age_millis: Option<u64>,
+    /// Number of the kept cuts, and the size of the files that only they have. Only the writer knows these.
+    #[serde(default)]
+    pub(crate) kept_cuts: Option<u64>,
+    #[serde(default)]
+    pub(crate) kept_bytes: Option<u64>,
+    /// Files that the patterns exclude on the writer, their size, and the path of the largest one.
+    #[serde(default)]
+    pub(crate) excluded_files: Option<u64>,
+    #[serde(default)]
+    pub(crate) excluded_bytes: Option<u64>,
+    #[serde(default)]
+    pub(crate) largest_excluded: Option<String>,
 }
 
 /// Request to wait until a majority has the engine's commits.
@@ -37,6 +52,9 @@ pub(crate) struct ShardCuts {
 pub(crate) struct WaitBody {
     pub(crate) shard: u32,
     pub(crate) timeout_millis: u64,
+    /// Files that the cut has to have. A path is absolute, or begins at the directory.
+    #[serde(default)]
+    pub(crate) paths: Vec<String>,
 }
 
 /// Answer to `WaitBody`.
@@ -44,15 +62,18 @@ pub(crate) struct WaitBody {
 pub(crate) struct WaitReport {
     /// Number of the cut that has the commits. `None` if the engine has never committed.
     pub(crate) cut: Option<u64>,
+    /// Confirmed paths, from the directory. An older node confirms none.
+    #[serde(default)]
+    pub(crate) paths: Vec<String>,
 }
 
 /// Returns the state of the shards that have a cut, or a section on this node.
 pub(crate) fn status() -> Vec<ShardCuts> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed();
-    // Another node's clock may be ahead.
-    let age = |time: i128| u64::try_from(now.saturating_sub(time) / 1_000_000).unwrap_or(0);
     let of = |(shard, directory): (u32, Directory)| {
         let status = directory.control.status();
+        let kept = status.is_writer.then_some(&status.kept);
+        let excluded =
+            directory.excluded.as_ref().and_then(|counter| counter.last()).filter(|_| status.is_writer);
         (directory.has_section || status.last.is_some()).then(|| ShardCuts {
             shard,
             is_writer: status.is_writer,
@@ -61,9 +82,20 @@ pub(crate) fn status() -> Vec<ShardCuts> {
             last_age_millis: status.last.map(|cut| age(cut.time)),
             landed: status.landed.map(|cut| cut.number),
             uncut_age_millis: status.uncut_since.map(age),
+            kept_cuts: kept.map(|kept| kept.len() as u64),
+            kept_bytes: kept.map(|kept| kept.iter().fold(0, |sum, one| one.bytes.saturating_add(sum))),
+            excluded_files: excluded.as_ref().map(|one| one.files),
+            excluded_bytes: excluded.as_ref().map(|one| one.bytes),
+            largest_excluded: excluded.and_then(|one| one.largest),
         })
     };
     all().into_iter().filter_map(of).collect()
+}
+
+/// Returns the milliseconds since a time. Another node's clock may be ahead.
+fn age(time: i128) -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed();
+    u64::try_from(now.saturating_sub(time) / 1_000_000).unwrap_or(0)
 }
 
 /// Returns a status that is not ready while a directory with a section has not had the last cut.
@@ -82,23 +114,83 @@ pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
 }
 
 /// Waits until a majority has everything that the directory has now.
-pub(crate) fn wait(args: &WaitBody) -> Result<WaitReport, Refusal> {
-    let reply = with_section(args.shard)?.control.ask(CutRequest::Wait);
+pub(crate) fn wait(engine: &Engine, args: &WaitBody) -> Result<WaitReport, Refusal> {
+    let (control, directory) =
+        (with_section(args.shard)?.control, engine.config().segments_dir(ShardId(args.shard)));
+    let paths = args.paths.iter().map(|path| inside(&directory, path)).collect::<Result<Vec<_>, _>>()?;
+    let reply = control.ask_about(CutRequest::Wait, About { paths: paths.clone(), cut: None });
     let cut = answer_within(reply, Duration::from_millis(args.timeout_millis))?;
-    Ok(WaitReport { cut: cut.map(|cut| cut.number) })
+    Ok(WaitReport { cut: cut.map(|cut| cut.number), paths })
 }
 
-/// Answers a request about held deletions. Returns `None` if the shard has no section with markers.
-pub(crate) fn deletions(args: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
-    let control = with_section(args.shard).ok()?.control;
-    let held = control.status().held;
-    let send = |request| answer_within(control.ask(request), Duration::from_millis(args.timeout_millis));
-    let done = match args.action {
-        DeletionsAction::List => Ok(None),
-        DeletionsAction::Confirm => send(CutRequest::Confirm),
-        DeletionsAction::Discard => send(CutRequest::Discard),
+/// Returns the path that a cut has for a file of the directory. Links above the file are followed.
+fn inside(directory: &Path, given: &str) -> Result<String, Refusal> {
+    let whole = directory.join(given);
+    let real = |folder: &Path| {
+        folder.canonicalize().map_err(|error| (409, format!("{given:?} is in no cut: {error}")))
     };
-    Some(done.map(|_| DeletionsReport::of(held.keys().cloned().collect())))
+    let outside = || (409, format!("{given:?} is no file below {}, so no cut has it", directory.display()));
+    let (Some(folder), Some(Component::Normal(name))) = (whole.parent(), whole.components().next_back())
+    else {
+        return Err(outside());
+    };
+    let path: PathBuf = real(folder)?.join(name);
+    path.strip_prefix(real(directory)?)
+        .ok()
+        .and_then(Path::to_str)
+        .filter(|path| !path.is_empty())
+        .map(str::to_owned)
+        .ok_or_else(outside)
+}
+
+/// Answers a request about held deletions and kept cuts. Returns `None` if the shard has no section with markers.
+pub(crate) fn deletions(args: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
+    Some(decide(&with_section(args.shard).ok()?, args))
+}
+
+fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
+    let (about, time) =
+        (About { paths: Vec::new(), cut: args.cut }, Duration::from_millis(args.timeout_millis));
+    let send = |request| answer_within(control.ask_about(request, about.clone()), time);
+    // A node that cannot land the last cut lists nothing, and still takes the other requests.
+    let status = control.status();
+    let listed = (!status.has_all_kept && status.landed == status.last).then(|| send(CutRequest::List));
+    let before = control.status();
+    let knows = status.has_all_kept || listed.as_ref().is_some_and(Result::is_ok);
+    let mut kept = if knows { before.kept } else { Vec::new() };
+    match args.action {
+        DeletionsAction::List if listed.as_ref().is_some_and(Result::is_err) => {
+            return Err(listed.and_then(Result::err).unwrap_or_default());
+        }
+        DeletionsAction::List => kept.retain(|one| args.cut.is_none_or(|cut| cut == one.cut.number)),
+        DeletionsAction::Confirm => {
+            send(CutRequest::Confirm)?;
+            let left = control.status().kept;
+            kept.retain(|one| left.iter().all(|other| other.cut != one.cut));
+        }
+        DeletionsAction::Discard => {
+            let back = send(CutRequest::Discard)?;
+            kept.retain(|one| Some(one.cut) == back);
+        }
+    }
+    // A decision without a number is about the directory if that gives no cut, and leaves the kept cuts alone.
+    let of_kept =
+        kept.iter().filter(|_| !before.gives_no_cut || args.cut.is_some()).flat_map(|one| one.files.keys());
+    let paths = BTreeSet::from_iter(before.held.keys().filter(|_| args.cut.is_none()).chain(of_kept));
+    let report = |one: &KeptCut| KeptReport {
+        cut: one.cut.number,
+        age_millis: age(one.cut.time),
+        head: one.head.clone(),
+        is_held: one.is_held,
+        files: one.files.len() as u64,
+        bytes: one.bytes,
+        paths: one.files.keys().take(DeletionsReport::PATHS_MAX).cloned().collect(),
+    };
+    Ok(DeletionsReport {
+        cuts: kept.iter().map(report).collect(),
+        gives_no_cut: before.gives_no_cut && args.cut.is_none(),
+        ..DeletionsReport::of(paths.into_iter().cloned().collect())
+    })
 }
 
 /// Returns the directory of a shard whose cuts this node may make.

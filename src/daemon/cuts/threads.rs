@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use ringway::engine::{Engine, Problem, ProblemKind, Shard};
 use ringway::ids::ShardId;
-use ringway::internal::cuts::{CUTS_FOLDER, CutControl, LocalDisk, Section};
+use ringway::internal::cuts::{CUTS_FOLDER, CutControl, LocalDisk, Rules, Section};
 
+use super::excluded::Counter;
 use super::host::{Signal, run};
 
 /// Interval at which some of the other shards are searched for cuts, and the number of these shards.
@@ -28,6 +29,7 @@ pub(crate) struct Directory {
     pub(crate) has_section: bool,
     /// File on which the processes of the engine hold a lock.
     pub(crate) engine_lock: PathBuf,
+    pub(super) excluded: Option<Arc<Counter>>,
 }
 
 /// Keepers of a node. Dropping the value stops them.
@@ -61,6 +63,11 @@ fn search(engine: &Engine, mut threads: BTreeMap<ShardId, KeeperThread>, stopped
     for shards in Vec::from_iter(engine.shards()).chunks(SEARCHED_SHARDS).cycle() {
         for shard in shards {
             let id = shard.id();
+            let written = lock()
+                .get(&id.0)
+                .filter(|one| one.control.status().is_writer)
+                .and_then(|one| one.excluded.clone());
+            written.iter().for_each(|counter| counter.count_if_due(shard.directory()));
             if threads.get(&id).is_some_and(|thread| thread.1.as_ref().is_some_and(JoinHandle::is_finished)) {
                 failures.insert(id, "its thread has ended".to_owned());
             } else if !threads.contains_key(&id) && shard.directory().join(CUTS_FOLDER).exists() {
@@ -89,6 +96,10 @@ fn spawn(engine: &Engine, shard: &Shard, section: Option<Section>) -> io::Result
         control: control.clone(),
         has_section: section.is_some(),
         engine_lock: engine_lock.clone(),
+        excluded: section
+            .as_ref()
+            .and_then(|one| Rules::new(one.rules.patterns().clone()).ok())
+            .map(|rules| Arc::new(Counter::new(rules))),
     };
     let (engine, own) = (engine.clone(), Arc::clone(&signal));
     let keep = move || run(engine, (control, section), (disk, engine_lock), &own);

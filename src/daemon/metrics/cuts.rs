@@ -26,4 +26,19 @@ pub(super) const FAMILIES: &[Family] = &[
         Read::Cuts(|cuts| cuts.uncut_age_millis.or(Some(0))),
     )
     .in_parts(1000),
+    gauge(
+        "ringway_kept_cuts",
+        "Cuts that are kept after a large loss; 0 unless this node makes the cuts.",
+        Read::Cuts(|cuts| cuts.kept_cuts.or(Some(0))),
+    ),
+    gauge(
+        "ringway_kept_cut_bytes",
+        "Size of the files that the kept cuts have and the last one lacks.",
+        Read::Cuts(|cuts| cuts.kept_bytes.or(Some(0))),
+    ),
+    gauge(
+        "ringway_cut_excluded_bytes",
+        "Size of the files that the patterns exclude; 0 unless this node makes the cuts.",
+        Read::Cuts(|cuts| cuts.excluded_bytes.or(Some(0))),
+    ),
 ];

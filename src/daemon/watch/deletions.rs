@@ -6,11 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError};
+use ringway::engine::{Engine, MissingFiles, SegmentStatus, Shard, ShardError};
 use ringway::ids::ShardId;
-use ringway::internal::is_cut_file;
+use ringway::internal::cuts::Rules;
+use ringway::internal::{is_cut_file, restore_folders};
 use serde::{Deserialize, Serialize};
 
+use super::leaving::Leaving;
 use super::outlines::Outlines;
 use crate::daemon::http::Refusal;
 use crate::daemon::new_file::replace_durably;
@@ -27,7 +29,8 @@ static DIRECTORIES: Mutex<BTreeMap<u32, Arc<Directory>>> = Mutex::new(BTreeMap::
 
 /// Part of a watcher that requests use too.
 pub(super) struct Directory {
-    pub(super) filter: PathFilter,
+    pub(super) rules: Rules,
+    pub(super) leaving: Leaving,
     hold: Mutex<Hold>,
     pub(super) outlines: Mutex<Outlines>,
 }
@@ -50,6 +53,9 @@ pub(crate) struct DeletionsBody {
     pub(crate) shard: u32,
     pub(crate) action: DeletionsAction,
     pub(crate) timeout_millis: u64,
+    /// Number of a kept cut.
+    #[serde(default)]
+    pub(crate) cut: Option<u64>,
 }
 
 /// Action on held deletions.
@@ -70,30 +76,57 @@ pub(crate) struct DeletionsReport {
     pub(crate) files: u64,
     /// First 1000 paths.
     pub(crate) paths: Vec<String>,
+    /// Kept cuts, the oldest first.
+    #[serde(default)]
+    pub(crate) cuts: Vec<KeptReport>,
+    /// Whether the directory gives no cut. The files are those that it has lost then, and not those of the kept cuts.
+    #[serde(default)]
+    pub(crate) gives_no_cut: bool,
+}
+
+/// Cut that is kept after a large loss.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct KeptReport {
+    pub(crate) cut: u64,
+    pub(crate) age_millis: u64,
+    /// Path that the head of the cut had, which names its last record.
+    pub(crate) head: String,
+    /// Whether only an operator ends it.
+    pub(crate) is_held: bool,
+    /// Files that the last cut lacks, their size, and their first 1000 paths.
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+    pub(crate) paths: Vec<String>,
 }
 
 impl DeletionsReport {
+    pub(crate) const PATHS_MAX: usize = PAGE;
+
     /// Returns the report about these paths.
     pub(crate) fn of(mut paths: Vec<String>) -> Self {
         let files = paths.len() as u64;
         paths.truncate(PAGE);
-        Self { files, paths }
+        Self { files, paths, cuts: Vec::new(), gives_no_cut: false }
     }
 }
 
 impl Directory {
     /// Makes a directory known to requests, with the hold that an earlier start has recorded.
-    pub(super) fn open(shard: u32, filter: PathFilter, record: &Path, outlines: Outlines) -> Arc<Self> {
+    pub(super) fn open(shard: u32, rules: Rules, record: &Path, outlines: Outlines) -> Arc<Self> {
         // Without the record, the watcher judges the missing files again.
         let hold = fs::read(record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let (hold, outlines) = (Mutex::new(hold.unwrap_or_default()), Mutex::new(outlines));
-        let directory = Arc::new(Self { filter, hold, outlines });
+        let directory = Arc::new(Self { rules, leaving: Leaving::default(), hold, outlines });
         DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, Arc::clone(&directory));
         directory
     }
 
     pub(super) fn hold(&self) -> MutexGuard<'_, Hold> {
         self.hold.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn all() -> BTreeMap<u32, Arc<Self>> {
+        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn of(shard: u32) -> Option<Arc<Self>> {
@@ -146,6 +179,12 @@ pub(crate) fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsR
     let directory = Directory::of(shard).ok_or_else(|| {
         (404, format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
     })?;
+    if args.cut.is_some() {
+        return Err((
+            409,
+            format!("the section [register.{shard}] has no markers, so the shard has no cuts"),
+        ));
+    }
     let paths = match args.action {
         DeletionsAction::List => directory.hold().files.keys().cloned().collect(),
         DeletionsAction::Confirm => directory.confirm(within)?,
@@ -185,7 +224,7 @@ fn discard_within(
     directory.hold().confirmed.retain(|path| !selects(path));
     let mut paths = Vec::new();
     let listed = each_segment(&shard, &mut |segment| {
-        let is_meant = directory.filter.selects(&segment.path) && selects(&segment.path);
+        let is_meant = directory.rules.filter().selects(&segment.path) && selects(&segment.path);
         if is_meant && !is_cut_file(&segment.path) && !is_file(&shard, &segment.path) {
             paths.push(segment.path);
         }
@@ -196,6 +235,12 @@ fn discard_within(
     }
     // Without the lock, the watcher would delete the links as soon as the files are back.
     let mut outlines = directory.outlines.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_missing =
+        |path: &&String| selects(path) && shard.directory().join(path).symlink_metadata().is_err();
+    let missing = Vec::from_iter(paths.iter().chain(outlines.own.0.keys().filter(is_missing)).cloned());
+    if let Some(Err(error)) = (!missing.is_empty()).then(|| restore_folders(engine, shard.id(), &missing)) {
+        tracing::debug!(%error, "the folders get the usual modes");
+    }
     let mut done =
         shard.restore_missing_files(paths, within).wait().map_err(|error| (503, error.to_string()))?;
     if !outlines.own.0.is_empty() {

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ringway::internal::cuts::Loss;
+
 /// Time in nanoseconds for which a deletion counts, and a registered file can be the result of a compaction.
-const WINDOW: i128 = 15 * 60 * 1_000_000_000;
-/// Size below which a single file is no mass deletion, if other registered files remain in its folder.
-const SINGLE_BYTES_MIN: u64 = 1 << 20;
+const WINDOW: i128 = Loss::WINDOW;
 
 /// Size and modification time of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -123,9 +123,10 @@ impl RecentDeletions {
         self.replaced = 0;
         let gone: Vec<Weight> =
             self.files.iter().map(|(_, file)| *file).chain(observed.gone.clone()).collect();
-        let is_small =
-            matches!(gone[..], [one] if one.bytes < SINGLE_BYTES_MIN && !observed.has_emptied_folder);
-        !is_small && !observed.gone.is_empty() && sum(&gone) > remaining && !observed.replaces(gone, now)
+        // The last file of a folder counts whatever its size.
+        let loss =
+            Loss { bytes: sum(&gone), files: gone.len() as u64 + u64::from(observed.has_emptied_folder) };
+        !observed.gone.is_empty() && loss.exceeds(remaining) && !observed.replaces(gone, now)
     }
 
     fn forget_old(&mut self, now: i128) {
@@ -139,6 +140,7 @@ impl RecentDeletions {
 mod tests {
     use super::*;
 
+    const SINGLE_BYTES_MIN: u64 = 1 << 20;
     const SECOND: i128 = 1_000_000_000;
     const NOW: i128 = 100 * WINDOW;
 

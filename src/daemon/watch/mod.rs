@@ -4,10 +4,12 @@
 //! A file counts as sealed when it has not been written to for a while. The node registers sealed files, registers new
 //! content under the same path, and deletes paths whose files are gone. Paths of other nodes are left alone.
 //!
-//! - `scan` lists the directory when `notifications` says that it may have changed, at most once a second. It leaves
-//!   out the folders that `mounts` finds without their disks.
+//! - `scan` brings the listing of the cuts up to date when `notifications` says that the `source` may have changed, at
+//!   most once a second. It leaves out the folders that `mounts` finds without their disks.
 //! - `watcher` compares a listing with the manifest, and commits the difference.
-//! - `foreign` finds the changes of files that other nodes have registered.
+//! - `foreign` finds the changes of files that other nodes have registered, and `owners` the nodes whose files this
+//!   one takes over.
+//! - `damage` keeps rot out of the manifest, and `leaving` hurries the watcher before the node goes.
 //! - `own_outline` registers links and empty folders, and `outlines` lands them on every node.
 //! - `mass_deletion` decides which deletions wait for an operator (decision D33). It is pure.
 //! - `deletions` lists, confirms and discards these deletions for the admin endpoint.
@@ -16,28 +18,37 @@
 //! nothing, so one unreadable file would delay all others. It also takes every file in the directory for the engine's
 //! own.
 
+mod damage;
 mod deletions;
 mod foreign;
+mod leaving;
 mod mass_deletion;
 mod mount_table;
 mod mounts;
 mod notifications;
 mod outlines;
 mod own_outline;
+mod owners;
 mod problems;
 mod scan;
+mod source;
 mod watcher;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ringway::engine::Facts;
 use ringway::ids::Nanos;
 
-pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, answer};
+pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport, answer};
 pub(crate) use deletions::{discard, is_watched};
+pub(crate) use leaving::register_closed_files;
 pub(crate) use notifications::Notifications;
+pub(crate) use owners::former_shards;
 pub(crate) use watcher::{Watched, start};
 
+/// Time for the watchers to register their closed files before the node goes. A file counts as open for 3 s.
+pub(crate) const LEAVING_TIME: Duration = Duration::from_secs(8);
 /// Time for a leader to confirm that this node's manifest is up to date.
 const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time for a leader to commit a batch.

@@ -114,7 +114,7 @@ impl Notifications {
     pub(crate) fn receive(&mut self, filter: &PathFilter) -> bool {
         let (Some(inotify), Some(mount_table)) = (&self.inotify, &self.mount_table) else { return true };
         let changes = &mut self.changes;
-        if changes.paths.len().max(changes.written.len()) > EVENTS_MAX {
+        if changes.paths.len().max(changes.written.len()).max(changes.arrived.len()) > EVENTS_MAX {
             // Nobody has taken these paths for a long time.
             *changes = Changes { is_unknown: true, ..Changes::default() };
         }
@@ -158,6 +158,7 @@ impl Notifications {
                     self.open.remove(&path);
                 }
                 changes.written.extend(is_written.then(|| path.clone()));
+                changes.arrived.extend((flags.intersects(ARRIVAL) && !is_written).then(|| path.clone()));
                 changes.paths.insert(path);
             }
         }
@@ -185,20 +186,12 @@ impl Notifications {
         self.was_read |= self.is_changed();
         mem::take(&mut self.changes)
     }
-
-    /// Returns the files that were written to since the last call, and the folders that have come. An overflow of the
-    /// queue leaves some out.
-    pub(crate) fn take_written(&mut self) -> BTreeSet<String> {
-        mem::take(&mut self.changes.written)
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
     use std::path::Path;
-
-    use ringway::internal::walk_folders;
 
     use super::*;
 
@@ -208,10 +201,12 @@ mod tests {
     fn settle(notifications: &mut Notifications, root: &Path, filter: &PathFilter) {
         for _ in 0..100 {
             notifications.begin_walk();
-            walk_folders(root, &mut |path, folder| notifications.watch(path, folder)).expect("readable");
+            for path in ["", "a", "a/b", "c", "c/b"] {
+                File::open(root.join(path)).iter().for_each(|folder| notifications.watch(path, folder));
+            }
             notifications.end_walk();
             if !notifications.receive(filter) {
-                notifications.take_written();
+                notifications.take_changes();
                 return;
             }
         }
@@ -245,7 +240,7 @@ mod tests {
             change().expect("changed");
             assert!(notifications.receive(&filter), "change {number}");
             assert!(notifications.receive(&filter), "change {number} counts until a walk");
-            assert_eq!(Vec::from_iter(notifications.take_written()), written, "change {number}");
+            assert_eq!(Vec::from_iter(notifications.take_changes().written), written, "change {number}");
         }
         settle(&mut notifications, &root, &filter);
         assert_eq!(
@@ -268,7 +263,7 @@ mod tests {
         }
         fs::write(dir.path().join("unnoticed"), "x").expect("written");
         assert!(notifications.receive(&filter));
-        assert_eq!(notifications.take_written(), BTreeSet::new(), "the event of the write is lost");
+        assert_eq!(notifications.take_changes().written, BTreeSet::new(), "the event of the write is lost");
     }
 
     #[test]

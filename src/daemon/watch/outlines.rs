@@ -49,6 +49,10 @@ pub(super) struct Outlines {
     pub(super) shard: Shard,
     /// This node, if it watches the directory.
     watcher: Option<NodeId>,
+    /// Nodes that have watched it before, and whose outlines count as this node's own.
+    former: BTreeSet<u64>,
+    /// Folders and links of the last scan.
+    pub(super) last_shapes: BTreeMap<String, Shape>,
     pub(super) memory: Memory,
     /// Paths and origins of the outlines that were read. `None` while the manifest may have others.
     pub(super) listed: Option<Vec<(String, NodeId)>>,
@@ -84,6 +88,8 @@ impl Outlines {
         Self {
             shard,
             watcher: is_watched.then_some(engine.config().node),
+            former: BTreeSet::new(),
+            last_shapes: BTreeMap::new(),
             memory: Memory::default(),
             listed: None,
             own: Outline::default(),
@@ -143,8 +149,23 @@ impl Outlines {
 
     /// Returns the paths of this node's own outlines.
     pub(super) fn own_paths(&self) -> BTreeSet<String> {
-        let own = self.listed.iter().flatten().filter(|(_, origin)| Some(*origin) == self.watcher);
+        let own = self.listed.iter().flatten().filter(|(_, origin)| self.is_own(*origin));
         own.map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Takes the outlines of these nodes over.
+    pub(super) fn take_over(&mut self, former: &BTreeSet<u64>) {
+        if self.former != *former {
+            // The directory has had their entries, so one that is missing now was deleted.
+            let had =
+                self.listed.take().into_iter().flatten().filter(|(_, origin)| former.contains(&origin.0));
+            let _landed_again = self.remember(|memory| memory.own.extend(had.map(|(path, _)| path)));
+            self.former.clone_from(former);
+        }
+    }
+
+    fn is_own(&self, origin: NodeId) -> bool {
+        Some(origin) == self.watcher || self.former.contains(&origin.0)
     }
 
     fn record(&self) -> PathBuf {
@@ -176,7 +197,7 @@ impl Outlines {
             segment.file.take(Outline::BYTES_MAX).read_to_end(&mut bytes)?;
             let outline =
                 Outline::decode(&bytes, root).ok_or(format!("{path} is damaged; run `ringway scrub`"))?;
-            match Some(origin) == self.watcher {
+            match self.is_own(origin) {
                 true => self.own.0.extend(outline.0),
                 false => self.foreign.extend(outline.0),
             }

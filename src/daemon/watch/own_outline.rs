@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, FilePlacer, new_cluster_id};
+use ringway::engine::{Change, ChangeOptions, Durability, Engine, FilePlacer, NewSegment, new_cluster_id};
 use ringway::internal::cuts::CUTS_FOLDER;
 use ringway::internal::{Outline, Shape};
 
@@ -53,6 +53,39 @@ impl Outlines {
             self.commit(&next)?;
         }
         Ok(self.differing.is_empty())
+    }
+
+    /// Gives the trash the folders and links that have vanished since the last scan, before their files get there.
+    pub(super) fn note_gone(&mut self, engine: &Engine, scan: &Scan, known: &Known) -> Result<(), Failure> {
+        let is_gone = |(path, _): &(&String, &Shape)| !scan.shapes.contains_key(*path) && scan.lacks(path);
+        // An engine's temporary folders were never replicated.
+        let was_replicated = |(path, _): &(&String, &Shape)| {
+            let (own, folder) = (&self.own.0, format!("{path}/"));
+            own.contains_key(*path)
+                || below(known, path).next().is_some()
+                || own.range(folder.clone()..).next().is_some_and(|(first, _)| first.starts_with(&folder))
+        };
+        let gone = self.last_shapes.iter().filter(is_gone).filter(was_replicated);
+        let gone = Outline(gone.map(|(path, shape)| (path.clone(), shape.clone())).collect());
+        self.last_shapes.clone_from(&scan.shapes);
+        if gone.0.is_empty() || engine.level().wait()?.level < Outline::GONE_LEVEL {
+            return Ok(());
+        }
+        let (path, (bytes, root)) = (format!("{}{}", Outline::GONE_PREFIX, new_cluster_id()), gone.encode());
+        let (directory, options) = (self.shard.directory(), ChangeOptions::default().within(COMMIT_TIMEOUT));
+        let mut placer = FilePlacer::open(directory)?;
+        placer.place(&path, root, &mut &bytes[..])?;
+        placer.flush()?;
+        // Only a segment with attributes goes to the trash, and only on the nodes that have it by then.
+        let new = NewSegment::at(&path).with_attributes(0o600, 0);
+        let landed = ChangeOptions::durable(Durability::LandedQuorum).within(BARRIER_TIMEOUT);
+        let registered = self.shard.batch(vec![Change::Register(new)], landed).wait();
+        let deleted =
+            self.shard.batch(vec![Change::delete(&path, "gone from the directory")], options).wait();
+        if registered.is_err() {
+            let _has_a_pin_if_needed = fs::remove_file(directory.join(path));
+        }
+        Ok(registered.and(deleted).map(drop)?)
     }
 
     /// Returns each path that differs, with its new entry and the time that has to pass. `None` is a wait for files.

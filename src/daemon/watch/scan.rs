@@ -1,23 +1,23 @@
 //! Lists a watched directory, and tells when that is worth doing again. Whatever a listing leaves out is a problem.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::ops::Bound;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, mem};
 
-use ringway::engine::{Facts, Problem, ProblemKind, Shard, SkipReason, Walk};
-use ringway::internal::cuts::CUTS_FOLDER;
-use ringway::internal::{Shape, is_cut_file, is_log_file, walk_folders};
+use ringway::engine::{Facts, Problem, ProblemKind, Shard};
+use ringway::internal::cuts::{At, Kind, Listing, LocalDisk, Stat};
+use ringway::internal::{Shape, is_log_file};
 
 use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use super::{BARRIER_TIMEOUT, Known, facts, folders};
+use super::source::WatchedSource;
+use super::{BARRIER_TIMEOUT, Known, folders};
 
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -35,6 +35,8 @@ pub(super) struct Scan {
     pub(super) files: BTreeMap<String, Facts>,
     /// Files that were written to since the previous scan, whatever their size and time say.
     pub(super) written: BTreeSet<String>,
+    /// Files that were created or renamed since then.
+    pub(super) arrived: BTreeSet<String>,
     /// Permission bits of the files.
     pub(super) modes: Modes,
     /// Folders and links that an outline can have.
@@ -56,12 +58,15 @@ impl Scan {
 pub(super) struct Scanner {
     shard: Shard,
     directory: Arc<Directory>,
-    notifications: Notifications,
+    source: WatchedSource,
+    listing: Listing,
     mounts: Mounts,
     /// Device and inode of the directory that the node has open.
     root: Option<(u64, u64)>,
-    /// Time until which the last scan holds, unless a notification comes.
-    valid_until: Option<Instant>,
+    /// Time of the last walk, and the pause until the next one.
+    walked: Option<(Instant, Duration)>,
+    /// Whether the last scan holds until then, unless a notification comes.
+    is_valid: bool,
     /// Whether the level of the cluster allows attributes and outlines.
     pub(super) has_outlines: bool,
 }
@@ -69,16 +74,42 @@ pub(super) struct Scanner {
 impl Scanner {
     /// Creates a scanner that keeps the mount points of the directory in the file `record`.
     pub(super) fn new(shard: Shard, directory: Arc<Directory>, record: PathBuf) -> Self {
-        let (notifications, mounts) = (Notifications::default(), Mounts::open(record));
-        Self { shard, directory, notifications, mounts, root: None, valid_until: None, has_outlines: false }
+        let source = WatchedSource {
+            shard: shard.id().0,
+            disk: LocalDisk::new(shard.directory(), (None, None)),
+            notifications: Notifications::default(),
+            must_walk: true,
+            has_walked: false,
+            written: BTreeSet::new(),
+            arrived: BTreeSet::new(),
+        };
+        let (listing, mounts) = (Listing::default(), Mounts::open(record));
+        Self {
+            shard,
+            directory,
+            source,
+            listing,
+            mounts,
+            root: None,
+            walked: None,
+            is_valid: false,
+            has_outlines: false,
+        }
     }
 
     /// Returns whether a scan may find anything else than the last one.
     pub(super) fn is_due(&mut self) -> bool {
-        self.notifications.receive(&self.directory.filter)
-            || self.valid_until.is_none_or(|until| until <= Instant::now())
-            // No watch tells of a rename above the directory.
-            || self.root != self.find_root()
+        self.source.notifications.receive(self.directory.rules.filter()) || !self.is_valid || self.must_walk()
+    }
+
+    /// Returns whether a process has just written to a file, and has not closed it.
+    pub(super) fn is_open(&self, path: &str) -> bool {
+        self.source.notifications.is_open(path)
+    }
+
+    fn must_walk(&self) -> bool {
+        // No watch tells of a rename above the directory.
+        self.walked.is_none_or(|(at, pause)| at.elapsed() >= pause) || self.root != self.find_root()
     }
 
     fn find_root(&self) -> Option<(u64, u64)> {
@@ -88,40 +119,11 @@ impl Scanner {
     /// Lists the directory. Returns `None` if its files say nothing about the shard now.
     pub(super) fn scan(&mut self, known: &Known, problems: &mut Vec<Problem>) -> Option<Scan> {
         let root = self.find_root();
-        self.valid_until = None;
-        let mut scan = Scan::default();
-        let (mut found, unreadable, mounts) = self.walk(&mut scan, problems)?;
-        found.skipped.retain(|one| {
-            let link = (one.why == SkipReason::Symlink).then(|| self.link(&one.path)).flatten();
-            link.map(|link| scan.shapes.insert(one.path.clone(), link)).is_none()
-        });
-        let pause = (PAUSE_MIN + PAUSE_PER_FILE.mul_f64(found.files.len() as f64)).min(PAUSE_MAX);
-        let filter = &self.directory.filter;
-        let skipped = found.skipped.into_iter().filter(|one| match one.why {
-            SkipReason::Special => filter.selects(&one.path),
-            SkipReason::Symlink | SkipReason::Name => !filter.excludes(&one.path),
-        });
-        let skipped = skipped.map(|one| match one.why == SkipReason::Symlink && self.has_outlines {
-            true => {
-                (one.path, "it is a symbolic link that may leave the directory, or is not included".into())
-            }
-            false => (one.path, format!("it is {}", one.why)),
-        });
-        let unreadable: Vec<String> = unreadable.into_iter().filter(|path| !filter.excludes(path)).collect();
+        self.is_valid = false;
+        self.refresh(root.is_some(), problems)?;
+        let (mut scan, mounts) = self.read_listing(problems);
         // A failing disk or a lack of descriptors ends without a notification.
-        let mut is_lasting = unreadable.is_empty();
-        for (path, why) in
-            skipped.chain(unreadable.into_iter().map(|path| (path, "it cannot be read".into())))
-        {
-            problems.push(not_registered(&why, EXCLUDE).at_path(&path));
-            scan.opaque.insert(path);
-        }
-        found.files.retain(|file| filter.selects(&file.path) && !is_cut_file(&file.path));
-        let mut filled = BTreeSet::new();
-        filled.extend(found.files.iter().flat_map(|file| folders(&file.path)));
-        scan.filled = filled.into_iter().map(str::to_owned).collect();
-        let files = found.files.into_iter().filter(|file| !is_log_file(&file.path));
-        scan.files = files.map(|file| (file.path, file.facts)).collect();
+        let mut is_lasting = !self.listing.has_unreadable();
         is_lasting &= self.leave_growing(&mut scan, problems)? == 0;
         self.leave_displaced(&mut scan, (&mounts, known), problems)?;
         scan.shapes.retain(|path, _| !folders(path).chain([&**path]).any(|part| scan.opaque.contains(part)));
@@ -133,11 +135,78 @@ impl Scanner {
         {
             self.root = root;
         }
-        // A write that the walk has seen must not count as one after the walk.
-        self.notifications.receive(&self.directory.filter);
-        scan.written = self.notifications.take_written();
-        self.valid_until = Some(Instant::now() + if is_lasting { pause } else { PAUSE_MIN });
+        (scan.written, scan.arrived) =
+            (mem::take(&mut self.source.written), mem::take(&mut self.source.arrived));
+        let pause = (PAUSE_MIN + PAUSE_PER_FILE.mul_f64(scan.files.len() as f64)).min(PAUSE_MAX);
+        let walked = self.walked.map(|(at, _)| at).filter(|_| !mem::take(&mut self.source.has_walked));
+        self.walked = Some((walked.unwrap_or_else(Instant::now), if is_lasting { pause } else { PAUSE_MIN }));
+        self.is_valid = true;
         Some(scan)
+    }
+
+    /// Brings the listing up to date. A missing directory counts as empty.
+    fn refresh(&mut self, exists: bool, problems: &mut Vec<Problem>) -> Option<()> {
+        let had_gap = self.source.notifications.gap().is_some();
+        self.source.must_walk = self.must_walk();
+        let refreshed = self.listing.refresh(&mut self.source, &self.directory.rules);
+        self.source.notifications.end_walk();
+        if let Some(why) = self.source.notifications.gap().filter(|_| !had_gap) {
+            tracing::warn!(shard = self.shard.id().0, why, "the watched directory is read every second");
+        }
+        if let Some(why) =
+            refreshed.as_ref().err().map(String::as_str).or((!exists).then_some("it does not exist"))
+        {
+            let remedy = "mount its disk, create it, or let the node's user read it";
+            problems.push(not_registered(&format!("the directory cannot be read: {why}"), remedy));
+        }
+        refreshed.ok()
+    }
+
+    /// Returns the entries of the listing, and its mount points.
+    fn read_listing(&self, problems: &mut Vec<Problem>) -> (Scan, MountPoints) {
+        let (mut scan, mut mounts, mut filled) = (Scan::default(), MountPoints::default(), BTreeSet::new());
+        let (mut left_out, mut points) = (Vec::from_iter(self.listing.skipped()), vec![""]);
+        for (path, &Stat { ref kind, bytes, inode, modified, mode }) in self.listing.entries() {
+            let shape = match kind {
+                Kind::File => {
+                    filled.extend(folders(path));
+                    if !is_log_file(path) {
+                        scan.modes.insert((bytes, inode, modified), mode);
+                        scan.files.insert(path.clone(), Facts { bytes, inode, modified });
+                    }
+                    None
+                }
+                Kind::Folder { is_mount } => {
+                    points.extend(is_mount.then_some(path.as_str()));
+                    self.directory.rules.filter().selects(path).then_some(Shape::Folder(mode | 0o700))
+                }
+                Kind::Link(_) | Kind::Special => self.link(path).or_else(|| {
+                    let why = match self.has_outlines {
+                        true => "it is a symbolic link that may leave the directory, or is not included",
+                        false => "it is a symbolic link",
+                    };
+                    left_out.push((path, path.clone(), why));
+                    None
+                }),
+            };
+            scan.shapes.extend(shape.map(|shape| (path.clone(), shape)));
+        }
+        scan.filled = filled.into_iter().map(str::to_owned).collect();
+        for (path, shown, why) in left_out {
+            problems.push(not_registered(why, EXCLUDE).at_path(shown));
+            scan.opaque.insert(path.to_owned());
+        }
+        for path in points {
+            if let Err(error) = self
+                .source
+                .disk
+                .open_folder(At::Directory(path))
+                .and_then(|folder| mounts.note(path, &folder))
+            {
+                tracing::debug!(%error, path, "the folder counts as one without a disk of its own");
+            }
+        }
+        (scan, mounts)
     }
 
     /// Returns a link that is selected, and stays inside of the directory both by its text and on this disk.
@@ -145,50 +214,7 @@ impl Scanner {
         let root = fs::canonicalize(self.shard.directory()).ok().filter(|_| self.has_outlines)?;
         let link = Shape::Link(fs::read_link(root.join(path)).ok()?.into_os_string().into_string().ok()?);
         let leaves = fs::canonicalize(root.join(path)).is_ok_and(|end| !end.starts_with(&root));
-        (self.directory.filter.selects(path) && link.is_allowed_at(path) && !leaves).then_some(link)
-    }
-
-    /// Walks the directory, and watches its folders. Returns the entries, the unreadable paths, and the mount
-    /// points. A missing directory counts as empty.
-    fn walk(
-        &mut self,
-        scan: &mut Scan,
-        problems: &mut Vec<Problem>,
-    ) -> Option<(Walk, Vec<String>, MountPoints)> {
-        let (mut mounts, had_gap) = (MountPoints::default(), self.notifications.gap().is_some());
-        tracing::debug!(shard = self.shard.id().0, "reads the directory");
-        self.notifications.begin_walk();
-        let walked = walk_folders(self.shard.directory(), &mut |path, folder| {
-            if path == CUTS_FOLDER || is_cut_file(path) {
-                return;
-            }
-            if !path.is_empty()
-                && self.directory.filter.selects(path)
-                && let Ok(found) = folder.metadata()
-            {
-                scan.shapes.insert(path.to_owned(), Shape::Folder((found.mode() & 0o777) | 0o700));
-            }
-            if path.is_empty() || !self.directory.filter.excludes(path) {
-                self.notifications.watch(path, folder);
-                if let Err(error) = mounts.note(path, folder) {
-                    tracing::debug!(%error, path, "the folder counts as one without a disk of its own");
-                }
-            }
-        });
-        self.notifications.end_walk();
-        if let Some(why) = self.notifications.gap().filter(|_| !had_gap) {
-            tracing::warn!(shard = self.shard.id().0, why, "the watched directory is read every second");
-        }
-        let (found, unreadable, modes) = match walked {
-            Ok(found) => found,
-            Err(error) => {
-                let remedy = "mount its disk, create it, or let the node's user read it";
-                problems.push(not_registered(&format!("the directory cannot be read: {error}"), remedy));
-                (error.kind() == io::ErrorKind::NotFound).then(Default::default)?
-            }
-        };
-        scan.modes = found.files.iter().map(|file| facts(file.facts)).zip(modes).collect();
-        Some((found, unreadable, mounts))
+        (self.directory.rules.filter().selects(path) && link.is_allowed_at(path) && !leaves).then_some(link)
     }
 
     /// Takes the paths of growing files out of a scan, and returns their number. Only a seal registers such a path. A
@@ -223,7 +249,8 @@ impl Scanner {
             scan.files.get(path).is_some_and(|now| (now.bytes, now.modified) == (bytes, modified))
         };
         let displaced = self.mounts.displaced(points, |folder| {
-            let selected = below(known, folder).filter(|(path, _)| self.directory.filter.selects(path));
+            let selected =
+                below(known, folder).filter(|(path, _)| self.directory.rules.filter().selects(path));
             selected.map(|(path, was)| (path.as_str(), found(path, *was)))
         });
         if let Err(error) = self.mounts.store() {

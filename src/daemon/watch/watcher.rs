@@ -11,19 +11,23 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
+    Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, Problem,
     ProblemKind, ProblemReporter, Shard, ShardError,
 };
-use ringway::ids::ShardId;
-use ringway::internal::{Attributes, Outline, cuts};
+use ringway::ids::{Digest, ShardId};
+use ringway::internal::cuts::{self, Rules};
+use ringway::internal::{Attributes, Outline, is_cut_file};
 
+use super::damage::Damage;
 use super::deletions::{Directory, Hold, each_segment, is_file};
 use super::foreign::ForeignFiles;
+use super::leaving;
 use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 use super::outlines::{self, Outlines};
 use super::own_outline::Compared;
+use super::owners::{Owners, memory_file};
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use super::scan::{Modes, Scan, Scanner};
+use super::scan::{Modes, Scan, Scanner, below};
 use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, Known, facts, folders};
 use crate::daemon::new_file::write_anew;
 
@@ -37,6 +41,9 @@ const RETRY: Duration = Duration::from_secs(3);
 const VANISHING_MAX: Duration = Duration::from_secs(60);
 /// Distance in nanoseconds from which on a file's time counts as lying in the future.
 const FUTURE: i128 = 60 * 1_000_000_000;
+/// Inodes of a known file that has to be registered again: after a write or a rename, and for another reason.
+const WRITTEN: u64 = 0;
+const DOUBTED: u64 = 1;
 /// Extension of the file that has the generation of the shard.
 const GENERATION: &str = "generation";
 
@@ -46,7 +53,7 @@ pub(crate) struct Watched {
     pub(crate) shard: u32,
     /// Time without a write after which a file is sealed.
     pub(crate) quiet: Duration,
-    pub(crate) filter: PathFilter,
+    pub(crate) rules: Rules,
     /// Whether a mass deletion waits for an operator.
     pub(crate) holds_deletions: bool,
 }
@@ -54,6 +61,8 @@ pub(crate) struct Watched {
 struct Watcher {
     shard: Shard,
     node: u64,
+    /// Quiet time of the section, and that of the present check.
+    configured_quiet: Duration,
     quiet: Duration,
     holds_deletions: bool,
     directory: Arc<Directory>,
@@ -68,6 +77,10 @@ struct Watcher {
     record: (PathBuf, Hold),
     scanner: Scanner,
     foreign: ForeignFiles,
+    owners: Owners,
+    /// Whether the manifest has to be read, because it may have files of a former watcher.
+    has_new_owners: bool,
+    damage: Damage,
     /// Modes of the last scan.
     modes: Option<Modes>,
     /// Files that this process has registered without attributes. A node that starts learns the level a little later.
@@ -93,11 +106,14 @@ struct Watcher {
 /// Segment of the manifest, as this node has it.
 #[derive(Clone, Copy)]
 struct Registered {
-    /// Whether this node registered it.
+    /// Whether this node registered it, or has taken it over.
     is_own: bool,
+    is_taken_over: bool,
     /// Whether this node has its verified file.
     is_here: bool,
-    mode: Option<u32>,
+    bytes: u64,
+    root: Option<Digest>,
+    attributes: Option<Attributes>,
 }
 
 type Manifest = BTreeMap<String, Registered>;
@@ -107,19 +123,20 @@ type Planned = (String, Option<Facts>, Change);
 /// Watches directories until the node stops, each on a thread of its own.
 pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
     outlines::start(engine, &watched.iter().map(|one| one.shard).collect())?;
-    for Watched { shard: id, quiet, filter, holds_deletions } in watched {
+    for Watched { shard: id, quiet, rules, holds_deletions } in watched {
         let root = &engine.config().root;
-        let memory = root.join(format!("registered-{id:04}.json"));
+        let memory = memory_file(root, id);
         let record = root.join(format!("held-deletions-{id:04}.json"));
         let known = fs::read(&memory).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let generation = fs::read_to_string(memory.with_extension(GENERATION)).unwrap_or_default();
         let shard = engine.shard(ShardId(id)).map_err(io::Error::other)?;
-        let directory = Directory::open(id, filter, &record, Outlines::new(engine, shard.clone(), true));
+        let directory = Directory::open(id, rules, &record, Outlines::new(engine, shard.clone(), true));
         let stored = directory.hold().clone();
         let mut watcher = Watcher {
             scanner: Scanner::new(shard.clone(), Arc::clone(&directory), memory.with_extension("mounts")),
             shard,
             node: engine.config().node.0,
+            configured_quiet: quiet,
             quiet,
             holds_deletions,
             directory,
@@ -129,6 +146,9 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
             is_unstored: false,
             record: (record, stored),
             foreign: ForeignFiles::default(),
+            owners: Owners::default(),
+            has_new_owners: false,
+            damage: Damage::default(),
             modes: None,
             bare: BTreeSet::new(),
             now: Instant::now(),
@@ -173,18 +193,34 @@ impl Watcher {
     /// Makes a registered file count as changed.
     fn note_changed(&mut self, path: &str) {
         if let Some((_, inode, _)) = self.known.get_mut(path) {
-            (*inode, self.is_unstored) = (0, true);
+            (*inode, self.is_unstored) = ((*inode).min(DOUBTED), true);
         }
+    }
+
+    /// Follows the nodes that have watched the directory before.
+    fn follow_owners(&mut self) {
+        if self.owners.follow(&self.engine, self.shard.id()) {
+            (self.has_new_owners, self.is_settled) = (true, false);
+        }
+        let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
+        let origins = outlines.listed.iter().flatten().map(|(_, origin)| origin.0);
+        self.owners.others.extend(origins.filter(|origin| *origin != self.node));
+        outlines.take_over(&self.owners.former);
     }
 
     /// Registers the changes since the last check. Returns what it has left out, or `None` if nothing has changed.
     fn look(&mut self) -> Option<Vec<Problem>> {
+        let (began, is_leaving) = (Instant::now(), self.directory.leaving.is_asked());
+        self.quiet =
+            if is_leaving { self.configured_quiet.min(leaving::QUIET) } else { self.configured_quiet };
+        self.is_settled &= !is_leaving && !self.damage.is_named();
+        self.follow_owners();
         self.is_settled &= !self.directory.outlines.try_lock().is_ok_and(|mut outlines| outlines.follow());
         let (is_changed, open) = (self.scanner.is_due(), self.shard.check_open().wait());
         if self.is_settled && !is_changed && open.is_ok() && self.shard.generation().0 == self.generation {
             return None;
         }
-        let mut problems = Vec::new();
+        let (mut problems, mut unregistered) = (Vec::new(), None);
         self.is_settled = false;
         self.publish_hold();
         if let Err(ShardError::Elsewhere(holders)) = open {
@@ -200,7 +236,12 @@ impl Watcher {
             self.note_written(&scan);
             self.foreign.note(&scan, &self.known);
             problems.extend(self.future_times(&scan));
+            self.note_gone(&scan);
             let compared = self.compare(&scan);
+            let is_closed =
+                |(path, found): &(&String, &Facts)| self.is_new(path, **found) && !self.scanner.is_open(path);
+            unregistered =
+                is_leaving.then(|| scan.files.iter().find(is_closed).map(|(path, _)| path.clone())).flatten();
             let is_compared = compared.is_ok();
             self.is_settled = is_compared && !self.is_waiting(&scan);
             problems.extend(compared.err().map(|error| nothing_registered(&error)));
@@ -212,9 +253,21 @@ impl Watcher {
         self.remember();
         self.is_settled &= !self.is_unstored && !self.foreign.has_removals();
         for (path, (_, why)) in &self.refused {
-            problems.push(not_registered(why, self.foreign.remedy(path).unwrap_or(EXCLUDE)).at_path(path));
+            let remedy = self.damage.remedy(path).or(self.foreign.remedy(path));
+            problems.push(not_registered(why, remedy.unwrap_or(EXCLUDE)).at_path(path));
+        }
+        problems.extend(self.damage.problems(&self.shard));
+        if is_leaving {
+            self.directory.leaving.answer(began, unregistered);
         }
         Some(problems)
+    }
+
+    fn note_gone(&self, scan: &Scan) {
+        let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
+        if let Err(error) = outlines.note_gone(&self.engine, scan, &self.known) {
+            tracing::warn!(shard = self.shard.id().0, %error, "the trash may lack deleted folders and links");
+        }
     }
 
     /// Registers the links and the empty folders. None is deleted unless the deletions of files were judged.
@@ -246,9 +299,9 @@ impl Watcher {
         }
         let before = self.modes.replace(scan.modes.clone()).unwrap_or_default();
         for (path, known) in &mut self.known {
-            let was = before.get(known).copied().or_else(|| manifest.get(path)?.mode);
+            let was = before.get(known).copied().or_else(|| Some(manifest.get(path)?.attributes?.mode));
             if was.zip(scan.modes.get(known)).is_some_and(|(was, now)| was != *now) {
-                (known.1, self.is_unstored) = (0, true);
+                (known.1, self.is_unstored) = (known.1.min(DOUBTED), true);
             }
         }
         Ok(())
@@ -265,6 +318,7 @@ impl Watcher {
     /// Returns whether a later check has work to do even if the directory stays as it is.
     fn is_waiting(&self, scan: &Scan) -> bool {
         !self.missing.is_empty()
+            || self.has_new_owners
             || (self.scanner.has_outlines && self.modes.is_none())
             || !self.directory.hold().files.is_empty()
             || !self.record.1.files.is_empty()
@@ -275,12 +329,15 @@ impl Watcher {
     fn note_written(&mut self, scan: &Scan) {
         self.written.extend(scan.written.iter().map(|path| (path.clone(), self.now)));
         self.written.retain(|path, at| scan.files.contains_key(path) && self.now - *at < self.quiet);
-        for path in &scan.written {
-            let found = scan.files.get(path).copied().map(facts);
-            if let Some((_, inode, _)) = self.known.get_mut(path).filter(|known| Some(**known) == found) {
-                (*inode, self.is_unstored) = (0, true);
+        let moved =
+            scan.written.iter().flat_map(|folder| below(&self.known, folder)).map(|(path, _)| path.clone());
+        for path in scan.written.union(&scan.arrived).chain(&Vec::from_iter(moved)) {
+            let Some((known, found)) = self.known.get_mut(path).zip(scan.files.get(path)) else { continue };
+            if scan.written.contains(path) || *known != facts(*found) {
+                (known.1, self.is_unstored) = (WRITTEN, true);
             }
         }
+        self.damage.follow(&scan.files);
     }
 
     /// Returns a problem for each new file that would have to wait for its time of modification.
@@ -314,7 +371,7 @@ impl Watcher {
             let lost: BTreeSet<&str> = lost.lines().collect();
             for (path, (_, inode, _)) in &mut self.known {
                 if lost.contains(path.as_str()) || manifest.get(path).is_some_and(|one| one.is_own) {
-                    *inode = 0;
+                    *inode = (*inode).min(DOUBTED);
                 }
             }
             (self.generation, self.is_unstored) = (generation, true);
@@ -346,10 +403,11 @@ impl Watcher {
             let is_old = self.looked_up.is_none_or(|at| at.elapsed() >= RETRY);
             !hold.confirmed.is_empty() || (!hold.files.is_empty() && is_old)
         };
-        if sealed.is_empty() && !is_due && !is_hold_due {
+        if sealed.is_empty() && !is_due && !is_hold_due && !self.has_new_owners {
             return Ok(());
         }
         let mut manifest = self.manifest()?;
+        self.take_over(scan, &manifest);
         let mut gone = if is_due { self.judge(scan, &manifest, !sealed.is_empty()) } else { Vec::new() };
         self.publish_hold();
         if self.forget_foreign(&manifest, false) {
@@ -371,16 +429,35 @@ impl Watcher {
         Ok(())
     }
 
+    /// Adds the files of former watchers to the known ones. The next check finds those that have changed or gone.
+    fn take_over(&mut self, scan: &Scan, manifest: &Manifest) {
+        self.has_new_owners = false;
+        for (path, one) in manifest.iter().filter(|(_, one)| one.is_own && one.is_taken_over && one.is_here) {
+            let Some(Attributes { modified, .. }) = one.attributes.filter(|_| !self.known.contains_key(path))
+            else {
+                continue;
+            };
+            let received = self.foreign.received.get(path).copied();
+            // A file that has landed since the scan is not in it.
+            if scan.files.contains_key(path) || !is_file(&self.shard, path) {
+                self.known.insert(path.clone(), received.unwrap_or((one.bytes, DOUBTED, modified)));
+                self.foreign.forget(path);
+                (self.is_unstored, self.has_new_owners) = (true, true);
+            }
+        }
+    }
+
     /// Notes which registered files are away, and ends the hold of those that are back.
     fn note_missing(&mut self, scan: &Scan) {
         let mut hold = self.directory.hold();
         let Hold { files, confirmed, .. } = &mut *hold;
         let holds = self.holds_deletions || scan.files.is_empty();
-        files
-            .retain(|path, _| holds && !scan.files.contains_key(path) && self.directory.filter.selects(path));
+        files.retain(|path, _| {
+            holds && !scan.files.contains_key(path) && self.directory.rules.filter().selects(path)
+        });
         confirmed.retain(|path| files.contains_key(path));
         let is_missing = |path: &&String| {
-            scan.lacks(path) && !files.contains_key(*path) && self.directory.filter.selects(path)
+            scan.lacks(path) && !files.contains_key(*path) && self.directory.rules.filter().selects(path)
         };
         let since = |path: &String| (path.clone(), self.missing.get(path).copied().unwrap_or(self.now));
         self.missing = self.known.keys().filter(is_missing).map(since).collect();
@@ -455,8 +532,19 @@ impl Watcher {
         tracing::debug!(shard = self.shard.id().0, "reads the manifest");
         let mut paths = Manifest::new();
         each_segment(&self.shard, &mut |one| {
-            let mode = Attributes::among(&one.labels).map(|attributes| attributes.mode);
-            paths.insert(one.path, Registered { is_own: one.origin == self.node, is_here: one.here, mode });
+            let attributes = Attributes::among(&one.labels);
+            // The files of an embedder have no attributes, and stay its own. Objects have no origin.
+            let is_other =
+                attributes.is_some() && ![0, self.node].contains(&one.origin) && !is_cut_file(&one.path);
+            self.owners.others.extend(is_other.then_some(one.origin));
+            let is_taken_over = is_other
+                && self.owners.former.contains(&one.origin)
+                && (one.here || self.known.contains_key(&one.path));
+            let (is_own, root) = (one.origin == self.node || is_taken_over, one.root.parse().ok());
+            paths.insert(
+                one.path,
+                Registered { is_own, is_taken_over, is_here: one.here, bytes: one.bytes, root, attributes },
+            );
         })?;
         self.looked_up = Some(Instant::now());
         Ok(paths)
@@ -479,6 +567,10 @@ impl Watcher {
                 file = file.with_attributes(*mode, found.modified);
             }
             match manifest.get(&path) {
+                Some(one) if one.is_own && self.is_damaged(&path, found, one) => {
+                    let why = "it has the registered size and time, and other bytes".to_owned();
+                    self.refused.insert(path, (Instant::now(), why));
+                }
                 Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
                 Some(_) => foreign.push((path, found)),
                 // A file lands with an old time, also from the own log after a start, and may have been deleted since.
@@ -496,6 +588,15 @@ impl Watcher {
         let (first, last): (Vec<String>, Vec<String>) = gone.into_iter().partition(is_in_the_way);
         let delete = |path: String| (path.clone(), None, Change::delete(path, "gone from the directory"));
         Ok(first.into_iter().map(delete).chain(puts).chain(last.into_iter().map(delete)).collect())
+    }
+
+    /// Returns whether a file has other bytes than its segment, although nothing shows that an engine has changed it.
+    fn is_damaged(&mut self, path: &str, found: Facts, registered: &Registered) -> bool {
+        let known = self.known.get(path);
+        let modified = registered.attributes.map(|one| one.modified).or(known.map(|known| known.2));
+        (registered.bytes, modified) == (found.bytes, Some(found.modified))
+            && known.is_none_or(|known| known.1 != WRITTEN)
+            && registered.root.is_some_and(|root| self.damage.is_damaged(&self.shard, (path, found), root))
     }
 
     /// Commits some changes together. A file that cannot be registered now is left for a later check.

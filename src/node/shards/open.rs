@@ -152,7 +152,7 @@ impl CoreNode {
 
     /// Returns the options of the store with a shard's segments.
     pub(crate) fn store_options(&self, id: ShardId) -> Result<StoreOptions, OpenError> {
-        store_options(&self.parts, &self.parts.config.segments_dir(id), &self.hooks)
+        store_options(&self.parts, id, &self.hooks)
     }
 
     /// Deletes the segments of a shard that is not open.
@@ -171,7 +171,8 @@ impl CoreNode {
 }
 
 /// Returns the options of the store with a shard's segments.
-fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<StoreOptions, OpenError> {
+fn store_options(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<StoreOptions, OpenError> {
+    let segments = &parts.config.segments_dir(id);
     Ok(StoreOptions {
         private: text(beside(segments))?,
         segments_root: text(segments)?,
@@ -180,7 +181,7 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
         kernel: parts.kernel,
         boot: parts.boot,
         scheduler: parts.scheduler.clone(),
-        removes_engine_files: parts.removes_deleted,
+        removes_engine_files: parts.removes_deleted || parts.formerly_watched.contains(&id),
         is_owned: |path| crate::tail::is_log_file(path) || crate::segment::is_cut_file(path),
         looks_first: hooks.looks_first(),
         may_have_engine: parts.may_have_engine,
@@ -270,7 +271,7 @@ async fn open_shard(
 }
 
 async fn lock_store(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<LockedStore, ShardOpenError> {
-    let options = store_options(parts, &parts.config.segments_dir(id), hooks)?;
+    let options = store_options(parts, id, hooks)?;
     hooks.lock_store(options).await.map_err(|why| {
         let error = OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why);
         match why {

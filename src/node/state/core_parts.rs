@@ -9,7 +9,7 @@ use crate::auth::SecretSet;
 use crate::config::{CONGESTION_AUTO, NodeConfig, RaftConfig};
 use crate::digest::Kernel;
 use crate::host::file_owners::FileOwners;
-use crate::ids::Nanos;
+use crate::ids::{Nanos, ShardId};
 use crate::limits::{CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT};
 use crate::problems::Problems;
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
@@ -41,6 +41,8 @@ pub(crate) struct CoreParts {
     pub(crate) own_data: Option<OwnDataHook>,
     /// Whether the node removes the engine's own files once their segments are deleted.
     pub(crate) removes_deleted: bool,
+    /// Shards in which the node does that in any case.
+    pub(crate) formerly_watched: Vec<ShardId>,
     /// Whether a storage engine may write to the segments' folders.
     pub(crate) may_have_engine: bool,
     /// Owners of the files that land with attributes.

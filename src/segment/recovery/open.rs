@@ -367,8 +367,8 @@ pub enum OpenError {
     },
     /// A private folder is on another file system than the segments.
     #[error(
-        "{folder} must be on the file system of {root:?}: devices {expected:#x} and {found:#x}; put the private \
-         folder beside the segments"
+        "{folder} must be on the file system of {root:?}: devices {expected:#x} and {found:#x}; if that \
+         directory is a mount point or a btrfs subvolume, name a folder inside of it"
     )]
     TwoFileSystems {
         /// Path of the segments' root.

@@ -46,9 +46,9 @@ pub use process_group::ProcessGroup;
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
 pub(crate) use sync_all::has_journal;
-pub use sync_all::sync_together;
 #[cfg(feature = "backup")]
 pub(crate) use sync_all::syncfs_reports_errors;
+pub use sync_all::{project_of, sync_together};
 pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;
 pub use terminal::ignore_terminal_stops;

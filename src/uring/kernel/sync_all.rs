@@ -21,9 +21,10 @@ use super::{page_cache, sys};
 /// Fewest files for which a shared flush is cheaper than their own ones.
 pub(super) const FILES_MIN: usize = 8;
 
-/// FS_IOC_FSGETXATTR and FS_XFLAG_REALTIME of linux/fs.h, which are not in libc.
+/// FS_IOC_FSGETXATTR, FS_XFLAG_REALTIME and FS_XFLAG_PROJINHERIT of linux/fs.h, which are not in libc.
 const GET_ATTRIBUTES: u32 = 0x801c_581f;
 const REALTIME: u32 = 1;
+const PASSES_PROJECT: u32 = 0x200;
 
 /// Whether syncfs(2) reports the errors of metadata, as it does from Linux 5.17 on.
 static REPORTS_ERRORS: LazyLock<bool> = LazyLock::new(|| {
@@ -111,10 +112,23 @@ pub(crate) fn has_journal(device: u64) -> Option<bool> {
 
 /// Returns false for a file on the realtime device of XFS, which has a cache of its own.
 fn is_on_main_device(file: i32) -> bool {
+    attributes(file).is_some_and(|attributes| attributes[0] & REALTIME == 0)
+}
+
+/// Returns the project quota that a folder passes on. No file can be linked or renamed into it from another project.
+#[must_use]
+pub fn project_of(folder: &File) -> Option<u32> {
+    attributes(folder.as_raw_fd())
+        .filter(|attributes| attributes[0] & PASSES_PROJECT != 0)
+        .map(|attributes| attributes[3])
+}
+
+/// Returns the fsxattr of a file. It begins with the flags, and its fourth field is the project.
+fn attributes(file: i32) -> Option<[u32; 7]> {
     let mut attributes = [0_u32; 7];
-    // SAFETY: `attributes` has the size and the alignment of an fsxattr, whose first field has the flags.
+    // SAFETY: `attributes` has the size and the alignment of an fsxattr.
     let result = unsafe { libc::ioctl(file, GET_ATTRIBUTES as libc::Ioctl, attributes.as_mut_ptr()) };
-    result == 0 && attributes[0] & REALTIME == 0
+    (result == 0).then_some(attributes)
 }
 
 /// Returns the bytes that the page cache has yet to write, to all disks.

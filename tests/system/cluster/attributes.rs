@@ -119,7 +119,9 @@ fn slow_modes_times_links_and_empty_folders_reach_replicas_and_backups_and_go_ag
     let found = dir.path().join("found");
     steer(root, &["trash", "restore", "--since", "1h", "--to", text(&found)]);
     let mut deleted = tree(&restored.join("shard-0000"));
-    deleted.retain(|path, _| path == Path::new("nothing"));
+    deleted.retain(|path, _| {
+        ["nothing", "data", "data/dangling", "refs", "refs/heads"].map(Path::new).contains(&&**path)
+    });
     assert_eq!(tree(&found.join("shard-0000")), deleted);
     assert!(!steer(root, &["trash", "list"]).to_string().contains("outline"));
 }

@@ -16,12 +16,13 @@ use crate::disk::Disk;
 use crate::processes::{Place, ask, config};
 use support::binary::{content, errors, files, json, run, write};
 
-const SECTION: &str = "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
+pub(super) const SECTION: &str =
+    "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
 
-type Tree = BTreeMap<String, (u32, i64, i64, Vec<u8>)>;
+pub(super) type Tree = BTreeMap<String, (u32, i64, i64, Vec<u8>)>;
 
 /// Starts three nodes with a section each. The directory of the first one has a marker.
-fn with_sections(root: &Path, section: &str) -> Fleet {
+pub(super) fn with_sections(root: &Path, section: &str) -> Fleet {
     found(Fleet::new(root, &loopback(3)), root, section)
 }
 
@@ -46,7 +47,7 @@ fn found(mut fleet: Fleet, root: &Path, section: &str) -> Fleet {
     fleet
 }
 
-fn configure(fleet: &mut Fleet, root: &Path, more: &str) {
+pub(super) fn configure(fleet: &mut Fleet, root: &Path, more: &str) {
     fleet.numbers().for_each(|node| fleet.stop(node));
     for node in fleet.numbers() {
         fs::write(config(root, node), fs::read_to_string(config(root, node)).expect("there") + more)
@@ -68,11 +69,24 @@ pub(super) fn commit(fleet: &Fleet, node: u64, head: &str) {
     let dir = fleet.segments(node);
     write(&dir, "HEAD.tmp", head.as_bytes());
     fs::rename(dir.join("HEAD.tmp"), dir.join("HEAD")).expect("renamed");
+    cut(fleet, node);
+}
+
+#[track_caller]
+pub(super) fn cut(fleet: &Fleet, node: u64) {
     fleet.wait("the cut is made", |fleet| fleet.run(node, &["cuts", "wait"]).status.success());
 }
 
+/// Keeps the lease on the first node, however long that is silent.
+pub(super) fn pinned(fleet: Fleet) -> Fleet {
+    cut(&fleet, 1);
+    let manual = ["cluster", "lease", "writer", "--shard", "0", "--mode", "manual"];
+    fleet.wait("the lease stays", |fleet| fleet.run(1, &manual).status.success());
+    fleet
+}
+
 /// Returns mode, time and content of everything below a folder. Returns `None` if an entry goes meanwhile.
-fn tree(dir: &Path) -> Option<Tree> {
+pub(super) fn tree(dir: &Path) -> Option<Tree> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(dir).ok()? {
         let (name, path) =
@@ -100,7 +114,7 @@ pub(super) fn until_same(fleet: &Fleet, writer: u64) {
 }
 
 /// Returns the contents of the files that a node has set aside, by their paths.
-fn set_aside(fleet: &Fleet, node: u64) -> BTreeMap<String, Vec<u8>> {
+pub(super) fn set_aside(fleet: &Fleet, node: u64) -> BTreeMap<String, Vec<u8>> {
     let all = files(&fleet.segments(node).with_file_name(".ringway/quarantine")).into_iter();
     all.filter_map(|(path, bytes)| Some((path.strip_prefix("cut-")?.split_once('/')?.1.to_owned(), bytes)))
         .collect()
@@ -114,7 +128,7 @@ fn until_problem(fleet: &Fleet, root: &Path, words: &str) {
 }
 
 /// Changes a file, and gives it its time back.
-fn overwrite(file: &Path, bytes: &[u8]) {
+pub(super) fn overwrite(file: &Path, bytes: &[u8]) {
     let file = File::options().write(true).open(file).expect("there");
     let time = file.metadata().and_then(|found| found.modified()).expect("readable");
     file.write_all_at(bytes, 0).and_then(|()| file.set_modified(time)).expect("written");
@@ -150,7 +164,9 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
     fs::write(ours.join(OsStr::from_bytes(b"odd-\xff")), "x").expect("written");
     write(&ours, "odd-\n", b"x");
     let _socket = UnixListener::bind(ours.join("odd")).expect("made");
-    commit(&fleet, 1, "1");
+    fleet.wait("a wait names what is left out", |fleet| {
+        errors(&fleet.run(1, &["cuts", "wait"])).contains("lacks \"odd-")
+    });
     until_same(&fleet, 1);
     assert!(
         fs::metadata(fleet.segments(2).join("data/large")).expect("there").nlink() > 1,
@@ -167,7 +183,7 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
     fs::rename(ours.join("block-1"), ours.join("block-2"))
         .and_then(|()| fs::remove_dir(ours.join("refs/none")))
         .expect("done");
-    commit(&fleet, 1, "2");
+    assert!(!fleet.run(1, &["cuts", "wait"]).status.success());
     until_same(&fleet, 1);
     let named =
         || Vec::from_iter(problems_of(root, 1, "not_registered").iter().map(|one| one["path"].clone()));
@@ -260,34 +276,6 @@ fn slow_removed_and_rotten_files_come_back_and_a_lost_disk_or_an_empty_marker_gi
     until_problem(&fleet, root, "the marker is empty");
     assert!(is_whole(2));
     commit(&fleet, 1, "2");
-    until_same(&fleet, 1);
-}
-
-/// A later cut deleted data that a held marker named, and a replica landed that marker without its data.
-#[test]
-#[ignore = "CI tier"]
-fn slow_a_small_deletion_is_held_while_a_marker_is_held_and_both_come_back() {
-    let Place { root, dir, .. } = &Place::new();
-    let fleet = with_sections(root, SECTION);
-    let ours = fleet.segments(1);
-    let cut = || fleet.wait("the cut is made", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
-    cut();
-    let manual = ["cluster", "lease", "writer", "--shard", "0", "--mode", "manual"];
-    fleet.wait("the lease stays", |fleet| fleet.run(1, &manual).status.success());
-    // The markers have most of the bytes, and no newer file could be their compaction.
-    write(&ours, "small", b"data");
-    (1..=2).for_each(|seed| write(dir.path(), &format!("log/{seed}"), &content(seed, 10_000)));
-    fs::rename(dir.path().join("log"), ours.join("log")).expect("moved");
-    cut();
-    let whole = tree(&ours);
-    for path in ["log", "small"] {
-        fs::rename(ours.join(path), dir.path().join(path)).expect("moved");
-        cut();
-    }
-    fleet.wait("the deletions are held", |_| !problems_of(root, 1, "deletions_held").is_empty());
-    fleet.wait("they are discarded", |fleet| fleet.run(1, &["deletions", "discard"]).status.success());
-    assert!(ours.join("small").exists(), "the later deletion was not held");
-    assert!(tree(&ours) == whole);
     until_same(&fleet, 1);
 }
 

@@ -33,7 +33,7 @@ fn a_section_is_checked_an_engine_is_suggested_and_a_reload_asks_for_a_restart()
         fs::write(&file, format!("{plain}[register.0]\n{section}\n")).expect("written");
         run(&["config", "check", "--config", file.to_str().expect("utf-8")])
     };
-    refused(&check("engine = 'sqlite'"), 3, "\"sqlite\" is unknown; choose one of delta, lance");
+    refused(&check("engine = 'sqlite'"), 3, "\"sqlite\" is unknown; choose one of delta, git");
     refused(&check("appended = ['*.log']"), 3, "register.0: `appended` needs `engine` or `markers`");
     refused(&check("engine = 'delta'\nmarkers = ['a[']"), 3, "\"a[\" is not a pattern");
     refused(&check("engine = 'delta'\n[register.00]"), 3, "a shard that is given once");
@@ -79,7 +79,7 @@ fn slow_status_and_metrics_show_the_cuts_and_a_wait_fails_without_a_majority() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_held_deletions_of_cuts_are_listed_discarded_and_confirmed() {
+fn slow_kept_cuts_of_a_single_node_are_listed_discarded_and_confirmed() {
     let Place { root, dir, .. } = &Place::new();
     let fleet = with_markers(root, 1);
     let ours = fleet.segments(1);
@@ -90,10 +90,9 @@ fn slow_held_deletions_of_cuts_are_listed_discarded_and_confirmed() {
     assert_eq!([files("list"), files("confirm"), files("discard")], [0, 0, 0]);
     for (action, is_back) in [("discard", true), ("confirm", false)] {
         fs::rename(ours.join("data"), dir.path().join(action)).expect("moved");
-        // The folder counts too.
-        fleet.wait("the deletions are held", |_| files("list") == 5);
-        assert_eq!(files(action), 5);
-        fleet.wait("the hold has ended", |_| files("list") == 0);
+        fleet.wait("the cut is kept", |_| files("list") == 4);
+        assert_eq!(files(action), 4);
+        fleet.wait("it has ended", |_| files("list") == 0);
         assert_eq!(fs::read(ours.join("data/3")).ok(), is_back.then(|| content(3, 400_000)));
     }
 }

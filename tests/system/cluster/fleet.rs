@@ -121,6 +121,16 @@ impl Fleet {
         assert_eq!(process.wait().code(), Some(0), "{}", self.log(number));
     }
 
+    /// Freezes a node while the test does something, so that the node sees all of it at once.
+    pub fn while_frozen(&self, number: u64, work: impl FnOnce()) {
+        let process = self.processes[usize::try_from(number).expect("few") - 1].as_ref().expect("it runs");
+        process.signal(19);
+        // The threads stop one after the other.
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        work();
+        process.signal(18);
+    }
+
     /// Sends SIGSTOP (19) or SIGCONT (18) to a node.
     pub fn signal(&mut self, number: u64, signal: i32) {
         self.process(number).as_ref().expect("it runs").signal(signal);

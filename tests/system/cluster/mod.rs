@@ -15,6 +15,7 @@ mod failover;
 mod first_cluster;
 mod first_start;
 mod fleet;
+mod kept_cuts;
 mod last_copy;
 mod mass_deletion;
 mod members;
@@ -42,6 +43,8 @@ mod unopened;
 mod verdict;
 mod watched;
 mod watched_changes;
+mod watched_owners;
+mod whole_cuts;
 mod without_io_uring;
 mod writers;
 

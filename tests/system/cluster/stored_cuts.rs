@@ -76,7 +76,9 @@ fn long_the_trash_has_the_deleted_files_of_cuts_under_their_paths_and_nothing_el
     put(&ours, path, b"deleted", 0o640);
     (0..5).for_each(|number| commit(root, &[number]));
     let before = tree(&ours);
-    fs::remove_file(ours.join(path)).expect("removed");
+    fs::remove_file(ours.join(path))
+        .and_then(|()| fs::remove_file(ours.join("data/dangling")))
+        .expect("removed");
     commit(root, b"last");
     until("the plain section is named", || {
         problems_of(root, 3, "not_registered")
@@ -91,8 +93,9 @@ fn long_the_trash_has_the_deleted_files_of_cuts_under_their_paths_and_nothing_el
     });
     assert_eq!(listed().len(), 1, "{:?}", listed());
     steer(root, &["trash", "restore", "data", "--to", text(dir.path())]);
-    steer(root, &["trash", "restore", path]);
+    steer(root, &["trash", "restore", "data"]);
     for top in [dir.path().join("shard-0000"), segments(root, 2)] {
-        until("the file is back", || tree(&top).get(Path::new(path)) == before.get(Path::new(path)));
+        let is_back = |path| tree(&top).get(Path::new(path)) == before.get(Path::new(path));
+        until("the file and the link are back", || is_back(path) && is_back("data/dangling"));
     }
 }

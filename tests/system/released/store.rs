@@ -80,9 +80,10 @@ fn the_engine_goes_on_from_its_last_cut_and_the_trash_gives_its_object_back() {
     let scene = scene();
     let (dir, _daemons) = (scene.path(), daemons(scene.path()));
     succeeds(dir, &["cuts", "wait", "--shard", "1"]);
-    assert!((1..=3).all(|node| is_engines(&directory(dir, node), COMMITS)));
+    assert!(is_engines(&directory(dir, 1), COMMITS));
+    // The replicas were stored with a file in its grace time. Under its new inode it stays until the next cut.
     commit(dir, COMMITS + 1);
-    assert!((1..=3).all(|node| is_engines(&directory(dir, node), COMMITS + 1)));
+    until("all have the commit", || (1..=3).all(|node| is_engines(&directory(dir, node), COMMITS + 1)));
     succeeds(dir, &["trash", "restore", "--shard", "0", TRASHED.0]);
     let restored = dir.join("node-3/shard-0000/segments").join(TRASHED.0);
     until("the object is back", || fs::read(&restored).ok() == Some(content(TRASHED.0, TRASHED.1)));
@@ -100,4 +101,23 @@ fn the_backup_gives_the_engines_directory_and_a_cluster_with_the_objects_and_the
     backups.restore(nodes.engine(1), &options).expect("restored");
     has_objects(&nodes.shard(2));
     has_records(&scene, &nodes.shard(2), RECORDS);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_deletions_that_level_13_holds_become_a_kept_cut_that_only_an_operator_ends() {
+    let scene = scene();
+    let (dir, _daemons) = (scene.path(), daemons(scene.path()));
+    succeeds(dir, &["cuts", "wait", "--shard", "1"]);
+    fs::rename(directory(dir, 1).join("data"), dir.join("away")).expect("moved");
+    succeeds(dir, &["cuts", "wait", "--shard", "1"]);
+    let hidden = || fs::read_dir(directory(dir, 2).join(".ringway-cuts")).expect("there").flatten();
+    let is_kept = || hidden().any(|entry| entry.file_name().to_string_lossy().starts_with("held-"));
+    assert!(directory(dir, 2).join("data/large").exists() && !is_kept());
+    succeeds(dir, &["members", "raise-level"]);
+    until("the replicas follow the deletion", || is_kept() && !directory(dir, 2).join("data").exists());
+    succeeds(dir, &["deletions", "discard", "--shard", "1"]);
+    until("the files are back", || {
+        !is_kept() && (1..=3).all(|node| is_engines(&directory(dir, node), COMMITS))
+    });
 }

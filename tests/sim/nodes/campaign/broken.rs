@@ -33,6 +33,10 @@ fn finds(checker: &str, broken: Broken, recorded: u64, items: &[Item]) {
         if broken == Broken::SlotsHeld && (plan.moves > 1 || plan.shape().shards < 3) {
             return None;
         }
+        // Only these seeds have the engine whose table is made again.
+        if broken == Broken::CutSpliced && seed % 4 != 2 {
+            return None;
+        }
         runs += 1;
         let found = with(broken, || play(seed, plan.clone()).1).err()?;
         eprintln!("{broken:?}, seed {seed}, run {runs}: {}: {}", found.checker, found.what);
@@ -98,6 +102,9 @@ faults! {
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
+    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 9, [Markers];
+    slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 21, [Markers];
+    slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 16, [Objects];

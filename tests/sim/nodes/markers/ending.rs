@@ -62,6 +62,7 @@ pub fn finish(driver: &mut impl Driver) -> Result<(), Found> {
     hand_over(driver)?;
     confirm(driver, |_| true)?;
     make_equal(driver)?;
+    check_kept_cuts(driver)?;
     driver.until(SOON, |driver| {
         let (cluster, markers) = driver.parts();
         // A minute of an idle cluster would take longer than the rest of the run.
@@ -70,6 +71,39 @@ pub fn finish(driver: &mut impl Driver) -> Result<(), Found> {
             Some(found("leftovers", format!("node {node} {}", markers.leftover(cluster, node)?)))
         })
     })
+}
+
+/// Checks that the kept cuts have their files when the other former cuts are gone. An operator confirms some of them.
+fn check_kept_cuts(driver: &mut impl Driver) -> Result<(), Found> {
+    let mut looks = 0..30;
+    driver.until(SOON, |driver| {
+        let skipped = if looks.next()? < 2 { RETENTION.0 } else { 0 };
+        driver.parts().1.sites.values().for_each(|site| site.borrow_mut().skipped.0 += skipped);
+        Some(found("kept_cuts", "the time does not pass".to_owned()))
+    })?;
+    let (cluster, markers) = driver.parts();
+    let Some((node, process)) = markers.processes.iter().find(|(_, one)| one.control.status().is_writer)
+    else {
+        return Ok(());
+    };
+    let machine = cluster.shard(*node, markers.shard).expect("a writer has the shard").group().machine();
+    let kept = process.control.status().kept;
+    for (path, _) in kept.iter().flat_map(|cut| cut.files.iter()).filter(|(_, bytes)| **bytes > 0) {
+        let name = format!(".{}", path.replace('/', "%2F"));
+        if !machine
+            .borrow()
+            .entries(None)
+            .any(|one| one.path().as_str().trim_end_matches(['~', '+']).ends_with(&name))
+        {
+            return Err(found("kept_cuts", format!("a kept cut has no piece of {path}")));
+        }
+    }
+    if kept.len() > 3 {
+        return Err(found("kept_cuts", format!("{} cuts are kept", kept.len())));
+    } else if kept.len() == 2 {
+        markers.confirmation = Some(process.control.ask(CutRequest::Confirm));
+    }
+    Ok(())
 }
 
 /// Moves the lease while the engine works, and checks that the next engine begins where that one has ended.

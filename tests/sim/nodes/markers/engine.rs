@@ -27,6 +27,8 @@ enum Step {
     Append(String, Vec<u8>),
     Sync(String),
     Rename(String, String),
+    /// Puts a folder in the place of `log`. The keeper's calls see no state in between.
+    Swap(String),
     Remove(String),
     Folder(String),
     Link,
@@ -78,6 +80,11 @@ impl Engine {
             Step::Append(path, bytes) => files.append(At::Directory(path), bytes)?,
             Step::Sync(path) => files.sync(At::Directory(path))?,
             Step::Rename(from, to) => files.rename(At::Directory(from), At::Directory(to))?,
+            Step::Swap(folder) => {
+                files.rename(At::Directory("log"), At::Directory(&format!("{folder}-old")))?;
+                files.rename(At::Directory(folder), At::Directory("log"))?;
+                files.sync(At::Directory(""))?;
+            }
             Step::Remove(path) => files.remove(At::Directory(path.trim_end_matches('/')))?,
             Step::Folder(path) => files.make_folder(At::Directory(path))?,
             Step::Link => files.symlink(FOLDERS[0], At::Directory(LINK))?,
@@ -101,9 +108,11 @@ impl Engine {
             self.log(&version.log, state, history, rng);
             return Ok(());
         }
-        let numbers =
-            paths.iter().flat_map(|path| path.split(['/', '-'])).filter_map(|part| part.parse().ok());
-        let number = format!("{:05}", numbers.max().unwrap_or(0_u32) + 1);
+        let number = next_number(&paths, "");
+        if layout == Layout::Numbered && self.has_committed && rng.below(8) == 0 {
+            self.make_table_again(&number, history.state_after(state), history, rng);
+            return Ok(());
+        }
         let (temporary, marker) = (format!("tmp-{number}"), record(history.versions.len()));
         if version.needs.len() as u64 > rng.below(10) {
             // A compaction.
@@ -119,7 +128,9 @@ impl Engine {
             }
         }
         let (name, mut written, mut named) = match layout {
-            Layout::Numbered => (format!("log/{number}"), String::new(), String::new()),
+            Layout::Numbered => {
+                (format!("log/{}", next_number(&paths, "log/")), String::new(), String::new())
+            }
             Layout::Replaced => ("meta".to_owned(), String::new(), String::new()),
             Layout::Appended => ("CURRENT".to_owned(), String::new(), String::new()),
             Layout::Folders => {
@@ -151,6 +162,22 @@ impl Engine {
         self.steps.push_back(Step::Clean(history.versions.len()));
         history.versions.push(version);
         Ok(())
+    }
+
+    /// Plans to drop the table, and to make another one whose markers begin at the first number again.
+    fn make_table_again(&mut self, number: &str, state: State, history: &mut History, rng: &mut Rng) {
+        let (folder, data, marker) =
+            (format!("tmp-{number}"), format!("data/{number}-a"), record(history.versions.len()));
+        let bytes = self.data(&data, rng);
+        self.steps.extend([Step::Sync("data".into()), Step::Folder(folder.clone())]);
+        self.write(&format!("{folder}/00001"), &marker);
+        self.steps.extend([
+            Step::Sync(folder.clone()),
+            Step::Swap(folder),
+            Step::Clean(history.versions.len()),
+        ]);
+        let needs = [(data, bytes.into()), ("log/00001".to_owned(), marker.into())].into();
+        history.versions.push(Version { state, needs, ..Version::default() });
     }
 
     fn write(&mut self, path: &str, bytes: &[u8]) {
@@ -196,4 +223,10 @@ impl Engine {
         }
         self.steps.extend(others.into_iter().map(|path| Step::Remove(hidden(path))));
     }
+}
+
+/// Returns the number after those in the paths with a prefix.
+fn next_number(paths: &[String], prefix: &str) -> String {
+    let parts = paths.iter().filter(|path| path.starts_with(prefix)).flat_map(|path| path.split(['/', '-']));
+    format!("{:05}", parts.filter_map(|part| part.parse().ok()).max().unwrap_or(0_u32) + 1)
 }

@@ -164,6 +164,10 @@ impl cuts::Disk for Files {
         self.open_inode(inode.map_err(error)?)
     }
 
+    fn stat_file(&mut self, file: &Open) -> io::Result<Stat> {
+        Ok(self.stat_of(file.inode))
+    }
+
     fn read(&mut self, file: &Open, range: Range<u64>) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; (range.end - range.start) as usize];
         let count =

@@ -11,7 +11,8 @@ use crate::simulator::disk::Disk;
 /// Way in which an engine commits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Layout {
-    /// Each commit adds `log/N`, and needs the markers since the last compaction, as in Delta.
+    /// Each commit adds `log/N`, and needs the markers since the last compaction, as in Delta. Now and then the
+    /// table is dropped and made again.
     Numbered,
     /// Each commit replaces `meta`, as in Tantivy.
     Replaced,

@@ -23,6 +23,9 @@ use super::files::Files;
 use super::history::{History, Layout, State};
 use super::site::{Role, SimHost, Site};
 
+/// Time for which a cut is kept after a large loss.
+const KEPT_TIME: Nanos = Nanos::from_secs(1200);
+
 pub struct Markers {
     pub shard: ShardId,
     /// Whether a majority always has two nodes or more, and none of them loses its disk.
@@ -38,6 +41,8 @@ pub struct Markers {
     /// States that no failover may lose, each with the position of its engine.
     pub(super) confirmed: Vec<(usize, State)>,
     pub(super) history: Rc<RefCell<History>>,
+    /// Request of an operator to end the kept cuts.
+    pub(super) confirmation: Option<Reply<CutAnswer>>,
     power_cuts: BTreeMap<NodeId, u32>,
     holds_deletions: bool,
     rng: Rng,
@@ -82,6 +87,7 @@ impl Markers {
             role: Role::Replica,
             seen: 0,
             crash: None,
+            has_failed: false,
             delay: Nanos(0),
             skipped: Nanos(0),
             found: None,
@@ -100,6 +106,7 @@ impl Markers {
             first_cuts: Vec::new(),
             confirmed: Vec::new(),
             history,
+            confirmation: None,
             power_cuts: BTreeMap::new(),
             holds_deletions: rng.coin(),
             rng,
@@ -116,6 +123,7 @@ impl Markers {
             site.borrow_mut().may_commit = works || self.is_urged;
             if runs && now >= process.sleeps_until {
                 assert!(poll_call(Pin::new(&mut process.keeper)).is_none(), "a keeper never ends");
+                site.borrow_mut().check_rest()?;
                 process.sleeps_until = now.plus(std::mem::take(&mut site.borrow_mut().delay));
             }
             let site = &mut *site.borrow_mut();
@@ -162,15 +170,17 @@ impl Markers {
         site.files.watched.clear();
         if self.power_cuts.insert(node, power_cuts) != Some(power_cuts) {
             site.seen = 0;
-            if !matches!(site.role, Role::SetBack(_)) {
+            if !matches!(site.role, Role::SetBack(_)) && !site.has_plan() {
                 site.read()?;
             }
         }
         let Some(engine) = engine else { return Ok(None) };
         let shard = engine.shard(self.shard).expect("the cluster has the shard");
         let rules = Rules::new(self.history.borrow().layout.patterns()).expect("the patterns are valid");
-        let (section, control) =
-            (Section { rules, holds_deletions: self.holds_deletions }, CutControl::new(shard.clone()));
+        let (section, control) = (
+            Section { rules, holds_deletions: self.holds_deletions, keeps_for: KEPT_TIME },
+            CutControl::new(shard.clone()),
+        );
         Ok(Some(Process {
             life: host.life,
             shard,
@@ -195,6 +205,7 @@ impl Markers {
         let (node, permit, status) = (site.files.node, process.control.permit(), process.control.status());
         if let Role::Written(from) | Role::SetBack(from) = site.role
             && status.landed.is_some_and(|cut| cut.node != node && Some(cut.number) != from)
+            && !site.has_plan()
         {
             site.role = Role::Replica;
             site.read()?;

@@ -83,10 +83,11 @@ impl Driver for Scene {
     }
 }
 
+/// In seed 48, two markers have one size and time. The second one was taken for rot.
 #[test]
 #[ignore = "CI tier"]
 fn slow_replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() {
-    seeds::campaign(Seeds::two_of(1..=16), |seed| {
+    seeds::campaign(Seeds::two_of((1..=16).chain([48])), |seed| {
         let mut scene = Scene::new(seed)?;
         (0..10).try_for_each(|_| scene.strike())?;
         scene.cluster.nodes().into_iter().for_each(|node| scene.cluster.sim.clear_faults(node));

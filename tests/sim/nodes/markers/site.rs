@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use ringway::engine::PathFilter;
 use ringway::ids::Nanos;
-use ringway::internal::cuts::{At, CUTS_FOLDER, Changes, Disk, Host, Stat};
+use ringway::internal::cuts::{At, CUTS_FOLDER, Changes, Disk, Host, Source, Stat};
 use ringway::uring::Errno;
 
 use crate::nodes::checks::Found;
@@ -22,6 +22,8 @@ use super::history::{History, State};
 
 /// One change in so many is followed by a power cut on a copy of the disk.
 const TRIAL_ODDS: u64 = 8;
+/// File that exists while the keeper leads the directory from one state to another that does not follow it.
+const PLAN: At<'static> = At::Private("cuts/plan");
 
 /// Relation of a directory to the cuts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,6 +47,8 @@ pub struct Site {
     pub seen: State,
     /// Crash that has struck in a call. No later call has an effect.
     pub crash: Option<How>,
+    /// Whether a call has failed since the keeper has stored its plan.
+    pub has_failed: bool,
     /// Time by which slow calls delay the keeper's next poll.
     pub delay: Nanos,
     /// Time that the keeper's clock has skipped.
@@ -78,6 +82,20 @@ impl Site {
         Ok(state)
     }
 
+    /// Returns whether the directory is between two states.
+    pub fn has_plan(&self) -> bool {
+        self.files.inode(PLAN).is_ok()
+    }
+
+    /// Checks that the keeper waits for nothing between two states, unless the disk fails.
+    pub fn check_rest(&mut self) -> Result<(), Found> {
+        self.has_failed &= self.has_plan();
+        match self.has_plan() && !self.has_failed && self.crash.is_none() {
+            true => Err(self.unopened("the keeper rests between two states")),
+            false => Ok(()),
+        }
+    }
+
     fn unopened(&self, why: &str) -> Found {
         found(
             "opens",
@@ -92,12 +110,15 @@ impl Site {
         } else if let Role::Written(from) | Role::SetBack(from) = self.role {
             (self.role, self.seen) = (Role::SetBack(from), 0);
             return Ok(());
+        } else if self.has_plan() {
+            return Ok(());
         }
         self.read()?;
         if self.files.rng.below(TRIAL_ODDS) == 0 {
             let mut disk = self.files.host().disk.clone();
             disk.power_cut(Loss::Drawn, &mut self.files.rng);
             let opened = self.history.borrow().open(&disk, &self.files.directory).map(drop);
+            let opened = opened.or_else(|why| disk.file(&self.files.path(PLAN)).map(drop).ok_or(why));
             opened.map_err(|why| self.unopened(&format!("after a power cut, {why}")))?;
         }
         Ok(())
@@ -126,6 +147,7 @@ impl SimHost {
         let fault = site.files.host().rules.iter_mut().find_map(|rule| rule.strike(kind, &paths));
         match fault {
             Some(Fault::Fail(errno)) => {
+                site.has_failed = true;
                 // The model's engine does not handle the loss of its own writes.
                 if kind == OpKind::Sync && site.role == Role::Replica {
                     site.files.fail_sync(at[0])?;
@@ -141,11 +163,13 @@ impl SimHost {
             Some(Fault::Slow(delay)) => site.delay = site.delay.plus(delay),
             Some(Fault::Short | Fault::Lose | Fault::Misdirect | Fault::Hang) | None => {}
         }
-        let done = call(&mut site.files)?;
+        let done = call(&mut site.files);
+        site.has_failed |= done.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
+        let (done, ends_plan) = (done?, kind == OpKind::Unlink && at == [PLAN] && site.role == Role::Replica);
         let is_engines = |at: &At<'_>| matches!(at, At::Directory(path) if !path.starts_with(CUTS_FOLDER));
         if kind.is_durable_step()
             && ![OpKind::Sync, OpKind::Open].contains(&kind)
-            && at.iter().any(is_engines)
+            && (ends_plan || at.iter().any(is_engines))
         {
             tracing::debug!(node = %site.files.node, ?kind, ?at, "the keeper has changed the directory");
             site.found = site.found.take().or_else(|| site.check().err());
@@ -171,6 +195,10 @@ impl Disk for SimHost {
 
     fn open_stored(&mut self, path: &Path) -> io::Result<(Open, Stat)> {
         self.call(OpKind::Open, &[], |files| files.open_stored(path))
+    }
+
+    fn stat_file(&mut self, file: &Open) -> io::Result<Stat> {
+        self.call(OpKind::Stat, &[], |files| files.stat_file(file))
     }
 
     fn read(&mut self, file: &Open, range: Range<u64>) -> io::Result<Vec<u8>> {
@@ -215,7 +243,7 @@ impl Disk for SimHost {
     }
 }
 
-impl Host for SimHost {
+impl Source for SimHost {
     type Disk = Self;
 
     fn disk(&mut self) -> &mut Self {
@@ -229,16 +257,18 @@ impl Host for SimHost {
         site.files.watched.extend(inode.filter(|_| site.has_notifications));
     }
 
-    fn has_changes(&mut self, filter: &PathFilter) -> bool {
-        let paths = &mut self.0.borrow_mut().files.changes.paths;
-        paths.retain(|path| !filter.excludes(path));
-        !paths.is_empty()
-    }
-
     fn take_changes(&mut self, _: &PathFilter) -> Changes {
         let site = &mut *self.0.borrow_mut();
         site.interleave();
         Changes { is_unknown: !site.has_notifications, ..std::mem::take(&mut site.files.changes) }
+    }
+}
+
+impl Host for SimHost {
+    fn has_changes(&mut self, filter: &PathFilter) -> bool {
+        let paths = &mut self.0.borrow_mut().files.changes.paths;
+        paths.retain(|path| !filter.excludes(path));
+        !paths.is_empty()
     }
 
     fn has_engine(&mut self) -> bool {
@@ -251,8 +281,8 @@ impl Host for SimHost {
     }
 
     fn wall(&self) -> i128 {
-        let files = &self.0.borrow().files;
-        files.world.borrow().wall(files.node).0.into()
+        let Site { files, skipped, .. } = &*self.0.borrow();
+        (files.world.borrow().wall(files.node).0 + skipped.0).into()
     }
 
     fn random(&mut self) -> u64 {

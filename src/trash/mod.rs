@@ -2,11 +2,15 @@
 //!
 //! - `calls` has the calls of [`Engine`](crate::engine::Engine), and `source` what tools share with them.
 //! - `selection` chooses the version of each path, and `restore` brings it back into its shard.
+//! - `shapes` brings the folders and links back.
 
 mod calls;
 mod restore;
 mod selection;
+mod shapes;
 mod source;
 
+pub use calls::watchers;
 pub use selection::TrashSelection;
+pub use shapes::restore_folders;
 pub use source::TrashSource;

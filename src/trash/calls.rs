@@ -6,7 +6,7 @@ use super::source::TrashSource;
 use crate::cuts::saved::real_path;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
-use crate::ids::{Digest, Nanos, SegmentId, ShardId};
+use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::node::calls::trash_question::{Page, TrashQuestion};
 use crate::node::state::request::ask_core;
 use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
@@ -52,6 +52,20 @@ impl TrashSource for Engine {
     ) -> Result<Vec<u8>, TrashError> {
         self.ask_trash(node, TrashQuestion::Read(shard, SegmentVersion { id, root }, offset)).wait()
     }
+}
+
+/// Returns the members that watch a shard's directory, and those that do not answer.
+///
+/// # Errors
+/// This node does not answer, or does not know the members yet.
+pub fn watchers(engine: &Engine, shard: ShardId) -> Result<(Vec<u64>, Vec<u64>), TrashError> {
+    let last = SegmentId { index: LogIndex(u64::MAX), ordinal: u32::MAX };
+    if !engine.members().wait()?.iter().any(|member| member.node == engine.config().node.0) {
+        return Err(TrashError::failed("the members are not known"));
+    }
+    let (pages, unasked) =
+        engine.trash_pages(shard, Some(SegmentVersion { id: last, root: Digest([0xff; 32]) }), &[])?;
+    Ok((merge(shard, pages).watched_by, unasked.into_iter().map(|one| one.node).collect()))
 }
 
 /// Merges the pages of several nodes, as far as all of them reach.

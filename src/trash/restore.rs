@@ -8,6 +8,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
+use super::shapes::{deleted_shapes, place_shapes};
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage};
 use crate::cuts::has_cuts;
 use crate::handles::admin::EngineAdmin;
@@ -26,6 +27,9 @@ use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 const BATCH: usize = 128;
 /// Time for the shard's leader to answer.
 const WITHIN: Nanos = Nanos::from_secs(30);
+
+/// Reasons why no trash has a deleted file of a cut.
+const LATE: &str = "it gets there a minute after its deletion, unless `ringway deletions list` shows it";
 
 /// Step that follows after a file has its place in the directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,10 +77,17 @@ impl EngineAdmin<'_> {
         if watched_by.contains(&self.engine.config().node.0) || shard.writer().is_some() {
             watched_by.clear();
         }
-        let unmatched = selection.unmatched(&files);
+        let (names, silent) = (
+            Vec::from_iter(files.iter().map(TrashedFile::name)),
+            Vec::from_iter(unasked.iter().map(|one| one.node)),
+        );
+        let shapes =
+            watched_by.is_empty().then(|| deleted_shapes(self.engine, (id, &silent), selection, &names));
+        let shapes = shapes.transpose()?.unwrap_or_default();
+        let unmatched = selection.unmatched(&names, &shapes);
         let mut done = TrashRestored { unasked, watched_by, ..TrashRestored::default() };
         let is_wanted = |file: &TrashedFile| file.cause != TrashCause::GivenUp || selection.names(file);
-        let has_work = files.iter().any(is_wanted);
+        let has_work = files.iter().any(is_wanted) || !shapes.0.is_empty();
         if !has_work && unmatched.is_empty() && (files.is_empty() || is_writable.is_err()) {
             return Ok(done);
         }
@@ -84,6 +95,7 @@ impl EngineAdmin<'_> {
         for path in unmatched {
             match registered(&shard, &path)?.or(first_with(&shard, &format!("{path}/"))?) {
                 Some(_) => done.present += 1,
+                None if has_cuts(&shard)? => done.fail(path, format!("{UNMATCHED}; {LATE}")),
                 None => done.fail(path, UNMATCHED),
             }
         }
@@ -93,8 +105,14 @@ impl EngineAdmin<'_> {
         // Somebody may have removed the directory itself. The node then has to open the new one.
         let _exists = DirBuilder::new().mode(0o700).create(shard.directory());
         shard.restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
-        let placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
+        let mut placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
         let has_cuts = has_cuts(&shard)?;
+        if self.engine.duties().admit(id, false).is_ok() {
+            place_shapes(&mut placer, shard.directory(), (&shapes, files.is_empty()), &mut done);
+            placer.flush().map_err(TrashError::failed)?;
+        } else if files.is_empty() {
+            shapes.0.into_keys().for_each(|path| done.fail(path, "ask the node with the writer lease"));
+        }
         let mut restore = Restore { engine: self.engine, has_cuts, shard: &shard, selection, placer, done };
         files.chunks(BATCH).try_for_each(|batch| restore.batch(batch))?;
         Ok(restore.done)

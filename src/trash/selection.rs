@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::host::outline::Outline;
 use crate::segment::TrashCause;
 use crate::types::trash::TrashedFile;
 
@@ -60,17 +61,17 @@ impl TrashSelection {
         chosen
     }
 
-    /// Returns the paths of the selection that have none of these files.
-    pub(super) fn unmatched(&self, files: &[TrashedFile]) -> BTreeSet<String> {
+    /// Returns the paths of the selection that have none of these files, folders and links.
+    pub(super) fn unmatched(&self, files: &[String], shapes: &Outline) -> BTreeSet<String> {
         let mut paths = self.paths.clone();
-        for file in files {
-            with_folders(&file.name()).for_each(|name| _ = paths.remove(name));
+        for path in files.iter().chain(shapes.0.keys()) {
+            with_folders(path).for_each(|name| _ = paths.remove(name));
         }
         paths
     }
 }
 
 /// Returns the folders of a path, and the path.
-fn with_folders(path: &str) -> impl Iterator<Item = &str> {
+pub(super) fn with_folders(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(at, _)| &path[..at]).chain([path])
 }

@@ -6,14 +6,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
+use super::shapes::{deleted_shapes, is_outline, place_shapes};
 use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged};
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::segment::Attributes;
 use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 
 /// Longest wait for files that nodes are still to move to their trash. That takes half a second by default.
-const PENDING_TIME: Duration = Duration::from_secs(5);
-const PENDING_PAUSE: Duration = Duration::from_millis(200);
+pub(super) const PENDING_TIME: Duration = Duration::from_secs(5);
+pub(super) const PENDING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Reason why a path was not restored although it was asked for.
 pub(super) const UNMATCHED: &str = "no trash that answered has this path";
@@ -53,7 +54,8 @@ pub trait TrashSource {
         loop {
             let skipped: Vec<u64> = all.unasked.iter().map(|unasked| unasked.node).collect();
             let page = self.trash_page(shard, all.next.as_deref(), &skipped)?;
-            all.files.extend(page.files.into_iter().filter(|file| selection.selects(file)));
+            all.files
+                .extend(page.files.into_iter().filter(|file| selection.selects(file) && !is_outline(file)));
             all.unasked.extend(page.unasked);
             (all.next, all.watched_by, all.shards) = (page.next, page.watched_by, page.shards);
             if all.next.is_none() {
@@ -74,14 +76,20 @@ pub trait TrashSource {
         directory: &Path,
     ) -> Result<TrashRestored, TrashError> {
         let TrashListing { files, unasked, .. } = chosen(self, shard, selection)?;
+        let (names, silent) = (
+            Vec::from_iter(files.iter().map(TrashedFile::name)),
+            Vec::from_iter(unasked.iter().map(|one| one.node)),
+        );
+        let shapes = deleted_shapes(self, (shard, &silent), selection, &names)?;
         let mut done = TrashRestored { unasked, ..TrashRestored::default() };
-        selection.unmatched(&files).into_iter().for_each(|path| done.fail(path, UNMATCHED));
-        if files.is_empty() {
+        selection.unmatched(&names, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
+        if files.is_empty() && shapes.0.is_empty() {
             return Ok(done);
         }
         let refused = |error: io::Error| TrashError::failed(format!("{}: {error}", directory.display()));
         let opened = std::fs::create_dir_all(directory).and_then(|()| FilePlacer::open(directory));
         let mut placer = opened.map_err(refused)?;
+        place_shapes(&mut placer, directory, (&shapes, files.is_empty()), &mut done);
         for file in &files {
             match place(&mut placer, file, selection.overwrite, &|node| {
                 Box::new(Pieces::new(self, file, node))

@@ -1,0 +1,167 @@
+//! Prepares the entries of a cut beside the directory, so that their landing waits for no fetch.
+
+use std::collections::BTreeMap;
+use std::{io, mem};
+
+use super::capture::COPIED_BYTES_MAX;
+use super::files::{
+    STAGING, clear_private, empty_private, have_folder, make_private, present, remove_private,
+};
+use super::format::{Content, Entry, Head};
+use super::host::{At, Disk, Host, Stat};
+use super::keeper::Keeper;
+use super::memory::Known;
+use super::paths::parent;
+use super::rules::Class;
+use super::trouble::{Trouble, on};
+
+/// Entry that waits in the staging folder, under its own path.
+pub(super) struct Staged {
+    pub(super) entry: Entry,
+    is_linked: bool,
+    /// Entry that the directory has at the path, and whether nothing is lost if that is replaced.
+    pub(super) old: Option<Stat>,
+    pub(super) is_expendable: bool,
+    /// Whether that is a log or a numbered marker whose bytes the entry does not begin with.
+    pub(super) is_other: bool,
+    /// Whether the staged bytes go to the end of that file.
+    pub(super) appends: bool,
+}
+
+impl Staged {
+    pub(super) fn known(&self) -> Known {
+        Known { lineage: self.entry.lineage().unwrap_or_default(), is_linked: self.is_linked }
+    }
+
+    /// Returns whether the path has a file that no cut has had.
+    pub(super) fn has_rival(&self) -> bool {
+        !self.is_expendable && self.old.as_ref().is_some_and(|old| !old.is_folder())
+    }
+}
+
+pub(super) fn staged_path(path: &str) -> String {
+    format!("{STAGING}/new/{path}")
+}
+
+impl<H: Host> Keeper<H> {
+    /// Removes what an interrupted landing has left. A writer lands no further cut that would do so.
+    pub(super) fn remove_staged(&mut self) -> Result<(), Trouble> {
+        self.staged.clear();
+        clear_private(self.host.disk(), STAGING, &mut self.has_staged).map_err(on(STAGING))
+    }
+
+    /// Prepares entries beside the directory. Markers come first, because the writer gives their pieces up first.
+    /// With `may_append`, only the new bytes of a log are staged. An entry with a lost piece may be left out.
+    pub(super) async fn stage_all(
+        &mut self,
+        head: Head,
+        wanted: &BTreeMap<String, Entry>,
+        may_append: bool,
+    ) -> Result<(), Trouble> {
+        let mut all = mem::take(&mut self.staged);
+        self.has_staged = true;
+        if all.is_empty() {
+            empty_private(self.host.disk(), STAGING).map_err(on(STAGING))?;
+        }
+        let is_stale = |path: &String, one: &mut Staged| {
+            wanted.get(path) != Some(&one.entry)
+                || self.listing.entries.get(path) != one.old.as_ref()
+                || (one.appends && !may_append)
+        };
+        for (path, one) in all.extract_if(.., is_stale) {
+            let is_folder = |entry: &Entry| entry.content == Content::Folder;
+            if !is_folder(&one.entry) || !wanted.get(&path).is_some_and(is_folder) {
+                remove_private(self.host.disk(), &staged_path(&path)).map_err(on(&path))?;
+            }
+        }
+        let mut paths = Vec::from_iter(wanted.keys().filter(|path| !all.contains_key(*path)).cloned());
+        paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
+        let mut folder = String::new();
+        for path in paths {
+            let to = staged_path(&path);
+            if parent(&to) != folder {
+                parent(&to).clone_into(&mut folder);
+                make_private(self.host.disk(), &folder).map_err(on(&path))?;
+            }
+            match self.stage(head, (&path, wanted[&path].clone()), may_append).await {
+                Err(Trouble::Outdated) => {
+                    // A first copy takes longer than the writer keeps a cut, so the next attempt goes on from here.
+                    remove_private(self.host.disk(), &to).map_err(on(&path))?;
+                    self.staged = all;
+                    self.report(Some(&Trouble::new(
+                        "it is too far behind",
+                        "give this node a faster disk or network",
+                    )));
+                    return Err(Trouble::Outdated);
+                }
+                staged => all.extend(staged?.map(|staged| (path, staged))),
+            }
+        }
+        self.staged = all;
+        Ok(())
+    }
+
+    async fn stage(
+        &mut self,
+        head: Head,
+        (path, entry): (&str, Entry),
+        may_append: bool,
+    ) -> Result<Option<Staged>, Trouble> {
+        let (to, class) = (staged_path(path), self.rules.class(path));
+        let (to, is_optional) = (At::Private(&to), !self.tree.entries.contains_key(path));
+        let listed = self.listing.entries.get(path).cloned();
+        let old = listed.clone().filter(|stat| !stat.is_folder());
+        let known = old.as_ref().and_then(|stat| self.memory.known(path, stat));
+        // A marker is never extended in place: its states between two cuts name files that no cut has.
+        let appends = (may_append && class == Class::Log)
+            && known.is_some_and(|known| Some(known.lineage) == entry.lineage() && !known.is_linked)
+            && old.as_ref().is_some_and(|stat| stat.bytes < entry.bytes() && stat.mode & 0o200 != 0);
+        let (mut skipped, mut is_linked) =
+            (old.as_ref().filter(|_| appends).map_or(0, |stat| stat.bytes), false);
+        for piece in entry.pieces() {
+            let from = skipped.min(piece.bytes);
+            skipped -= from;
+            if from == piece.bytes {
+                continue;
+            }
+            let Some(stored) = self.await_segment(head, &piece.path(path), is_optional).await? else {
+                return present(self.host.disk().remove(to)).map(|_| None).map_err(on(path));
+            };
+            is_linked = piece.merges.is_none()
+                && entry.pieces().len() == 1
+                && (class == Class::Data || piece.bytes > COPIED_BYTES_MAX)
+                && !self.rules.is_rewritten(path)
+                && self.unlinked.as_deref() != Some(path)
+                && stored.stat.modified == entry.modified
+                && self.host.disk().link(&stored.file, to).is_ok();
+            if !is_linked {
+                self.read_stored(&stored, from..piece.bytes, &mut |disk, bytes| disk.append(to, bytes))
+                    .await?;
+            }
+        }
+        let disk = self.host.disk();
+        let finished = match &entry.content {
+            Content::Folder => have_folder(disk, to),
+            Content::Link(target) => disk.symlink(target, to),
+            Content::File { .. } if appends => Ok(()),
+            Content::File { .. } if is_linked => disk.set_attributes(to, entry.mode | 0o400, entry.modified),
+            Content::File { .. } => disk.append(to, &[]).and_then(|()| seal(disk, to, &entry)),
+        };
+        finished.map_err(on(path))?;
+        let is_ordered = class == Class::Log || self.rules.series(path).is_some();
+        let is_part = match known {
+            _ if old.is_none() || self.rules.is_rewritten(path) => old.is_some(),
+            Some(known) if !is_ordered || Some(known.lineage) == entry.lineage() => true,
+            Some(_) | None => self.is_part_of(path, &entry).await?,
+        };
+        let (is_expendable, is_other) = (known.is_some() || is_part, is_ordered && old.is_some() && !is_part);
+        Ok(Some(Staged { entry, is_linked, old: listed, is_expendable, is_other, appends }))
+    }
+}
+
+/// Gives a file or a folder the attributes of its entry, and flushes it.
+pub(super) fn seal(disk: &mut impl Disk, at: At<'_>, entry: &Entry) -> io::Result<()> {
+    let own = if entry.content == Content::Folder { 0o700 } else { 0o400 };
+    disk.set_attributes(at, entry.mode | own, entry.modified)?;
+    disk.sync(at)
+}

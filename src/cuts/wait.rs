@@ -1,0 +1,130 @@
+//! Answers the requests to wait for a cut. A wait confirms nothing that the last cut lacks.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use super::capture::COPIED_BYTES_MAX;
+use super::control::CutRequest;
+use super::format::Entry;
+use super::host::{At, Disk, Host};
+use super::keeper::Keeper;
+use super::listing::{SPECIAL, UNREADABLE};
+use super::rules::Class;
+use super::tenure::Tenure;
+use super::trouble::Trouble;
+
+/// Number of the latest markers that a wait looks at. An archive has many more, which nobody writes to.
+const DOUBTED_MAX: usize = 1000;
+/// Number of the latest markers and logs whose content a wait compares with the cut, if they are small.
+const COMPARED_MAX: usize = 4;
+/// Most pieces of such a file.
+const COMPARED_PIECES_MAX: usize = 16;
+
+impl<H: Host> Keeper<H> {
+    /// Lets the next look visit the markers, the logs and the named files. No notification tells of a write through a
+    /// mapping, or through a name in another folder.
+    pub(super) fn doubt_commits(&mut self) {
+        let named = self.requests.iter().flat_map(|one| &one.about.paths);
+        let logs =
+            self.listing.marked.iter().filter(|(_, class)| **class == Class::Log).map(|(path, _)| path);
+        let paths =
+            Vec::from_iter(self.latest_marked(DOUBTED_MAX).into_iter().chain(logs).chain(named).cloned());
+        self.listing.doubted.extend(paths);
+    }
+
+    /// Returns so many of the markers and logs, those that were written last.
+    fn latest_marked(&self, count: usize) -> Vec<&String> {
+        let mut all = Vec::from_iter(
+            self.listing.marked.keys().map(|path| (Reverse(self.listing.entries[path].modified), path)),
+        );
+        if all.len() > count {
+            all.select_nth_unstable(count);
+        }
+        all.into_iter().take(count).map(|(_, path)| path).collect()
+    }
+
+    /// Makes a cut with every file that differs now. A file that the engine writes to meanwhile leaves the first cut,
+    /// and the second one has a copy of it. Returns a file that neither has.
+    pub(super) async fn make_whole_cut(
+        &mut self,
+        tenure: &mut Tenure,
+        has_commit: bool,
+    ) -> Result<Option<String>, Trouble> {
+        let version = |keeper: &Self, path: &str| {
+            keeper.tree.entries.get(path).map(|entry| (entry.lineage(), entry.bytes()))
+        };
+        let mut owed = Vec::from_iter(self.differing.iter().map(|path| (path.clone(), version(self, path))));
+        for attempt in 0..2 {
+            tenure.copied =
+                BTreeSet::from_iter(owed.iter().filter(|_| attempt > 0).map(|(path, _)| path.clone()));
+            let made = self.make_cut(tenure, true, has_commit).await;
+            tenure.copied.clear();
+            made?;
+            owed.retain(|(path, before)| {
+                let is_file = self.listing.entries.contains_key(path) && !self.listing.is_folder(path);
+                is_file
+                    && self.differing.contains(path)
+                    && version(self, path) == *before
+                    && !tenure.unreadable.contains(path)
+            });
+            if owed.is_empty() {
+                break;
+            }
+        }
+        Ok(owed.into_iter().next().map(|(path, _)| path))
+    }
+
+    /// Returns the first entry that no pattern excludes and no cut can have, with the reason. A socket has no content.
+    pub(super) fn first_left_out(&self, unreadable: &BTreeSet<String>) -> Option<String> {
+        let skipped = self.listing.skipped.iter().filter(|(_, why)| **why != SPECIAL);
+        let (path, why) = unreadable.iter().map(|path| (path, &UNREADABLE)).chain(skipped).next()?;
+        Some(format!("the cut lacks {path:?}: {why}"))
+    }
+
+    /// Returns a late marker or log whose bytes are not those of the cut, although its size and time are.
+    pub(super) async fn first_stale(&mut self) -> Option<String> {
+        let is_small =
+            |entry: &Entry| entry.bytes() <= COPIED_BYTES_MAX && entry.pieces().len() <= COMPARED_PIECES_MAX;
+        let is_compared = |path: &&String| {
+            !self.differing.contains(*path)
+                && self
+                    .tree
+                    .entries
+                    .get(*path)
+                    .is_some_and(|entry| !entry.pieces().is_empty() && is_small(entry))
+        };
+        for path in Vec::from_iter(self.latest_marked(COMPARED_MAX).into_iter().filter(is_compared).cloned())
+        {
+            let entry = self.tree.entries[&path].clone();
+            if matches!(self.is_part_of(&path, &entry).await, Ok(false))
+                && self.host.disk().stat(At::Directory(&path)).ok().as_ref()
+                    == self.listing.entries.get(&path)
+            {
+                return Some(format!(
+                    "{path:?} has the size and the time of the last cut, and other bytes; if the engine has written \
+                     them, touch the file"
+                ));
+            }
+        }
+        None
+    }
+
+    /// Refuses the waits, if there is a reason.
+    pub(super) fn refuse_waits(&mut self, reason: Option<String>) {
+        if let Some(reason) = reason {
+            self.answer(|request| request == CutRequest::Wait, &Err(reason));
+        }
+    }
+
+    /// Returns why the last cut lacks a path that a wait names.
+    pub(super) fn lacks(&self, path: &str) -> Option<String> {
+        let why = match (self.listing.entries.contains_key(path), self.tree.entries.contains_key(path)) {
+            (true, true) => return None,
+            _ if !self.rules.selects(path) => "the patterns of the section exclude it",
+            _ if self.listing.skipped.contains_key(path) => self.listing.skipped[path],
+            (true, false) => "it has just come",
+            (false, _) => "the directory does not have it; `ringway status` names files that were set aside",
+        };
+        Some(format!("the last cut lacks {path:?}: {why}"))
+    }
+}

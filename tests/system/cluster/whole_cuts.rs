@@ -1,0 +1,202 @@
+//! Tests that a wait confirms only what a cut has, that no damage enters a cut, and that replicas rest in whole states.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::Path;
+use std::process::Command;
+
+use super::cuts::{
+    SECTION, commit, configure, cut, overwrite, pinned, set_aside, steer, tree, until_same, with_sections,
+};
+use super::fleet::Fleet;
+use super::mass_deletion::problems_of;
+use crate::processes::{Place, config};
+use support::binary::{content, errors, files, json, run, write};
+
+#[track_caller]
+fn refused(fleet: &Fleet, paths: &[&str], words: &str) {
+    let done = fleet.run(1, &[&["cuts", "wait"], paths].concat());
+    assert!(!done.status.success() && errors(&done).contains(words), "{paths:?}: {}", errors(&done));
+}
+
+fn has(fleet: &Fleet, node: u64, path: &str, bytes: &[u8]) -> bool {
+    fs::read(fleet.segments(node).join(path)).is_ok_and(|found| found == bytes)
+}
+
+/// Returns the files of a replica at the moment at which it has landed the writer's last cut.
+fn landed(fleet: &Fleet, node: u64) -> Vec<(String, String)> {
+    cut(fleet, 1);
+    let number = |node, field| fleet.status(node).map(|status| status["cuts"][0][field].clone());
+    fleet.wait("the cut has landed", |_| number(node, "landed") == number(1, "last"));
+    let all = files(&fleet.segments(node)).into_iter().filter(|(path, _)| !path.starts_with('.'));
+    all.map(|(path, bytes)| (path, String::from_utf8(bytes).expect("text"))).collect()
+}
+
+fn pairs<const N: usize>(all: [(&str, &str); N]) -> [(String, String); N] {
+    all.map(|(path, text)| (path.to_owned(), text.to_owned()))
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_wait_has_open_files_and_unreported_writes_and_names_what_no_cut_has() {
+    let Place { root, dir, .. } = &Place::new();
+    let fleet = pinned(with_sections(root, SECTION));
+    let ours = fleet.segments(1);
+    // The engine writes to its data again after the marker, and keeps the file open.
+    let mut open = File::create(ours.join("open")).expect("made");
+    fleet.while_frozen(1, || {
+        open.write_all(b"named").expect("written");
+        write(&ours, "log/1", b"open");
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        open.write_all(b" and more").expect("written");
+    });
+    steer(&fleet, 1, &["cuts", "wait", "open", ours.join("log/1").to_str().expect("utf-8")]);
+    assert!(landed(&fleet, 2).contains(&("open".to_owned(), "named and more".to_owned())));
+
+    let name = dir.path().join("second-name");
+    fs::hard_link(ours.join("HEAD"), &name).and_then(|()| fs::write(&name, "unreported")).expect("written");
+    assert!(landed(&fleet, 2).contains(&("HEAD".to_owned(), "unreported".to_owned())));
+    overwrite(&name, b"UN");
+    refused(&fleet, &[], "\"HEAD\" has the size and the time");
+    commit(&fleet, 1, "2");
+
+    write(&ours, "left.tmp", b"12345");
+    refused(&fleet, &["left.tmp"], "exclude it");
+    refused(&fleet, &["absent"], "does not have it");
+    refused(&fleet, &["../elsewhere"], "is no file below");
+    let excluded = || fleet.status(1).map(|status| status["cuts"][0]["excluded_bytes"].clone());
+    fleet.wait("the excluded file is counted", |_| excluded() == Some(5.into()));
+    symlink(dir.path(), ours.join("cold")).expect("made");
+    refused(&fleet, &[], "\"cold\"");
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = pinned(with_sections(root, SECTION));
+    let (ours, bytes) = (fleet.segments(1), content(1, 200_000));
+    write(&ours, "saved", &bytes);
+    commit(&fleet, 1, "1");
+    let copy = |from: &Path, to: &Path| {
+        assert!(Command::new("cp").arg("-p").args([from, to]).status().expect("it runs").success())
+    };
+    copy(&ours.join("saved"), &ours.join("work"));
+    commit(&fleet, 1, "2");
+    until_same(&fleet, 1);
+    let inode = |path| fs::metadata(fleet.segments(2).join(path)).expect("there").ino();
+    assert_ne!(inode("saved"), inode("work"));
+
+    let whole = tree(&ours);
+    fleet.stop(1);
+    for path in ["saved", "work"] {
+        copy(&ours.join(path), &ours.join("new"));
+        fs::rename(ours.join("new"), ours.join(path)).expect("moved");
+    }
+    overwrite(&ours.join("saved"), b"rot");
+    fleet.start(1);
+    cut(&fleet, 1);
+    assert!(tree(&ours) == whole && has(&fleet, 2, "saved", &bytes));
+    assert!(
+        set_aside(&fleet, 1)
+            .into_iter()
+            .map(|(path, bytes)| (path, bytes[..3].to_vec()))
+            .eq([("saved".to_owned(), b"rot".to_vec())])
+    );
+    let is_named =
+        || problems_of(root, 1, "files_set_aside").iter().any(|one| one.to_string().contains("saved"));
+    fleet.wait("a problem names the file", |_| is_named());
+
+    // The writer's own copy of the old version is gone with this write.
+    fleet.wait("node 2 has the file", |_| has(&fleet, 2, "work", &bytes));
+    write(&ours, "late", &content(2, 50_000));
+    cut(&fleet, 1);
+    until_same(&fleet, 1);
+    write(&ours, "late", b"overwritten");
+    cut(&fleet, 1);
+    let is_trashed =
+        || json(&fleet.run(1, &["trash", "list", "-o", "json"]))["files"].to_string().contains("late");
+    fleet.wait("the old version is in a trash", |_| is_trashed());
+    fleet.wait("it returns", |fleet| {
+        fleet.run(1, &["trash", "restore", "late", "--overwrite"]).status.success()
+    });
+    fleet.wait("node 3 has it", |_| has(&fleet, 3, "late", &content(2, 50_000)));
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_replica_rests_without_the_markers_of_a_former_table_and_without_a_gap_in_its_logs() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = with_sections(root, SECTION);
+    configure(&mut fleet, root, "[transfer]\ndelete_grace_millis = 600000\n");
+    let mut fleet = pinned(fleet);
+    let ours = fleet.segments(1);
+    let all =
+        |files: &[(&str, &str)]| files.iter().for_each(|(path, text)| write(&ours, path, text.as_bytes()));
+    all(&[("log/1", "old 1"), ("log/2", "old 2"), ("log/10", "old 10"), ("1.wal", "a")]);
+    assert_eq!(landed(&fleet, 2).len(), 5);
+    fleet.while_frozen(1, || {
+        fs::remove_dir_all(ours.join("log")).expect("removed");
+        all(&[("log/1", "new 1")]);
+        // The engine ends one log and deletes it before the node has looked.
+        File::options()
+            .append(true)
+            .open(ours.join("1.wal"))
+            .and_then(|mut log| log.write_all(b"b"))
+            .expect("written");
+        all(&[("2.wal", "c"), ("3.wal", "d")]);
+        fs::remove_file(ours.join("1.wal")).expect("removed");
+    });
+    let expected = [("1.wal", "ab"), ("2.wal", "c"), ("3.wal", "d"), ("HEAD", "0"), ("log/1", "new 1")];
+    assert_eq!(landed(&fleet, 2), pairs(expected));
+
+    // No cut has the fourth log.
+    fleet.stop(3);
+    fleet.while_frozen(1, || {
+        all(&[("4.wal", "e"), ("5.wal", "f"), ("6.wal", "g"), ("HEAD", "1")]);
+        ["2.wal", "3.wal", "4.wal"]
+            .iter()
+            .for_each(|path| fs::remove_file(ours.join(path)).expect("removed"));
+    });
+    let expected = pairs([("5.wal", "f"), ("6.wal", "g"), ("HEAD", "1"), ("log/1", "new 1")]);
+    assert_eq!(landed(&fleet, 2), expected);
+    fleet.start(3);
+    assert_eq!(landed(&fleet, 3), expected);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_survivor_that_lacks_the_data_of_the_last_cut_goes_on_from_its_own() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = pinned(with_sections(root, SECTION));
+    write(&fleet.segments(1), "old", b"data");
+    commit(&fleet, 1, "old");
+    until_same(&fleet, 1);
+    let whole = tree(&fleet.segments(3));
+    fleet.stop(3);
+    let slow = fs::read_to_string(config(root, 3)).expect("there")
+        + "[transfer]\nreceive_bytes_per_second = 1048576\n";
+    fs::write(config(root, 3), slow).expect("written");
+    fleet.start(3);
+    write(&fleet.segments(1), "merged", &content(1, 60 << 20));
+    fs::remove_file(fleet.segments(1).join("old")).expect("removed");
+    commit(&fleet, 1, "merged");
+    let last = |node| fleet.status(node).map(|status| status["cuts"][0]["last"].clone());
+    fleet.wait("node 3 has the head", |_| last(3) == last(1));
+    [3, 2, 1].into_iter().for_each(|node| fleet.kill(node));
+    let recovered = run(&["recover", "--yes", "--config", config(root, 3).to_str().expect("text")]);
+    assert!(recovered.status.success(), "{}", errors(&recovered));
+    for node in [1, 2] {
+        let (text, home) = (fs::read(config(root, node)).expect("there"), root.join(format!("node-{node}")));
+        fs::remove_dir_all(&home).expect("removed");
+        write(&home, "node.toml", &text);
+    }
+    [3, 1, 2].into_iter().for_each(|node| fleet.start(node));
+    fleet.wait("node 3 is chosen", |fleet| {
+        fleet.run(3, &["cluster", "hand-over", "writer", "--shard", "0", "--to", "3"]).status.success()
+    });
+    cut(&fleet, 3);
+    assert!(tree(&fleet.segments(3)) == whole);
+    until_same(&fleet, 3);
+}
