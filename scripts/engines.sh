@@ -2,8 +2,9 @@
 # Tests unchanged storage engines on three nodes (docs/engines.md), and prints one line for each engine.
 #
 #   scripts/engines.sh [--seconds 60] [--binary PATH] [--patient] [--together] [--lag | --plain] [ENGINE...]
+#   scripts/engines.sh [--binary PATH] --resting
 #
-# The engines are delta, lance, tantivy, rocksdb, prometheus and postgres-archive, all unless told.
+# The engines are delta, lance, tantivy, rocksdb, prometheus, postgres-archive, git and restic, all unless told.
 # 1. The engine writes, compacts and vacuums under `ringway run`. Readers open both replicas again and again. They must
 #    never fail, see only states that the writer had, never go back, and advance. One reader stays until the end.
 # 2. The writer's node is killed. The engine has to go on elsewhere, with everything that `ringway cuts wait` confirmed.
@@ -15,9 +16,11 @@
 #   --together  tests the engines at the same time
 #   --lag       only measures the time from a small commit to the end of the first read that has it
 #   --plain     control: step 1 with a section without `engine`, which passes if the checks fail
+#   --resting   compares resting replicas with the writer: several tables, a table that is made again, a checkpoint
+#               beside its commit, column families, and a marker that names a log
 #
 # The script needs Python 3.11. It installs its packages, unless PYTHON names an interpreter that has them. As root on
-# Debian it also installs Prometheus and PostgreSQL, and starts no service.
+# Debian it also installs Prometheus, PostgreSQL, git and restic, and starts no service.
 set -euo pipefail
 
 usage() {
@@ -25,25 +28,26 @@ usage() {
     exit 2
 }
 
-binary='' together='' flags=() engines=() pypi=() debian=()
+binary='' together='' program=trial flags=() engines=() pypi=() debian=()
 while [ $# -gt 0 ]; do
     case $1 in
         --binary) binary=$(realpath -e "${2:?--binary needs a path}"); shift ;;
         --seconds) flags+=("$1" "${2:?--seconds needs a number}"); shift ;;
         --together) together=1 ;;
+        --resting) program=resting engines=(delta rocksdb) ;;
         --patient | --lag | --plain) flags+=("$1") ;;
         *) engines+=("$1") ;;
     esac
     shift
 done
-[ ${#engines[@]} -gt 0 ] || engines=(delta lance tantivy rocksdb prometheus postgres-archive)
+[ ${#engines[@]} -gt 0 ] || engines=(delta lance tantivy rocksdb prometheus postgres-archive git restic)
 for engine in "${engines[@]}"; do
     case $engine in
         delta) pypi+=(deltalake==1.7.0 pyarrow==27.0.0) ;;
         lance) pypi+=(pylance==15.0.0 pyarrow==27.0.0) ;;
         tantivy) pypi+=(tantivy==0.27.0) ;;
         rocksdb) pypi+=(rocksdict==0.3.29) ;;
-        prometheus) command -v prometheus >/dev/null || debian+=(prometheus) ;;
+        prometheus | git | restic) command -v "$engine" >/dev/null || debian+=("$engine") ;;
         postgres-archive) compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || debian+=(postgresql) ;;
         *) usage ;;
     esac
@@ -71,6 +75,6 @@ fi
 
 # The object stores of Delta and Lance must not look for a cloud.
 export AWS_EC2_METADATA_DISABLED=true PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
-trial=("${PYTHON:-python3}" tests/engines/trial.py --binary "$binary" "${flags[@]}")
+trial=("${PYTHON:-python3}" "tests/engines/$program.py" --binary "$binary" "${flags[@]}")
 [ -z "$together" ] || exec xargs -P 0 -n 1 "${trial[@]}" <<<"${engines[*]}"
 exec "${trial[@]}" "${engines[@]}"

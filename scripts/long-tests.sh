@@ -23,7 +23,7 @@ without-io-uring  the API, copies and clusters again, under a seccomp filter tha
 engines           fjall, RocksDB, and Parquet with DuckDB
 object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
-cuts              six unchanged engines: readers on replicas, a kill and a hand-over; the lag; a control without cuts'
+cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
@@ -95,6 +95,7 @@ run_part() {
             ;;
         cuts)
             each scripts/engines.sh
+            each scripts/engines.sh --resting
             each scripts/engines.sh --lag --seconds 10
             each scripts/engines.sh --plain --seconds 10 tantivy rocksdb
             ;;

@@ -16,6 +16,7 @@ from pathlib import Path
 from events import BATCH, Journal, next_batch, state
 from libraries import Delta, Lance, RocksDb, Tantivy
 from servers import PostgresArchive, Prometheus
+from tools import Git, Restic
 
 ENGINES = {
     "delta": Delta,
@@ -24,6 +25,8 @@ ENGINES = {
     "rocksdb": RocksDb,
     "prometheus": Prometheus,
     "postgres-archive": PostgresArchive,
+    "git": Git,
+    "restic": Restic,
 }
 signals = []
 

@@ -149,7 +149,7 @@ class RocksDb(Engine):
     def connect(self, access):
         import rocksdict
 
-        options = rocksdict.Options(raw_mode=True)
+        options = rocksdict.Options()
         # A small limit makes RocksDB replace `MANIFEST` and `CURRENT` during the run.
         options.set_max_manifest_file_size(1000)
         return rocksdict.Rdict(self.path, options, access_type=getattr(rocksdict.AccessType, access)())
@@ -164,13 +164,13 @@ class RocksDb(Engine):
     def add(self, rows):
         import rocksdict
 
-        batch = rocksdict.WriteBatch(raw_mode=True)
+        batch = rocksdict.WriteBatch()
         for row in rows:
-            batch.put(b"%d" % row, b"%d" % row)
+            batch.put(row, row)
         self.database.write(batch)
 
     def remove(self, row):
-        self.database.delete(b"%d" % row)
+        self.database.delete(row)
 
     def maintain(self):
         self.database.flush()

@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import re
 import secrets
 import signal
 import stat
@@ -21,7 +22,7 @@ NODES = (1, 2, 3)
 class Cluster:
     def __init__(self, binary, work, engine):
         self.binary, self.work, self.engine = binary, work, engine
-        self.exclude = PRESETS[engine]["exclude"]
+        self.exclude = PRESETS[engine]["exclude"] + PRESETS[engine].get("rewritten", [])
         self.id, self.secret = secrets.token_hex(16), work / "secret"
         self.listen, self.admin = ({node: Port() for node in NODES} for _ in range(2))
         # Running processes by their role and node.
@@ -101,7 +102,7 @@ class Cluster:
         for folder, folders, files in os.walk(top):
             relative = Path(folder).relative_to(top)
             for names in folders, files:
-                names[:] = [name for name in names if not any(map(("/" / relative / name).match, patterns))]
+                names[:] = [name for name in names if not any(matches(one, relative / name) for one in patterns)]
                 paths.update(relative / name for name in names)
         return paths
 
@@ -112,6 +113,13 @@ class Cluster:
             if len(set(seen)) > 1:
                 return f"nodes 1 to 3 have {path} as {seen}"
         return None
+
+
+def matches(pattern, path):
+    """Returns whether a pattern of a preset matches a relative path."""
+    parts = {"**/": "(.*/)?", "*": "[^/]*", ".": r"\."}
+    text = re.sub(r"\*\*/|[*.]", lambda part: parts[part[0]], pattern if "/" in pattern else f"/**/{pattern}")
+    return re.fullmatch(text, f"/{path}")
 
 
 def describe(path):

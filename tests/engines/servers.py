@@ -135,7 +135,8 @@ class PostgresArchive(Server):
             self.call("initdb", "--no-sync", "--wal-segsize=1", "--auth=peer", self.data)
         else:
             self.restore(self.backups()[-1], "recovery.signal")
-        archive = f"cp %p {self.wal}/%f.tmp && mv {self.wal}/%f.tmp {self.wal}/%f"
+        name = f"{self.wal}/%f"
+        archive = f"cmp -s %p {name} || {{ test ! -e {name} && cp %p {name}.tmp && mv {name}.tmp {name}; }}"
         self.start(archive_mode="on", archive_command=archive, hot_standby="off")
         if is_new:
             self.sql("create table numbers (id bigint)")
