@@ -185,6 +185,18 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} spoke in another node's name"
           description: It was refused. Whoever did that holds the cluster's secret.
+      - alert: RingwayCommitsUncut
+        expr: ringway_uncut_age_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: "An engine on {{ $labels.instance }} has commits of {{ $value }} s that no other node has"
+          description: A failure of that host would lose them. `ringway status` says why there is no cut.
+      - alert: RingwayLargeLoss
+        expr: delta(ringway_kept_cuts[15m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "Shard {{ $labels.shard }} has lost half of its bytes, by a vacuum or by mistake"
+          description: "`ringway deletions list` names the files, and `ringway deletions discard` brings them back."
       - alert: RingwayVersionsDiffer
         expr: count(count by (version) (ringway_build_info)) > 1
         for: 1d
