@@ -102,7 +102,7 @@ faults! {
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
-    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 9, [Markers];
+    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 50, [Markers];
     slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 21, [Markers];
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
