@@ -10,15 +10,16 @@ use super::access::{certs, secret, token};
 use super::client::endpoint::Done;
 use super::cluster::{self, drain, duties, members};
 use super::copy::{digest, pull, serve};
-use super::files::{change, cuts, deletions, fetch, follow, repair, runner, segments, sync, trash};
+use super::files::{change, cuts, deletions, fetch, follow, repair, segments, sync, trash};
 use super::node::{config, doctor, join, lifecycle, reload, status, support};
 use super::offline::{adopt, recover, rejoin, seal, verify};
 use super::process::exit::Failure;
 use super::process::output::{Output, print, write};
 use super::process::stop::{
-    end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_stray_signals,
+    end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_own_writes, survive_stray_signals,
 };
 use super::process::{log, open_files};
+use super::run::runner;
 use super::{backup, help, up};
 
 /// Version of the program, and the highest level of a cluster that it supports.
@@ -225,8 +226,14 @@ pub(crate) fn main() -> ExitCode {
 
 /// Sets the handling of signals, the way of the log, and the limit of open files.
 fn prepare_process(command: &Command) -> Result<(), Failure> {
+    // `run` passes most signals on. Its engine would inherit a higher limit, and may not expect one.
+    if matches!(command, Command::Run(_)) {
+        stop_signal()?;
+        survive_own_writes()?;
+        return Ok(log::detach()?);
+    }
     let reloads = matches!(command, Command::Node(_) | Command::Join(_));
-    let serves = reloads || matches!(command, Command::Up(_) | Command::Serve(_) | Command::Run(_));
+    let serves = reloads || matches!(command, Command::Up(_) | Command::Serve(_));
     // These commands look at the flag themselves, so that they can stop cleanly.
     if serves || matches!(command, Command::Pull(_)) {
         stop_signal()?;
@@ -235,13 +242,11 @@ fn prepare_process(command: &Command) -> Result<(), Failure> {
         end_on_signal()?;
     }
     if serves {
+        survive_own_writes()?;
         survive_stray_signals()?;
         log::detach()?;
     }
-    // The engine of `run` would inherit the limit, and may not expect a high one.
-    if !matches!(command, Command::Run(_)) {
-        ringway::internal::raise_open_files();
-    }
+    ringway::internal::raise_open_files();
     Ok(())
 }
 
@@ -260,7 +265,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Join(args) => join::run(&args, output),
         Command::Config(config::ConfigCommand::Check { config }) => config::check(&config, output),
         Command::Config(config::ConfigCommand::Init(args)) => config::init(&args, output),
-        Command::Run(args) => runner::run(&args, quiet),
+        Command::Run(args) => runner::run(args, quiet),
         Command::Cuts(cuts::CutsCommand::Wait(of)) => cuts::run(&of, output),
         Command::Serve(args) => serve::run(args, output, quiet),
         Command::Pull(args) => pull::run(args, output, quiet),

@@ -16,6 +16,7 @@ mod offline;
 mod process;
 #[cfg(test)]
 mod reference_tests;
+mod run;
 mod up;
 
 pub(crate) use command::main;

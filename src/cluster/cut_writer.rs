@@ -24,7 +24,7 @@ pub const WRITER_PATIENCE: Nanos = Nanos::from_secs(10);
 pub struct WriterOffer {
     /// State of the node's directory.
     pub directory: OfferedDirectory,
-    /// Whether a program waits to run the engine on this node, or runs it.
+    /// Whether the engine can work on this node: a program waits to run it or runs it, or its commits wait for a cut.
     pub has_runner: bool,
 }
 
@@ -146,6 +146,14 @@ impl WriterChoice<'_> {
         self.signs.leaving.contains(&holder)
             || self.state.copy(holder, self.shard) == Some(ReplicaState::Leaving)
             || !self.state.may_cut(holder, self.shard)
+    }
+
+    /// Returns the node with a runner that follows a holder which is about to stop, unless an operator decides that.
+    #[must_use]
+    pub fn standby(&self) -> Option<NodeId> {
+        let is_automatic = self.state.lease(LeaseId::writer(self.shard)).rule.mode == LeaseMode::Automatic;
+        let is_free = is_automatic && self.state.next_writer(self.shard).is_none();
+        self.best().ok().filter(|to| is_free && self.has_runner(*to))
     }
 
     /// Returns the node to which a holder that answers should hand over.

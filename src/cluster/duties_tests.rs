@@ -47,7 +47,8 @@ fn grant(state: &mut ClusterState, to: u64, seen: u64) -> Outcome {
     apply(state, &CommandV5::Grant { lease, to: NodeId(to), seen, by_silence: true })
 }
 
-const ANSWERS: LeaseSigns = LeaseSigns { is_silent: false, is_leaving: false, successor_for: Nanos(0) };
+const ANSWERS: LeaseSigns =
+    LeaseSigns { is_silent: false, is_leaving: false, is_spared: false, successor_for: Nanos(0) };
 const SILENT: LeaseSigns = LeaseSigns { is_silent: true, ..ANSWERS };
 
 fn candidates(installed: [u64; 3]) -> Vec<Candidate> {

@@ -15,6 +15,8 @@ pub struct LeaseSigns {
     pub is_silent: bool,
     /// Whether the holder's replica of the shard is about to leave.
     pub is_leaving: bool,
+    /// Whether an operator has chosen the holder of the cluster's lease, less than the cool-down ago.
+    pub is_spared: bool,
     /// Time since the leader first saw the present successor.
     pub successor_for: Nanos,
 }
@@ -29,7 +31,7 @@ pub enum Step {
     },
     /// Asks the holder to hand the lease over to the best candidate.
     Replace,
-    /// Asks the holder of a shard's lease to hand it over to the preferred node, if that is a candidate.
+    /// Asks the holder to hand the lease over to the preferred node or the only watcher, if that is a candidate.
     Prefer,
     /// Grants the lease to the successor without the holder's help.
     Force {
@@ -75,7 +77,14 @@ pub fn due(state: &ClusterState, id: impl Into<LeaseId>, signs: LeaseSigns) -> O
     if signs.is_leaving || state.unfit(holder, id).is_some() {
         return Some(Step::Replace);
     }
-    state.preferred(id).filter(|node| *node != holder && !by_silence).map(|_| Step::Prefer)
+    let returns =
+        id == LeaseKind::Writer.into() && lease.rule.mode == LeaseMode::Automatic && !signs.is_spared;
+    let watcher =
+        returns.then(|| state.only_watcher()).flatten().filter(|node| state.unfit(*node, id).is_none());
+    watcher
+        .or_else(|| state.preferred(id))
+        .filter(|node| *node != holder && !by_silence)
+        .map(|_| Step::Prefer)
 }
 
 /// Returns the best candidate for a lease. In this order, these decide: whether the node has the shard's engine,

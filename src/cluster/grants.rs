@@ -152,11 +152,21 @@ impl ClusterState {
     }
 
     /// Returns whether a lease is a shard's writer lease, and the node has requested a pin of that shard. Such a node
-    /// watches the shard's directory, or has another engine that writes only there.
+    /// watches the shard's directory, or has another engine that writes only there. For the cluster's writer lease, the
+    /// node has to be the `only_watcher`.
     #[must_use]
     pub fn has_engine(&self, node: NodeId, id: LeaseId) -> bool {
-        let shard = id.shard.filter(|_| id.kind == LeaseKind::Writer);
-        shard.is_some_and(|shard| self.pins_of(shard).iter().any(|pin| pin.is_requested && pin.node == node))
+        let has_pin = |shard| self.pins_of(shard).iter().any(|pin| pin.is_requested && pin.node == node);
+        id.kind == LeaseKind::Writer && id.shard.map_or_else(|| self.only_watcher() == Some(node), has_pin)
+    }
+
+    /// Returns the node that has requested pins of shards with the cluster's writer lease, if only one node has.
+    #[must_use]
+    pub fn only_watcher(&self) -> Option<NodeId> {
+        let pins = self.pins().iter().filter(|pin| pin.is_requested);
+        let mut nodes =
+            pins.filter(|pin| self.follows_cluster(LeaseId::writer(pin.shard))).map(|pin| pin.node);
+        nodes.next().filter(|first| nodes.all(|node| node == *first))
     }
 
     /// Returns whether a shard's lease has a rule of its own.

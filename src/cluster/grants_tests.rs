@@ -4,7 +4,8 @@ use super::*;
 use crate::ids::{ClusterId, Incarnation, LogIndex, Nanos, NodeId, ShardId};
 
 const WRITER: LeaseKind = LeaseKind::Writer;
-const ANSWERS: LeaseSigns = LeaseSigns { is_silent: false, is_leaving: false, successor_for: Nanos(0) };
+const ANSWERS: LeaseSigns =
+    LeaseSigns { is_silent: false, is_leaving: false, is_spared: false, successor_for: Nanos(0) };
 
 fn of(shard: u32) -> LeaseId {
     LeaseId::of_shard(WRITER, ShardId(shard))
@@ -168,6 +169,30 @@ fn a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
     assert_eq!(model.0.successor(of(1)), None);
     model.settle();
     assert_eq!(model.holders(), [3, 4, 1, 3]);
+}
+
+/// A drain took the cluster's lease from the node that watched a directory, and nothing brought it back.
+#[test]
+fn the_automatic_lease_of_the_cluster_returns_to_the_only_watcher() {
+    let mut model = Model::new(4, 11);
+    let request = |model: &mut Model, node, shard| {
+        let request = PinCommand::Request { node: NodeId(node), shards: vec![ShardId(shard)] };
+        assert!(model.0.change_pins(request).is_ok());
+        model.settle();
+    };
+    model.switch(None, LeaseMode::Manual);
+    model.settle();
+    request(&mut model, 3, 1);
+    assert_eq!(model.holders(), [1; 4]);
+    model.switch(None, LeaseMode::Automatic);
+    assert_eq!(due(&model.0, WRITER, LeaseSigns { is_spared: true, ..ANSWERS }), None);
+    model.settle();
+    assert_eq!(model.holders(), [3; 4]);
+    request(&mut model, 4, 2);
+    assert_eq!(model.holders(), [3; 4], "two watchers would take the lease from each other");
+    model.switch(Some(ShardId(1)), LeaseMode::Automatic);
+    model.settle();
+    assert_eq!(model.holders(), [4, 3, 4, 4]);
 }
 
 #[test]

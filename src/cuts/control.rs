@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
+use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
-use crate::ids::NodeId;
+use crate::ids::{Nanos, NodeId};
+use crate::types::duties::{DutyChange, DutyError};
 use crate::types::reply::{NoAnswer, Replier, Reply, reply};
 
 /// Most requests that wait for a keeper.
@@ -105,6 +107,11 @@ pub(super) struct Shared {
     /// Epoch of the lease under which an engine may write, and the number of that permission.
     pub(super) permit: Option<(u64, u64)>,
     pub(super) runners: usize,
+    /// Whether the engine fails again and again here, and whether the node stops. It asks for no lease then.
+    pub(super) is_failing: bool,
+    pub(super) is_withdrawn: bool,
+    /// Number of times that a poll of the keeper has begun or ended. It stays odd while the keeper works on its disk.
+    pub(super) poll_edges: u64,
     pub(super) requests: Vec<Waiting>,
     pub(super) is_stopped: bool,
     pub(super) waker: Option<Waker>,
@@ -112,6 +119,23 @@ pub(super) struct Shared {
 
 /// Sign that a process is ready to run the engine on this node. Such a node comes first for the lease.
 pub struct Runner(CutControl);
+
+/// Work that a node has done for the cuts of a shard.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    bytes_served: u64,
+    is_digesting: bool,
+    poll_edges: u64,
+}
+
+impl Progress {
+    /// Returns whether the node has sent or read files since an earlier look, which is at least a second old.
+    #[must_use]
+    pub fn has_moved_since(&self, earlier: &Self) -> bool {
+        let is_on_disk = self.poll_edges == earlier.poll_edges && self.poll_edges % 2 == 1;
+        is_on_disk || self.is_digesting || self.bytes_served != earlier.bytes_served
+    }
+}
 
 impl CutControl {
     /// Creates the handle for a shard.
@@ -144,6 +168,27 @@ impl CutControl {
         Runner(self.clone())
     }
 
+    /// Says whether the engine fails again and again on this node. A node with another runner then gets the lease.
+    pub fn set_failing(&self, is_failing: bool) {
+        self.lock().is_failing = is_failing;
+    }
+
+    /// Tells that this node will start no more engine.
+    pub fn withdraw(&self) {
+        self.lock().is_withdrawn = true;
+    }
+
+    /// Hands an automatic lease of this node over, if another node waits to run the engine.
+    pub fn give_way(&self, engine: &Engine, within: Nanos) -> Reply<(), DutyError> {
+        engine.admin().change_duties(DutyChange::GiveWay(self.shard.id()), within)
+    }
+
+    /// Returns the work that was done so far.
+    pub async fn progress(&self) -> Progress {
+        let (bytes_served, is_digesting) = self.shard.work_for_peers().await.unwrap_or_default();
+        Progress { bytes_served, is_digesting, poll_edges: self.lock().poll_edges }
+    }
+
     /// Returns the state of the directory.
     #[must_use]
     pub fn status(&self) -> CutStatus {
@@ -154,8 +199,14 @@ impl CutControl {
     /// when the number changes. Its starter first makes `Host::has_engine` true, and then asks again.
     #[must_use]
     pub fn permit(&self) -> Option<u64> {
-        let (epoch, number) = self.lock().permit?;
-        (self.shard.writer() == Some(epoch)).then_some(number)
+        self.permit_with_epoch().map(|(_, number)| number)
+    }
+
+    /// Returns the epoch of the lease with that number.
+    #[must_use]
+    pub fn permit_with_epoch(&self) -> Option<(u64, u64)> {
+        let permit = self.lock().permit;
+        permit.filter(|(epoch, _)| self.shard.writer() == Some(*epoch))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -44,6 +44,9 @@ pub(super) const BREATH: Nanos = Nanos::from_millis(5);
 const BARE_LOOKS: usize = 2;
 /// Interval of the checks for which no notification comes.
 const CHECK: Nanos = Nanos::from_secs(2);
+
+/// Time for which a cut shows that an engine works. The leader looks at the offers several times in it.
+const RECENT: Nanos = Nanos::from_secs(1);
 
 /// Failed rounds after which a node that cannot begin a tenure lets the lease go. Its directory stays as it is.
 const FAILED_ROUNDS_MAX: u64 = 40;
@@ -138,7 +141,17 @@ pub(super) struct Keeper<H: Host> {
 
 /// Looks after the directory of a shard until the future is dropped. Without a section, the node only lands cuts.
 pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>, host: impl Host) {
-    let mut keeper = Box::new(Keeper::new(engine, control, section, host));
+    let mut rounds = pin!(make_rounds(Box::new(Keeper::new(engine, control.clone(), section, host))));
+    poll_fn(|context| {
+        control.lock().poll_edges += 1;
+        let polled = rounds.as_mut().poll(context);
+        control.lock().poll_edges += 1;
+        polled
+    })
+    .await;
+}
+
+async fn make_rounds(mut keeper: Box<Keeper<impl Host>>) {
     loop {
         match Box::pin(keeper.round()).await {
             Ok(()) => {
@@ -562,10 +575,22 @@ impl<H: Host> Keeper<H> {
         let has_runner = {
             let mut shared = self.control.lock();
             shared.status = self.status.clone();
-            shared.runners > 0
+            !shared.is_failing && !shared.is_withdrawn && (shared.runners > 0 || self.shows_engine())
         };
         if self.section.is_some() {
             self.shard.offer_writer(WriterOffer { directory: self.offered, has_runner });
+        }
+    }
+
+    /// Returns whether an engine works here without a runner. The writer sees that by commits. A node that has lost the
+    /// lease sees it by a wait for commits that go on from the last cut.
+    fn shows_engine(&self) -> bool {
+        let own_cut = self.status.last.filter(|cut| cut.node == self.engine.config().node);
+        let is_uncut = self.status.uncut_since.is_some();
+        if self.status.is_writer {
+            is_uncut || own_cut.is_some_and(|cut| self.host.wall().abs_diff(cut.time) < RECENT.0.into())
+        } else {
+            is_uncut && own_cut.is_some() && self.is_asked(CutRequest::Wait)
         }
     }
 

@@ -49,7 +49,9 @@ mod trouble;
 mod wait;
 
 pub use crate::segment::CUTS_FOLDER;
-pub use control::{About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Runner};
+pub use control::{
+    About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Progress, Runner,
+};
 pub use host::{At, Changes, Disk, Host, Kind, Source, Stat};
 pub use keeper::{Section, keep};
 pub use listing::Listing;

@@ -9,7 +9,7 @@ use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::duties::change::change_duties;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
-use crate::node::state::request::{Request, ask, ask_control};
+use crate::node::state::request::{Request, ask, ask_control, ask_shard};
 use crate::node::state::section::HandOverDelay;
 use crate::shard::BatchRequest;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
@@ -171,7 +171,7 @@ impl EngineAdmin<'_> {
         })
     }
 
-    fn change_duties(self, change: DutyChange, timeout: Nanos) -> Reply<(), DutyError> {
+    pub(crate) fn change_duties(self, change: DutyChange, timeout: Nanos) -> Reply<(), DutyError> {
         ask_control(self.engine.first_core(), async move |control| {
             Box::pin(change_duties(control, change, timeout)).await
         })
@@ -212,6 +212,13 @@ impl Shard {
     #[doc(hidden)]
     pub fn offer_writer(&self, offer: WriterOffer) {
         self.duties.with_section(self.id(), |section, _| section.offer = offer);
+    }
+
+    /// Returns the bytes that the shard has served, and whether it is reading a new file.
+    pub(crate) fn work_for_peers(&self) -> Reply<(u64, bool)> {
+        ask_shard(&self.core, self.id(), async |shard| {
+            Ok((shard.stats().bytes_served.get(), shard.store().is_digesting()))
+        })
     }
 
     /// Makes a hand-over of the writer lease wait until the guard is dropped, in a shard of

@@ -22,7 +22,9 @@ pub use crate::root::layout::ELSEWHERE;
 pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::tail::is_log_file;
 pub use crate::trash::{restore_folders, watchers};
-pub use crate::uring::{ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together};
+pub use crate::uring::{
+    Foreground, ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together,
+};
 #[cfg(feature = "sim")]
 pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 

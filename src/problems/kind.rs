@@ -137,6 +137,10 @@ kinds! {
     CertificateRefused = "certificate_refused" after 0,
     /// Lines of the log are dropped, because its reader does not take them.
     LogStalled = "log_stalled" after 0,
+    /// The last `ringway run` of a shard has failed or lost its node, and none has followed.
+    EngineMissing = "engine_missing" after 5,
+    /// The engine of a shard fails again and again on a node.
+    EngineFailing = "engine_failing" after 0,
     /// A problem of the embedding program, or one of a kind that only a later version knows.
     Other = "other" after 0,
 }

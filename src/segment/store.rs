@@ -143,6 +143,8 @@ pub(super) struct Inner {
     pub(super) found_damaged: RefCell<BTreeSet<SegmentId>>,
     pub(super) damage_found: Notify,
     pub(super) repairs_ended: Cell<bool>,
+    /// Value of which each digest of an engine's file holds a clone.
+    pub(super) digesting: Rc<()>,
     /// Whether an engine writes to the folders here. It may be about to use an empty one.
     pub(super) has_engine: Cell<bool>,
     /// Folders in which an engine has had files, each with a slash at its end.

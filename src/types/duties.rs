@@ -264,6 +264,8 @@ pub(crate) enum DutyChange {
     Rule(LeaseId, LeaseRule),
     /// Hands a lease over, to this node or to the best one.
     HandOver(LeaseId, Option<NodeId>),
+    /// Hands this node's automatic writer lease of a shard with sections to a node with a runner, if there is one.
+    GiveWay(ShardId),
 }
 
 /// State of a Raft group on a member.

@@ -68,7 +68,7 @@ pub use join::join_in_groups;
 #[cfg(feature = "backup")]
 pub(crate) use kernel::syncfs_reports_errors;
 pub use kernel::{
-    FirstName, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
+    FirstName, Foreground, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
     ignore_terminal_stops, open_ring, project_of, raise_open_files, sync_together,
 };
 pub(crate) use kernel::{flush_mappings, has_journal, is_on_plain_disk};

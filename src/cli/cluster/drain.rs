@@ -1,25 +1,33 @@
-//! `ringway drain`: prepares a node for maintenance. Other nodes get its leases and the groups that it leads, and
-//! each of its files has a good copy elsewhere.
+//! `ringway drain`: answers whether a node may be stopped, and prepares it. Other nodes get its leases and the groups
+//! that it leads, each of its files has a good copy elsewhere, and each of its groups keeps a majority.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ringway::engine::{ClusterReport, CopyReport, NodeStatus};
+use ringway::engine::{ClusterReport, CopyReport};
 use serde::Serialize;
 
-use super::removal::{wait_for_copies, write_losses};
+use super::obstacles::{lost_majorities, remaining_work};
+use super::removal::write_losses;
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Done, Endpoint, RequestError, write_client};
+use crate::cli::client::endpoint::{Done, Endpoint, write_client, write_client_within};
 use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::log;
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::units::Unit;
-use crate::daemon::{DutyBody, TransferBody};
+use crate::daemon::{CopiesBody, DutyBody, RemovalReport, StatusReport, TransferBody};
 
 /// Time for a change of the plan to be committed.
 const COMMIT_MILLIS: u64 = 10_000;
+/// Time for everything but the copies, unless the operator gives a limit.
+const WITHIN: Duration = Duration::from_secs(30);
 /// Interval between two looks at the node.
 const LOOK: Duration = Duration::from_millis(200);
+/// Time after which the command says what it waits for.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Time for an answer about the copies. The holders look at every file.
+const COPIES_ANSWER_TIME: Duration = Duration::from_secs(900);
 
 /// `ringway drain`.
 #[derive(Args, Debug)]
@@ -29,108 +37,205 @@ pub(crate) struct Drain {
     /// Let the node take new work again, and cancel its removal.
     #[arg(long)]
     undo: bool,
-    /// Do not wait for files that too few other nodes have, or for a majority of their holders, and list them.
+    /// Do not wait for majorities, or for files that too few other nodes have, and list them.
     #[arg(long)]
     accept_loss: bool,
-    /// Seconds to wait until the node leads nothing. Also with a unit, as in 10m.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
-    #[arg(value_parser = Unit::Seconds.flag(1..=3600_u32))]
-    within: u32,
+    /// Seconds for the whole command. Without it: 30, and no limit while files lack copies. Also with a unit, as in
+    /// 10m.
+    #[arg(long, value_name = "SECONDS")]
+    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
+    within: Option<u32>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Default)]
 struct Drained {
     node: u64,
     drained: bool,
     /// Groups that other nodes lead now.
     transferred: usize,
     copies: Vec<CopyReport>,
+    /// Losses of majorities and of closed files that `--accept-loss` has accepted.
+    accepted: Vec<String>,
+}
+
+struct Draining<'a> {
+    args: &'a Drain,
+    endpoint: Endpoint,
+    began: Instant,
+    /// End of the wait for everything but the copies.
+    until: Instant,
+    /// Last line on standard error.
+    said: String,
+    done: Drained,
 }
 
 pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
-    let endpoint = write_client(&args.node)?;
-    let node = endpoint.status()?.node;
-    plan(&endpoint, node, !args.undo)?;
-    let transferred = if args.undo { 0 } else { hand_over(&endpoint, args.within)? };
-    let copies = if args.undo { None } else { wait_for_copies(&args.node, args.accept_loss)? };
-    let drained = Drained { node, drained: !args.undo, transferred, copies: Vec::from_iter(copies) };
-    print(output, &drained, |out| match args.undo {
-        true => writeln!(out, "node {node} takes new work again"),
-        false => {
-            let groups = count(transferred as u64, "group");
-            writeln!(
-                out,
-                "node {node} leads nothing ({groups} handed over) and can be stopped; afterwards, run this with --undo"
-            )?;
-            drained.copies.iter().try_for_each(|report| write_losses(out, report))
+    let (began, endpoint) = (Instant::now(), write_client(&args.node)?);
+    let done = Drained { node: endpoint.status()?.node, ..Drained::default() };
+    let mut draining =
+        Draining { args, endpoint, began, until: began + args.time(), said: String::new(), done };
+    if args.undo { draining.plan(false) } else { draining.drain() }?;
+    let done @ Drained { node, .. } = &draining.done;
+    print(output, done, |out| {
+        if args.undo {
+            return writeln!(out, "node {node} takes new work again");
         }
+        let groups = count(done.transferred as u64, "group");
+        writeln!(
+            out,
+            "node {node} leads nothing ({groups} handed over) and can be stopped; afterwards, run this with --undo"
+        )?;
+        done.accepted.iter().try_for_each(|loss| writeln!(out, "accepted: {loss}"))?;
+        done.copies.iter().try_for_each(|report| write_losses(out, report))
     })
 }
 
-/// Notes in the cluster whether the node is drained. A cluster that does not know such plans has no leases either.
-fn plan(endpoint: &Endpoint, node: u64, is_drained: bool) -> Result<(), Failure> {
-    let level: ClusterReport = endpoint.get("/v1/cluster")?;
-    if level.leases.is_empty() {
-        return Ok(());
-    }
-    let body = DutyBody::Plan {
-        node,
-        duty: None,
-        priority: None,
-        drained: Some(is_drained),
-        zone: None,
-        timeout_millis: COMMIT_MILLIS,
-    };
-    match endpoint.post::<Done>("/v1/duties", &body) {
-        Err(error) if error.is_conflict() => Ok(()),
-        done => done.map(drop).map_err(Failure::from),
+impl Drain {
+    fn time(&self) -> Duration {
+        self.within.map_or(WITHIN, |seconds| Duration::from_secs(seconds.into()))
     }
 }
 
-/// Transfers every group that the node leads, and waits until it leads none and holds no lease.
-fn hand_over(endpoint: &Endpoint, within: u32) -> Result<usize, Failure> {
-    let end = Instant::now() + Duration::from_secs(within.into());
-    let (mut transferred, mut last) = (0, None);
-    loop {
-        let status = endpoint.status()?;
-        let led: Vec<u32> = led_by(&status).collect();
-        let holds = holds_lease(endpoint, status.node)?;
-        if led.is_empty() && !holds {
-            return Ok(transferred);
+impl Draining<'_> {
+    fn drain(&mut self) -> Result<(), Failure> {
+        // An engine is not moved for a stop that cannot follow.
+        while let (status, cluster) = self.look()?
+            && let Some(why) = self.unaccepted(lost_majorities(&status.status, &cluster))
+        {
+            self.done.drained = is_drained(&cluster);
+            self.wait(&why, true)?;
         }
-        if Instant::now() >= end {
-            let why = last.map(|error: RequestError| format!(": {}", Failure::from(error).message));
-            let why =
-                format!("the node still leads groups {led:?} or holds a lease{}", why.unwrap_or_default());
-            return Err(Failure::new(Exit::NotReady, why));
+        self.plan(true)?;
+        self.hand_over()?;
+        self.wait_for_copies()?;
+        if self.args.within.is_none() {
+            self.until = Instant::now() + WITHIN;
         }
-        for group in led {
-            let others = status.members.iter().filter(|member| member.node != status.node);
-            let voters = others
-                .filter(|member| member.seats.iter().any(|replica| replica.group == group && replica.voter));
-            for voter in voters {
-                match endpoint.post::<Done>("/v1/transfer-leader", &TransferBody { group, to: voter.node }) {
-                    Ok(_) => {
-                        transferred += 1;
+        // Other nodes may have failed meanwhile, or have been drained.
+        self.hand_over()
+    }
+
+    /// Notes in the cluster whether the node is drained. A cluster that does not know such plans has no leases either.
+    fn plan(&mut self, is_drained: bool) -> Result<(), Failure> {
+        let (level, node): (ClusterReport, _) = (self.endpoint.get("/v1/cluster")?, self.done.node);
+        self.done.drained = is_drained;
+        if level.leases.is_empty() {
+            return Ok(());
+        }
+        let (drained, timeout_millis) = (Some(is_drained), COMMIT_MILLIS);
+        let body = DutyBody::Plan { node, duty: None, priority: None, drained, zone: None, timeout_millis };
+        match self.endpoint.post_patiently::<Done>("/v1/duties", &body) {
+            Err(error) if error.is_conflict() => return Ok(()),
+            done => done?,
+        };
+        // Of two nodes that are drained at once, the later one then sees the other.
+        while is_drained && !has_applied_plan(&self.endpoint.get("/v1/cluster")?) {
+            self.wait("the node has not applied its plan", true)?;
+        }
+        Ok(())
+    }
+
+    /// Transfers every group that the node leads, and waits until nothing needs the node.
+    fn hand_over(&mut self) -> Result<(), Failure> {
+        loop {
+            let (report, cluster) = self.look()?;
+            let (status, mut waits) = (&report.status, remaining_work(&report, &cluster));
+            waits.extend(self.unaccepted(lost_majorities(status, &cluster)));
+            if waits.is_empty() {
+                return Ok(());
+            }
+            let mut refusal = None;
+            for group in status.groups.iter().filter(|group| group.leader == Some(status.node)) {
+                let state = |node: u64| cluster.members.iter().find(|member| member.node == node);
+                let mut voters =
+                    Vec::from_iter(group.voters.iter().copied().filter(|node| *node != status.node));
+                voters.sort_by_key(|node| state(*node).map(|one| (one.version.is_none(), one.is_drained)));
+                for to in voters {
+                    let body = TransferBody { group: group.group, to };
+                    refusal = self.endpoint.post::<Done>("/v1/transfer-leader", &body).err();
+                    if refusal.is_none() {
+                        self.done.transferred += 1;
                         break;
                     }
-                    Err(error) => last = Some(error),
                 }
+            }
+            waits.extend(refusal.map(|error| Failure::from(error).message));
+            self.wait(&waits.join("; "), true)?;
+        }
+    }
+
+    /// Waits until every closed file of the node is registered, and has a good copy elsewhere.
+    fn wait_for_copies(&mut self) -> Result<(), Failure> {
+        let (endpoint, accepts) =
+            (write_client_within(&self.args.node, COPIES_ANSWER_TIME)?, self.args.accept_loss);
+        let mut body = CopiesBody { timeout_millis: if accepts { 0 } else { 1000 }, with_closed_files: true };
+        loop {
+            let why = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
+                Err(error) if error.is_unknown() => {
+                    log::say("warning: the node's version cannot tell whether other nodes have its files");
+                    return Ok(());
+                }
+                Err(error) if error.is_hindered() && accepts => {
+                    self.done.accepted.push(Failure::from(error).message);
+                    body.with_closed_files = false;
+                    continue;
+                }
+                Err(error) if error.is_hindered() => Failure::from(error).message,
+                done => match done?.copies {
+                    Some(report) if !report.is_safe() && !accepts => report.to_string(),
+                    report => {
+                        self.done.copies.extend(report);
+                        return Ok(());
+                    }
+                },
+            };
+            self.wait(&why, self.args.within.is_some())?;
+        }
+    }
+
+    fn look(&self) -> Result<(StatusReport, ClusterReport), Failure> {
+        Ok((self.endpoint.get("/v1/status")?, self.endpoint.get("/v1/cluster")?))
+    }
+
+    /// Returns a loss that the operator does not accept.
+    fn unaccepted(&mut self, loss: Option<String>) -> Option<String> {
+        if !self.args.accept_loss {
+            return loss;
+        }
+        self.done.accepted.extend(loss.filter(|loss| !self.done.accepted.contains(loss)));
+        None
+    }
+
+    /// Pauses, and says why. Fails if the wait has a limit, and that is reached.
+    fn wait(&mut self, why: &str, has_limit: bool) -> Result<(), Failure> {
+        let state = match self.done.drained {
+            true => "The node stays drained until `ringway drain --undo`",
+            false => "The node is not drained",
+        };
+        if has_limit && Instant::now() + LOOK >= self.until {
+            let node = self.done.node;
+            return Err(Failure::new(
+                Exit::NotReady,
+                format!("node {node} cannot be stopped yet: {why}. {state}"),
+            ));
+        }
+        if self.began.elapsed() >= PATIENCE && why != self.said {
+            log::say(&format!("waiting: {why}"));
+            if std::mem::replace(&mut self.said, why.to_owned()).is_empty() {
+                log::say(&format!("`--accept-loss` waits for no majority and no copy. {state}."));
             }
         }
         thread::sleep(LOOK);
+        Ok(())
     }
 }
 
-fn led_by(status: &NodeStatus) -> impl Iterator<Item = u32> {
-    status.groups.iter().filter(|group| group.leader == Some(status.node)).map(|group| group.group)
+fn is_drained(cluster: &ClusterReport) -> bool {
+    cluster.members.iter().any(|member| member.node == cluster.node && member.is_drained)
 }
 
-fn holds_lease(endpoint: &Endpoint, node: u64) -> Result<bool, Failure> {
-    let report: ClusterReport = endpoint.get("/v1/cluster")?;
-    Ok(report
-        .leases
-        .iter()
-        .chain(&report.shard_leases)
-        .any(|lease| lease.mode != "off" && lease.holder == Some(node)))
+/// Returns whether the node knows that it is drained. One that is being removed has only the state.
+fn has_applied_plan(cluster: &ClusterReport) -> bool {
+    let own = cluster.members.iter().find(|member| member.node == cluster.node);
+    own.is_none_or(|member| member.is_drained || member.state == "leaving")
 }

@@ -5,6 +5,7 @@ pub(super) mod drain;
 pub(super) mod duties;
 mod growing;
 pub(super) mod members;
+mod obstacles;
 pub(super) mod placement;
 mod recover_shard;
 mod removal;

@@ -1,4 +1,4 @@
-//! Removes nodes, and waits until other nodes have the files of a node that is removed or drained.
+//! Removes nodes, and waits until other nodes have their files.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::cli::client::endpoint::{COMMIT_MILLIS, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::{CopiesBody, MemberBody, RemovalReport};
+use crate::daemon::{MemberBody, RemovalReport};
 
 /// Time after which the node says what it waits for.
 const WAIT_MILLIS: u64 = 2_000;
@@ -71,28 +71,6 @@ pub(super) fn remove_member(
                 waiting.show(Failure::from(error).message, "Nothing has changed yet.");
             }
             done => return Ok(done?.copies),
-        }
-    }
-}
-
-/// Waits until every file of the node has a good copy elsewhere. Returns no report if the node is an older one.
-pub(super) fn wait_for_copies(args: &WriteArgs, accept_loss: bool) -> Result<Option<CopyReport>, Failure> {
-    let endpoint = write_client_within(args, ANSWER_TIME)?;
-    let body = CopiesBody { timeout_millis: if accept_loss { 0 } else { WAIT_MILLIS } };
-    let mut waiting = Waiting::default();
-    loop {
-        let report = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
-            Err(error) if error.is_unknown() => {
-                eprintln!("warning: the node's version cannot tell whether other nodes have its files");
-                None
-            }
-            done => done?.copies,
-        };
-        match report {
-            Some(report) if !report.is_safe() && !accept_loss => {
-                waiting.show(report.to_string(), "The node stays drained if you interrupt this command.");
-            }
-            report => return Ok(report),
         }
     }
 }

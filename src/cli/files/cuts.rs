@@ -41,7 +41,7 @@ pub(crate) fn run(Wait { of, paths }: &Wait, output: Output) -> Result<(), Failu
 }
 
 /// Waits until a majority has everything that the engine has committed.
-pub(super) fn wait(of: &WatchedShard, paths: &[String]) -> Result<WaitReport, Failure> {
+pub(crate) fn wait(of: &WatchedShard, paths: &[String]) -> Result<WaitReport, Failure> {
     let body = WaitBody { shard: of.shard.id, timeout_millis: of.within.millis(), paths: paths.to_vec() };
     let endpoint = write_client_within(&of.node, Duration::from_millis(body.timeout_millis) + ANSWER_TIME)?;
     Ok(endpoint.post("/v1/cuts/wait", &body)?)

@@ -7,7 +7,6 @@ pub(super) mod fetch;
 pub(super) mod follow;
 mod kept_cut;
 pub(super) mod repair;
-pub(super) mod runner;
 pub(super) mod segments;
 pub(super) mod sync;
 pub(super) mod trash;

@@ -20,7 +20,7 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, announce};
 use crate::cli::process::stop::{pause, reload_signal, stop_signal};
 use crate::cli::process::{log, open_files};
-use crate::daemon::cuts::{self, presets, runners};
+use crate::daemon::cuts::{self, presets, run_keeper, runners, stopping};
 use crate::daemon::{Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, watch};
 
 /// Longest interval between two checks whether the node has to stop. A signal ends it early.
@@ -128,7 +128,8 @@ fn run_once(
     plain.for_each(|shard| presets::suggest(&shard));
     watch::start(&engine, loaded.register)?;
     let keepers = cuts::start(&engine, loaded.cuts)?;
-    runners::admit();
+    let runs = run_keeper::start(&engine, elsewhere::RUNS)?;
+    runners::admit(&loaded.engines);
     elsewhere::serve(engine.clone())?;
     let names = loaded.admin_names;
     let admin = loaded.admin.map(|address| serve_admin(address, names, &engine, &rules)).transpose()?;
@@ -146,7 +147,8 @@ fn run_once(
     if matches!(ended, Ok(End::Stopped) | Err(_)) {
         systemd::stopping();
     }
-    runners::finish();
+    let finished = stopping::finish(&engine, systemd::goes_on).map_err(Failure::failed);
+    drop(runs);
     drop(keepers);
     drop(running);
     // The engine stops first, so that the admin endpoint can answer the requests that still wait for it.
@@ -154,8 +156,13 @@ fn run_once(
     let hosted = executors.join().map_err(Failure::failed);
     drop(admin);
     systemd::closed();
-    let ended = ended?;
-    hosted.map(|()| ended)
+    match (ended.and_then(|ended| hosted.map(|()| ended)), finished) {
+        (Ok(End::Stopped), Err(failure)) => Err(failure),
+        (ended, finished) => {
+            finished.unwrap_or_else(|failure| tracing::warn!("{}", failure.message));
+            ended
+        }
+    }
 }
 
 /// Prints the addresses of the node.

@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use std::{io, thread};
 
 use ringway::engine::Engine;
@@ -46,6 +47,12 @@ pub(super) fn closed() {
 /// Tells that the process ends. No message takes this back: systemd kills the process after `TimeoutStopSec=`.
 pub(super) fn stopping() {
     tell(NotifyState::Stopping);
+}
+
+/// Tells that the stop makes progress for this time. The rest of the stop gets the default of `TimeoutStopSec=`.
+pub(super) fn goes_on(time: Duration) {
+    let micros = (time + Duration::from_secs(90)).as_micros();
+    tell(NotifyState::ExtendTimeoutUsec(u32::try_from(micros).unwrap_or(u32::MAX)));
 }
 
 fn open_node() -> MutexGuard<'static, Option<Engine>> {

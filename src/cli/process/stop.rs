@@ -40,22 +40,32 @@ pub(crate) fn reload_signal() -> Result<Arc<AtomicBool>, Failure> {
     Ok(Arc::clone(reload))
 }
 
-/// Lets SIGHUP stop the command cleanly, unless the parent has made the process ignore it, as nohup(1) does.
+/// Lets SIGHUP stop the command cleanly, unless the process ignores it.
 pub(crate) fn stop_on_hang_up() -> Result<(), Failure> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored =
-        status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    if ignored.is_some_and(|mask| mask & (1 << (SIGHUP - 1)) == 0) {
+    if !ignores_hang_up() {
         signal_hook::flag::register(SIGHUP, stop_signal()?)?;
     }
     Ok(())
 }
 
-/// Keeps a server alive at signals that mean nothing to it, such as those that scripts send after rotating a log.
-pub(crate) fn survive_stray_signals() -> Result<(), Failure> {
+/// Returns whether the parent may have made the process ignore SIGHUP, as nohup(1) does.
+pub(crate) fn ignores_hang_up() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored =
+        status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_none_or(|mask| mask & (1 << (SIGHUP - 1)) != 0)
+}
+
+/// Keeps a server alive at the signals that its own writes may raise.
+pub(crate) fn survive_own_writes() -> Result<(), Failure> {
     ringway::internal::ignore_terminal_stops();
     // A write beyond `ulimit -f` then fails like any other. A line about it could raise the signal again.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
+    Ok(())
+}
+
+/// Keeps a server alive at signals that mean nothing to it, such as those that scripts send after rotating a log.
+pub(crate) fn survive_stray_signals() -> Result<(), Failure> {
     let mut signals = Signals::new([SIGUSR1, SIGUSR2, SIGALRM])?;
     let tell = move || {
         signals.forever().filter_map(signal_name).for_each(|name| tracing::warn!("{name} has no effect"))

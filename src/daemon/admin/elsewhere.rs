@@ -1,7 +1,7 @@
 //! Requests that only read a shard. If other nodes hold the shard, the node passes the request on to one of them.
 //!
 //! A request that was passed on is never passed on again, so requests do not loop. The overview asks the members
-//! for their status in the same way.
+//! for their status in the same way, and the members tell each other the runs of their engines.
 
 use std::io;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::views::Views;
 use super::{content, health, placement, tails};
+use crate::daemon::cuts::run_keeper::{self, Exchange};
 use crate::daemon::http::{Answer, ErrorBody, Refusal, json, parse, unescape};
 use crate::daemon::overview::{Figures, PendingFigures};
 
@@ -104,6 +105,23 @@ pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFi
     })
 }
 
+/// Way in which the members exchange the runs of their engines. An older or embedded node answers with none.
+pub(crate) const RUNS: Exchange = Exchange {
+    send: |engine, node, runs, within| {
+        let request = PassedOn {
+            target: "/v1/runs".to_owned(),
+            body: serde_json::to_string(runs).expect("runs serialise"),
+        };
+        engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within)
+    },
+    read: |reply| match reply.map(|bytes| answer_of("", bytes)) {
+        Ok(answer) => Some(
+            answer.ok().and_then(|answer| serde_json::from_slice(&answer.bytes).ok()).unwrap_or_default(),
+        ),
+        Err(error) => error.to_string().contains(NOT_SERVED).then(Vec::new),
+    },
+};
+
 fn shard_of(target: &str, body: &str) -> Option<ShardId> {
     match target.split_once('?') {
         Some((_, query)) => SegmentsQuery::read(query).ok().map(|query| query.shard),
@@ -117,6 +135,7 @@ fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result
     let text = match path {
         "/v1/segments" => segments(engine, query)?,
         "/v1/status" => json(Figures::of(engine).map_err(|error| (503, error.to_string()))?),
+        "/v1/runs" => serde_json::to_string(&run_keeper::merge(parse(body)?)).expect("runs serialise"),
         "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
         "/v1/view" => json(views.page(engine, parse(body)?)?),
         "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),

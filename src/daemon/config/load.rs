@@ -41,6 +41,8 @@ pub(crate) struct Loaded {
     pub(crate) register: Vec<Watched>,
     /// Directories that are replicated as cuts, by shard.
     pub(crate) cuts: CutSections,
+    /// Names of their presets.
+    pub(crate) engines: BTreeMap<u32, String>,
     /// Executor of the node's cores. The binary supports it.
     pub(crate) host: Host,
     /// Period in which every segment is read again. `None` if only requested scrubs run.
@@ -84,6 +86,9 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     };
     let names = file.members.iter().filter_map(named).collect();
     let (register, mut cuts) = file.sections(path)?;
+    let engines =
+        file.register.iter().filter_map(|(shard, one)| Some((shard.parse().ok()?, one.engine.clone()?)));
+    let engines = engines.collect();
     let (admin, changeable) = (file.admin, Changeable::read(&file, &text, path, &base)?);
     file.check_admin(path)?;
     let wrong = |key, given, wanted| FileError::value(path, key, given, wanted);
@@ -117,6 +122,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         names,
         register,
         cuts,
+        engines,
         host,
         scrub_period,
         health,

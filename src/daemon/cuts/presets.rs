@@ -22,6 +22,16 @@ struct Preset {
     appended: Vec<String>,
     exclude: Vec<String>,
     rewritten: Vec<String>,
+    stop: Option<Stop>,
+}
+
+/// Way to stop an engine for which SIGTERM does not do.
+#[derive(Deserialize, Clone, Copy)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Stop {
+    pub(super) signal: i32,
+    /// Time until SIGKILL.
+    pub(super) seconds: u64,
 }
 
 /// Returns the names of the engines.
@@ -42,6 +52,11 @@ pub(crate) fn patterns(engine: &str) -> Option<Patterns> {
             .chain(preset.rewritten.iter().map(|one| [Patterns::REWRITTEN, one].concat()))
             .collect(),
     })
+}
+
+/// Returns the way to stop an engine.
+pub(super) fn stop(engine: &str) -> Option<Stop> {
+    PRESETS.get(engine)?.stop
 }
 
 /// Logs the engine that a shard's directory seems to belong to.

@@ -12,7 +12,7 @@ use ringway::ids::ShardId;
 use ringway::internal::cuts::{About, CutAnswer, CutRequest, CutSummary, KeptCut};
 use serde::{Deserialize, Serialize};
 
-use super::{Directory, all};
+use super::{Directory, all, run_keeper};
 use crate::daemon::http::Refusal;
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
 
@@ -45,6 +45,11 @@ pub(crate) struct ShardCuts {
     pub(crate) excluded_bytes: Option<u64>,
     #[serde(default)]
     pub(crate) largest_excluded: Option<String>,
+    /// Whether `ringway run` has an engine on this node, and whether one such command waits.
+    #[serde(default)]
+    pub(crate) engine_runs: bool,
+    #[serde(default)]
+    pub(crate) runner_waits: bool,
 }
 
 /// Request to wait until a majority has the engine's commits.
@@ -69,7 +74,9 @@ pub(crate) struct WaitReport {
 
 /// Returns the state of the shards that have a cut, or a section on this node.
 pub(crate) fn status() -> Vec<ShardCuts> {
+    let engines = run_keeper::figures();
     let of = |(shard, directory): (u32, Directory)| {
+        let engine = engines.iter().find(|engine| engine.shard == shard);
         let status = directory.control.status();
         let kept = status.is_writer.then_some(&status.kept);
         let excluded =
@@ -87,6 +94,8 @@ pub(crate) fn status() -> Vec<ShardCuts> {
             excluded_files: excluded.as_ref().map(|one| one.files),
             excluded_bytes: excluded.as_ref().map(|one| one.bytes),
             largest_excluded: excluded.and_then(|one| one.largest),
+            engine_runs: engine.is_some_and(|engine| engine.runs),
+            runner_waits: engine.is_some_and(|engine| engine.waits),
         })
     };
     all().into_iter().filter_map(of).collect()
@@ -208,12 +217,18 @@ pub(super) fn answer_within(
 ) -> Result<Option<CutSummary>, Refusal> {
     let began = Instant::now();
     loop {
-        if let Poll::Ready(answer) = Pin::new(&mut reply).poll(&mut Context::from_waker(Waker::noop())) {
-            return answer.map_err(|error| (503, error.to_string()))?.map_err(|why| (409, why));
+        if let Poll::Ready(answer) = poll_now(&mut reply) {
+            return answer;
         }
         if began.elapsed() >= time {
             return Err((503, "no cut has reached a majority in time; `ringway status` says why".to_owned()));
         }
         thread::sleep(LOOK);
     }
+}
+
+/// Returns the answer of a keeper, if it has come.
+pub(super) fn poll_now(reply: &mut Reply<CutAnswer>) -> Poll<Result<Option<CutSummary>, Refusal>> {
+    let polled = Pin::new(reply).poll(&mut Context::from_waker(Waker::noop()));
+    polled.map(|answer| answer.map_err(|error| (503, error.to_string()))?.map_err(|why| (409, why)))
 }

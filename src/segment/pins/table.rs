@@ -7,6 +7,8 @@
 //! Some files cannot be linked: they are on another file system, their file system refuses links, or another user owns
 //! them. Such a file is held open instead, until this process ends. `Store::paths` reports this fallback.
 
+use std::rc::Rc;
+
 use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
@@ -59,6 +61,11 @@ impl Store {
     /// The errors of `digest_file`.
     pub async fn digest_with(&self, path: &RelativePath, with_flat: bool) -> Result<Digested, DigestError> {
         self.digest_kept(path, self.keep(path, with_flat).await?, with_flat).await
+    }
+
+    /// Returns whether a file of the engine is being read for its digest.
+    pub(crate) fn is_digesting(&self) -> bool {
+        Rc::strong_count(&self.0.digesting) > 1
     }
 
     /// Digests a kept file and makes it a draft.
@@ -258,6 +265,7 @@ impl Store {
         {
             (chunks, None)
         } else {
+            let _counted = Rc::clone(&self.0.digesting);
             let digesting =
                 self.0.tree_and_flat((file.clone(), direct), path.as_str(), expected.bytes, with_flat);
             let (tree, flat) = digesting.await?;

@@ -133,6 +133,7 @@ impl LockedStore {
             damage_found: Notify::default(),
             repairs_ended: Cell::new(false),
             has_engine: Cell::new(has_many_pins),
+            digesting: Rc::default(),
             engine_folders: RefCell::default(),
             unflushed: RefCell::default(),
             leaves_folders: Cell::new(false),

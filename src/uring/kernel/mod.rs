@@ -42,7 +42,7 @@ pub(super) use allocator::trim_heaps;
 pub use descriptors::raise_open_files;
 pub use error::RingError;
 pub(crate) use mapped::{flush_mappings, is_on_plain_disk};
-pub use process_group::ProcessGroup;
+pub use process_group::{Foreground, ProcessGroup};
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
 pub(crate) use sync_all::has_journal;

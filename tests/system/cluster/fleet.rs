@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Deref;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -116,9 +116,14 @@ impl Fleet {
     /// Stops a node with SIGTERM and checks for a clean end.
     #[track_caller]
     pub fn stop(&mut self, number: u64) {
+        assert_eq!(self.end(number).code(), Some(0), "{}", self.log(number));
+    }
+
+    /// Stops a node with SIGTERM, and returns its status.
+    pub fn end(&mut self, number: u64) -> ExitStatus {
         let mut process = self.process(number).take().expect("it runs");
         process.signal(15);
-        assert_eq!(process.wait().code(), Some(0), "{}", self.log(number));
+        process.wait()
     }
 
     /// Freezes a node while the test does something, so that the node sees all of it at once.

@@ -12,7 +12,7 @@ use support::binary::{Running, errors, program, refused, ringway, write};
 use support::wait::{until, until_or_tell};
 
 /// Engine that counts on from its marker, and notes each commit outside of the directory. SIGTERM adds a commit.
-const COUNTER: &str = r#"
+pub(super) const COUNTER: &str = r#"
     cd "$RINGWAY_DIRECTORY"; n=0; [ -e HEAD ] && read n < HEAD
     commit() { n=$((n + 1)); echo $n > data-$n; echo $n > HEAD.tmp
         until [ ! -e HEAD.tmp ]; do mv HEAD.tmp HEAD; done; echo "$n $NODE $1" >> "$ROOT/commits"; }
@@ -40,7 +40,7 @@ pub fn with_markers(root: &Path, count: u8) -> Fleet {
     fleet
 }
 
-fn run_as(mut command: Command, root: &Path, node: u64, more: &[&str]) -> Command {
+pub(super) fn run_as(mut command: Command, root: &Path, node: u64, more: &[&str]) -> Command {
     command.args(["run", "--endpoint", &admin(root, node)]).args(more);
     command.env("RINGWAY_SECRET_FILE", root.join("secret")).env("ROOT", root).env("NODE", node.to_string());
     command
@@ -48,8 +48,10 @@ fn run_as(mut command: Command, root: &Path, node: u64, more: &[&str]) -> Comman
 
 /// Starts `ringway run`, with its standard error in the file `said`.
 pub(super) fn start(root: &Path, node: u64, stop_seconds: &str, script: &str) -> Running {
-    let mut command =
-        run_as(ringway(), root, node, &["--stop-timeout", stop_seconds, "--", "sh", "-c", script]);
+    start_as(run_as(ringway(), root, node, &["--stop-timeout", stop_seconds, "--", "sh", "-c", script]), root)
+}
+
+pub(super) fn start_as(mut command: Command, root: &Path) -> Running {
     command.stderr(fs::File::options().create(true).append(true).open(root.join("said")).expect("made"));
     Running::start(command)
 }
@@ -59,7 +61,7 @@ pub(super) fn text(root: &Path, name: &str) -> String {
 }
 
 #[track_caller]
-fn until_said(root: &Path, words: &str) {
+pub(super) fn until_said(root: &Path, words: &str) {
     until_or_tell(words, || text(root, "said").contains(words), || text(root, "said"));
 }
 

@@ -27,6 +27,7 @@ pub(crate) async fn change_duties(
     let until = Core::current().now().plus(within);
     let shard = match change {
         DutyChange::Rule(lease, _) | DutyChange::HandOver(lease, _) => lease.shard,
+        DutyChange::GiveWay(shard) => Some(shard),
         DutyChange::Plan(..) | DutyChange::Depart(_) => None,
     };
     if let Some(shard) = shard.filter(|shard| shard.0 >= control.parts.config.shards) {
@@ -68,6 +69,7 @@ pub(crate) async fn change_duties(
             commit(control, &ruled, until).await
         }
         DutyChange::HandOver(lease, to) => hand_over(control, lease, to, until).await,
+        DutyChange::GiveWay(shard) => Box::pin(give_way(control, shard, until)).await,
     }
 }
 
@@ -155,6 +157,26 @@ async fn choose_writer(
     deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)?;
     let has_lease = machine.borrow().holder(lease) == Some(to);
     has_lease.then_some(()).ok_or_else(|| refused(format!("the hand-over to node {to} was withdrawn")))
+}
+
+/// Names a standby as the next writer of a shard with sections, unless one is named. Waits until that has the lease.
+async fn give_way(control: &Control, shard: ShardId, until: Nanos) -> Result<(), DutyError> {
+    let (group, machine, lease) = (&control.group, control.group.machine(), LeaseId::writer(shard));
+    let offers = control.duties.gather_offers(|_| true).await;
+    let (seen, holder) = (machine.borrow().lease(lease).epoch, machine.borrow().holder(lease));
+    let standby = control.duties.choice(&machine.borrow(), shard, &offers).standby();
+    let is_named = machine.borrow().successor(lease).is_some();
+    match standby {
+        _ if holder != Some(group.node()) => return Ok(()),
+        _ if is_named => {}
+        None => return Ok(()),
+        Some(to) => {
+            let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: false } };
+            commit(control, &|| lease_command(vec![change]), until).await?;
+        }
+    }
+    let has_ended = || (machine.borrow().lease(lease).epoch != seen).then_some(());
+    deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)
 }
 
 async fn commit(

@@ -44,6 +44,9 @@ pub(super) struct Leading {
 struct Seen {
     epoch: (u64, Nanos),
     successor: (Option<NodeId>, Nanos),
+    /// Whether an operator seems to have named the successor, and the holder. Only a shard's lease records that.
+    is_successor_chosen: bool,
+    is_holder_chosen: bool,
 }
 
 #[derive(Default)]
@@ -103,21 +106,33 @@ impl Leading {
         let lease = Some(state.lease(id))
             .filter(|lease| lease.is_on() && state.is_separate(id) && state.cut_shard(id).is_none())?;
         let (holder, successor) = (state.holder(id), state.successor(id));
-        let new = Seen { epoch: (lease.epoch, now), successor: (successor, now) };
+        // The leader names a successor only for a holder that is unfit, or in favour of the watcher.
+        let is_successor_chosen = id.shard.is_none()
+            && successor.is_some_and(|to| !state.has_engine(to, id))
+            && holder.is_some_and(|holder| state.unfit(holder, id).is_none());
+        let new = Seen {
+            epoch: (lease.epoch, now),
+            successor: (successor, now),
+            is_successor_chosen,
+            is_holder_chosen: false,
+        };
         let seen = self.seen.entry(id).or_insert(new);
         if seen.epoch.0 != lease.epoch {
-            *seen = new;
+            *seen = Seen { is_holder_chosen: seen.is_successor_chosen, ..new };
         } else if seen.successor.0 != successor {
-            seen.successor = new.successor;
+            (seen.successor, seen.is_successor_chosen) = (new.successor, is_successor_chosen);
         }
         let signs = LeaseSigns {
             successor_for: now.since(seen.successor.1),
+            is_spared: seen.is_holder_chosen
+                && now.since(seen.epoch.1) < lease.rule.cool_down()
+                && state.only_watcher().is_some(),
             is_silent: holder
                 .is_some_and(|node| node != own && self.is_silent(node, lease.rule.silence(), now)),
             is_leaving: holder.is_some_and(|node| self.leaves(id, node)),
         };
         let step = due(state, id, signs);
-        if step.is_some() || successor.is_some() {
+        if step.is_some() || successor.is_some() || signs.is_spared {
             self.basis.again =
                 Some(now.plus(Nanos(now.since(self.basis.since).0 / 10).clamp(RETRY, RETRY_MAX)));
         }
@@ -145,7 +160,10 @@ impl Leading {
             Step::Elect { by_silence } => (best()?, Way::Grant { by_silence }),
             Step::Replace => (best()?, Way::HandOver { is_chosen: false }),
             Step::Prefer => (
-                best().filter(|to| state.preferred(id) == Some(*to) || state.has_engine(*to, id))?,
+                // A node gives the cluster's lease up while it lacks a shard.
+                best()
+                    .filter(|to| state.preferred(id) == Some(*to) || state.has_engine(*to, id))
+                    .filter(|to| id.shard.is_some() || !answers.lacking.contains(to))?,
                 Way::HandOver { is_chosen: false },
             ),
         };

@@ -1,0 +1,102 @@
+//! Reasons why a node cannot be stopped yet.
+
+use std::collections::BTreeSet;
+
+use ringway::engine::{ClusterMember, ClusterReport, LeaseStatus, NodeStatus, ProblemKind};
+
+use crate::daemon::StatusReport;
+use crate::daemon::overview::numbers;
+
+/// Fewest voters of a group that can go on without one of them.
+const VOTERS_MIN: usize = 3;
+/// Problems with which a voter takes no entries of a group, or of any group if they name no shard.
+const NO_VOTE: [ProblemKind; 4] =
+    [ProblemKind::ShardUnopened, ProblemKind::GroupStopped, ProblemKind::LogFull, ProblemKind::LogBehind];
+
+/// Names the groups that would have no majority without this node. Other drained nodes count as stopped.
+pub(super) fn lost_majorities(status: &NodeStatus, cluster: &ClusterReport) -> Option<String> {
+    let (mut groups, mut absent) = (Vec::new(), BTreeSet::new());
+    for group in
+        status.groups.iter().filter(|one| one.voters.len() >= VOTERS_MIN && one.voters.contains(&status.node))
+    {
+        let why_absent = |node: &u64| match cluster.members.iter().find(|member| member.node == *node) {
+            Some(member) => Some((*node, absence(member, group.group, cluster.level)?)),
+            None => Some((*node, "is no member")),
+        };
+        let others =
+            Vec::from_iter(group.voters.iter().filter(|node| **node != status.node).filter_map(why_absent));
+        if 2 * (others.len() + 1) >= group.voters.len() {
+            groups.push(group.group);
+            absent.extend(others);
+        }
+    }
+    let absent = Vec::from_iter(absent.iter().map(|(node, why)| format!("node {node} {why}"))).join(", ");
+    (!groups.is_empty()).then(|| format!("{} would lose the majority, because {absent}", named(&groups)))
+}
+
+/// Names the groups that this node leads, its leases, and its commits that are in no cut.
+pub(super) fn remaining_work(report: &StatusReport, cluster: &ClusterReport) -> Vec<String> {
+    let own = Some(report.status.node);
+    let led =
+        Vec::from_iter(report.status.groups.iter().filter(|one| one.leader == own).map(|one| one.group));
+    let mut waits = Vec::from_iter((!led.is_empty()).then(|| format!("it leads {}", named(&led))));
+    let held = cluster
+        .leases
+        .iter()
+        .chain(&cluster.shard_leases)
+        .filter(|one| one.mode != "off" && one.holder == own);
+    let held = Vec::from_iter(held.map(|lease| (lease, hand_over_state(lease, report))));
+    for equal in
+        held.chunk_by(|one, next| one.0.shard.is_some() && (&one.0.lease, &one.1) == (&next.0.lease, &next.1))
+    {
+        let (groups, (lease, state)) =
+            (equal.iter().map(|(one, _)| one.shard.map_or(0, |shard| shard + 1)), &equal[0]);
+        waits.push(format!(
+            "it has the {} lease of {}, and {state}",
+            lease.lease,
+            named(&Vec::from_iter(groups))
+        ));
+    }
+    let uncut = report
+        .cuts
+        .iter()
+        .filter(|one| !one.is_writer && one.last_node == own && one.uncut_age_millis.is_some());
+    waits.extend(
+        uncut.map(|cuts| format!("the directory of shard {} has commits that are in no cut", cuts.shard)),
+    );
+    waits
+}
+
+/// Returns why a voter does not count for the majority of a group. Members tell of themselves from level 5 on.
+fn absence(member: &ClusterMember, group: u32, level: u32) -> Option<&'static str> {
+    let is_silent = if level < 5 { member.state == "unhealthy" } else { member.version.is_none() };
+    let concerns = |shard: Option<u32>| shard.is_none_or(|shard| shard + 1 == group);
+    if is_silent || matches!(member.state.as_str(), "unhealthy" | "dead") {
+        Some("does not answer")
+    } else if member.is_drained {
+        Some("is drained")
+    } else {
+        let is_stuck = member.problems.iter().any(|one| NO_VOTE.contains(&one.kind) && concerns(one.shard));
+        is_stuck.then_some("has trouble with its log")
+    }
+}
+
+/// Returns what the hand-over of a lease waits for.
+fn hand_over_state(lease: &LeaseStatus, report: &StatusReport) -> String {
+    let cuts = report.cuts.iter().find(|cuts| lease.lease == "writer" && Some(cuts.shard) == lease.shard);
+    match (lease.successor, cuts) {
+        (None, _) => "no other node is ready to take it".to_owned(),
+        (Some(to), Some(cuts)) if cuts.engine_runs => format!("node {to} waits for the engine to stop"),
+        (Some(to), Some(_)) => format!("node {to} waits for the last cut"),
+        (Some(to), None) => format!("node {to} waits for the end of its changes"),
+    }
+}
+
+/// Returns ascending groups as people know them. Group 0 is the cluster's, and each other one a shard's.
+fn named(groups: &[u32]) -> String {
+    let shards = Vec::from_iter(groups.iter().filter_map(|group| group.checked_sub(1)).map(u64::from));
+    let word = if shards.len() == 1 { "shard" } else { "shards" };
+    let shards = (!shards.is_empty()).then(|| format!("{word} {}", numbers(shards)));
+    Vec::from_iter(groups.contains(&0).then(|| "the cluster".to_owned()).into_iter().chain(shards))
+        .join(" and ")
+}

@@ -1,0 +1,161 @@
+//! Stores the records of the `runs`, exchanges them with the other members, and reports their problems.
+//!
+//! The records are no part of a Raft group: they decide nothing but a problem, and a node without a majority or without
+//! space has to tell them too.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
+
+use ringway::engine::{Engine, Reply, RouteError};
+use ringway::ids::{Nanos, NodeId};
+
+use super::all;
+use super::runs::{EngineFigures, Now, Run, RunState, Runs};
+use crate::daemon::new_file::replace_durably;
+
+/// File in the root with the records.
+const FILE: &str = "engines.json";
+/// Interval between two exchanges, and that while no engine is expected to run.
+const INTERVAL: Duration = Duration::from_secs(2);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for a member's answer, and that while this node stops.
+const ANSWER_TIME: Nanos = Nanos::from_secs(2);
+const LAST_ANSWER_TIME: Nanos = Nanos::from_millis(300);
+
+static STATE: Mutex<State> = Mutex::new(State { runs: Runs::new(), is_changed: false, is_stopped: false });
+static CHANGED: Condvar = Condvar::new();
+
+struct State {
+    runs: Runs,
+    is_changed: bool,
+    is_stopped: bool,
+}
+
+/// Way to the other members: a function that sends records, and one that reads those of the answer.
+pub(crate) struct Exchange {
+    pub(crate) send: fn(&Engine, NodeId, &[Run], Nanos) -> Reply<Vec<u8>, RouteError>,
+    pub(crate) read: fn(Result<Vec<u8>, RouteError>) -> Option<Vec<Run>>,
+}
+
+/// Thread of the keeper. Dropping the value stops it, after it has stored and sent the last change.
+pub(crate) struct RunKeeper(Option<JoinHandle<()>>);
+
+/// Starts the keeper, after the keepers of the directories.
+pub(crate) fn start(engine: &Engine, exchange: Exchange) -> io::Result<RunKeeper> {
+    let (path, own) = (engine.config().root.join(FILE), engine.config().node.0);
+    let sections =
+        Vec::from_iter(all().into_iter().filter(|(_, one)| one.has_section).map(|(shard, _)| shard));
+    let stored = load(&path);
+    let mut state = lock();
+    state.runs.open(own, &sections);
+    state.runs.merge(stored.clone(), now());
+    state.is_stopped = false;
+    let engine = engine.clone();
+    let work = move || keep(&engine, &exchange, &path, stored);
+    Ok(RunKeeper(Some(thread::Builder::new().name("ringway-runs".to_owned()).spawn(work)?)))
+}
+
+/// Changes the runs of this node.
+pub(super) fn change(change: impl FnOnce(&mut Runs, Now)) {
+    let mut state = lock();
+    change(&mut state.runs, now());
+    state.is_changed = true;
+    CHANGED.notify_all();
+}
+
+/// Takes the records of another member, and returns those of this node.
+pub(crate) fn merge(others: Vec<Run>) -> Vec<Run> {
+    let mut state = lock();
+    let before = state.runs.records();
+    state.runs.merge(others, now());
+    let after = state.runs.records();
+    if after != before {
+        state.is_changed = true;
+        CHANGED.notify_all();
+    }
+    after
+}
+
+/// Returns the engines of the shards that have had a run, or have a section on this node.
+pub(crate) fn figures() -> Vec<EngineFigures> {
+    lock().runs.figures()
+}
+
+fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>) {
+    let (reporter, mut sent, mut answers) = (engine.problem_reporter(), Vec::new(), BTreeMap::new());
+    loop {
+        let (records, is_stopped) = {
+            let mut state = lock();
+            state.runs.review(now());
+            state.is_changed = false;
+            (state.runs.records(), state.is_stopped)
+        };
+        if records != stored {
+            match replace_durably(path, &serde_json::to_vec(&records).expect("records serialise"), 0o600) {
+                Ok(()) => stored.clone_from(&records),
+                // The other members have the records too, and a full disk has its own problem.
+                Err(error) => tracing::debug!(path = %path.display(), %error, "the runs are not stored yet"),
+            }
+        }
+        if is_stopped {
+            return drop((records != sent).then(|| tell(engine, exchange, &records, LAST_ANSWER_TIME)));
+        }
+        if !records.is_empty() {
+            answers = tell(engine, exchange, &records, ANSWER_TIME).unwrap_or(answers);
+        }
+        let (directories, state) = (all(), lock());
+        reporter.set(state.runs.problems(&answers, now()));
+        for (shard, is_failing) in state.runs.failing(now()) {
+            directories.get(&shard).inspect(|directory| directory.control.set_failing(is_failing));
+        }
+        let is_expected = records.iter().any(|run| run.state != RunState::Finished);
+        let interval = if is_expected { INTERVAL } else { IDLE_INTERVAL };
+        sent = records;
+        drop(CHANGED.wait_timeout_while(state, interval, |state| !state.is_changed && !state.is_stopped));
+    }
+}
+
+/// Exchanges records with the other members. Returns for each one whether it has answered.
+fn tell(engine: &Engine, exchange: &Exchange, records: &[Run], within: Nanos) -> Option<BTreeMap<u64, bool>> {
+    let send = |node| (node, (exchange.send)(engine, NodeId(node), records, within));
+    let replies = Vec::from_iter(engine.heard().wait().ok()?.iter().map(|member| send(member.node)));
+    let answers =
+        replies.into_iter().map(|(node, reply)| (node, (exchange.read)(reply.wait()).map(merge).is_some()));
+    Some(answers.collect())
+}
+
+/// Returns the stored records. Without them, the node learns them from the other members.
+fn load(path: &Path) -> Vec<Run> {
+    match fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+        Ok(records) => return records,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => {
+            tracing::warn!("cannot read the last runs of the engines from {}: {error}", path.display())
+        }
+    }
+    Vec::new()
+}
+
+fn now() -> Now {
+    static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Now {
+        steady: BEGAN.elapsed(),
+        wall: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+    }
+}
+
+fn lock() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Drop for RunKeeper {
+    fn drop(&mut self) {
+        lock().is_stopped = true;
+        CHANGED.notify_all();
+        let _has_panicked = self.0.take().map(JoinHandle::join);
+    }
+}

@@ -1,0 +1,76 @@
+//! Tests the answer of `ringway drain` to the question whether a node may be stopped.
+
+use std::fs;
+
+use super::fleet::{Fleet, loopback};
+use super::runner::{start, text, with_markers};
+use crate::processes::{Place, config};
+use support::binary::{errors, json, refused, write};
+use support::wait::until;
+
+/// `drain` said "can be stopped" of the second of three nodes.
+#[test]
+fn a_node_is_not_drained_if_its_stop_would_end_a_majority() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = Fleet::new(root, &loopback(3));
+    fleet.found();
+    let refusal = |fleet: &Fleet, words: &str| {
+        let words = format!(
+            "the cluster and shard 0 would lose the majority, because {words}. The node is not drained"
+        );
+        fleet.wait(&words, |fleet| {
+            let output = fleet.run(1, &["drain", "--within", "1"]);
+            assert!(!output.status.success());
+            output.status.code() == Some(8) && errors(&output).contains(&words)
+        });
+    };
+    fleet.wait("node 2 is drained", |fleet| fleet.run(2, &["drain"]).status.success());
+    fleet.wait("node 1 knows that", |fleet| {
+        String::from_utf8_lossy(&fleet.run(1, &["cluster"]).stdout).contains("drained")
+    });
+    refusal(&fleet, "node 2 is drained");
+    fleet.kill(3);
+    fleet.wait("node 2 takes work", |fleet| fleet.run(2, &["drain", "--undo"]).status.success());
+    refusal(&fleet, "node 3 does not answer");
+    let accepted = json(&fleet.run(1, &["drain", "--accept-loss", "-o", "json"]));
+    assert!(accepted["drained"] == true && accepted["accepted"].to_string().contains("node 3"), "{accepted}");
+}
+
+/// `drain` said "still leads groups [] or holds a lease", and not that the node stayed drained.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_drain_names_the_engine_that_it_waits_for() {
+    let Place { root, .. } = &Place::new();
+    let fleet = with_markers(root, 3);
+    let mut runner = start(root, 1, "600", "trap '' TERM; echo up > $ROOT/got; sleep 600");
+    until("the engine runs", || text(root, "got") == "up\n");
+    let words = "waits for the engine to stop. The node stays drained";
+    fleet.wait("the engine is named", |fleet| {
+        errors(&fleet.run(1, &["drain", "--within", "3"])).contains(words)
+    });
+    refused(&fleet.run(1, &["drain", "--within", "3"]), 8, "it has the writer lease of shard 0");
+    runner.kill();
+    fleet.wait("the node is drained", |fleet| fleet.run(1, &["drain"]).status.success());
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_drain_fails_while_a_closed_file_is_not_registered() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = Fleet::new(root, &loopback(3));
+    let section = "[register.0]\nquiet_seconds = 600\n";
+    fs::write(config(root, 1), fs::read_to_string(config(root, 1)).expect("there") + section)
+        .expect("written");
+    fleet.found();
+    let rule = ["cluster", "lease", "writer", "--mode", "manual"];
+    fleet.wait("the cluster has a lease", |fleet| fleet.run(1, &rule).status.success());
+    let hand_over = |to| ["cluster", "hand-over", "writer", "--to", to];
+    fleet.wait("node 2 writes", |fleet| fleet.run(1, &hand_over("2")).status.success());
+    write(&fleet.segments(1), "closed", b"closed");
+    refused(&fleet.run(1, &["drain", "--within", "20"]), 8, "\"closed\" of shard 0 is not registered");
+    fleet.wait("node 1 takes work", |fleet| fleet.run(1, &["drain", "--undo"]).status.success());
+    fleet.wait("node 1 writes", |fleet| fleet.run(1, &hand_over("1")).status.success());
+    fleet.wait("node 1 is drained", |fleet| fleet.run(1, &["drain"]).status.success());
+    fleet.kill(1);
+    assert!([2, 3].iter().any(|node| text(&fleet.segments(*node), "closed") == "closed"));
+}
