@@ -25,6 +25,10 @@ const PLACEMENT_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Time for which segments are missing before that is reported. New segments arrive sooner.
 const FILLING_AFTER: Nanos = Nanos::from_secs(2);
 
+/// Interval between two looks at the disks, and the most shards of a core in one look.
+const DISKS_INTERVAL: Nanos = Nanos::from_secs(2);
+const DISKS_SHARDS_MAX: usize = 64;
+
 #[derive(Default)]
 struct GroupSeen {
     leader: Option<NodeId>,
@@ -72,6 +76,22 @@ pub(crate) async fn observe(node: Rc<CoreNode>) {
         look_for_problems(&node);
         if node.control.is_some() {
             node.parts.problems.observe(now).iter().for_each(log);
+        }
+    }
+}
+
+/// Looks at the disks of a core's shards until its node stops. Otherwise only a put or a fetch would notice that an
+/// engine or another program has filled one.
+pub(crate) async fn observe_disks(node: Rc<CoreNode>) {
+    let mut due = Vec::new();
+    while !node.is_stopping() {
+        sleep(DISKS_INTERVAL).await;
+        if due.is_empty() {
+            due.extend(node.shards.values().map(|shard| shard.id()));
+        }
+        let ids = due.split_off(due.len().saturating_sub(DISKS_SHARDS_MAX));
+        for shard in node.shards.values().filter(|shard| ids.contains(&shard.id())) {
+            shard.look_at_space().await;
         }
     }
 }

@@ -11,7 +11,7 @@ use super::access::remember_tls_peers;
 use super::control::cluster_rpc;
 use super::generation::watch;
 use super::links::transport;
-use super::observe::observe;
+use super::observe::{observe, observe_disks};
 use super::sleeping::look_after_sleep;
 use super::trash_keeper::{keep_trash, open_trash};
 use crate::cluster::Lineage;
@@ -87,6 +87,10 @@ pub(crate) async fn run_watched(
     node.spawn_control(Priority::Urgent, async |control| cluster_rpc::ask_forever(control).await);
     node.spawn_control(Priority::Urgent, async |control| follow_moves(control).await);
     drop(Core::current().spawn(Priority::Urgent, observe(Rc::clone(&node))));
+    // Further operations would change a simulated run, and recorded seeds have to outlast a version.
+    if !node.parts.duties.is_simulated {
+        drop(Core::current().spawn(Priority::Urgent, observe_disks(Rc::clone(&node))));
+    }
     drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, confirm_placement(Rc::clone(&node))));
