@@ -18,3 +18,5 @@ pub use crate::engine::{
 };
 #[doc(inline)]
 pub use crate::ids::{GroupId, Incarnation, LogEnd, ServerId, SessionId, StreamId, Term, UnixNanos};
+#[doc(inline)]
+pub use crate::problems::Severity;

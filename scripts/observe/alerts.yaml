@@ -31,6 +31,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} finds {{ $value }} files on no node"
           description: "`ringway status` names them. Start the node that had them, or restore them from a backup."
+      - alert: RingwayShardFull
+        expr: ringway_problems{kind="shard_full"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} shards of {{ $labels.instance }} take no writes for lack of space"
+          description: "`ringway cluster` names the full disks. Add space or delete files; writes resume by themselves."
+      - alert: RingwayEngineMissing
+        expr: ringway_problems{kind="engine_missing"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The engines of {{ $value }} shards run nowhere, as {{ $labels.instance }} sees it"
+          description: "`ringway cluster` names the shards and the cause."
       - alert: RingwayNoLeader
         expr: ringway_group_leader_known == 0
         for: 1m

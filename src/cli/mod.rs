@@ -16,6 +16,8 @@ mod offline;
 mod process;
 #[cfg(test)]
 mod reference_tests;
+#[cfg(test)]
+mod remedy_tests;
 mod run;
 mod up;
 

@@ -227,12 +227,20 @@ impl NoWriter {
     pub fn remedy(&self, shard: ShardId) -> String {
         let choose =
             format!("choose the writer with `ringway cluster hand-over writer --shard {shard} --to NODE`");
+        let each = |nodes: &[NodeId]| {
+            let one = |node| format!("`ringway cluster hand-over writer --shard {shard} --to {node}`");
+            nodes.iter().map(one).collect::<Vec<_>>().join(" or ")
+        };
         match self {
             Self::AllSilent(_) => "start one of them, or give another node the section".to_owned(),
             Self::Unheard(_) => format!("start those nodes and see their problems, or {choose}"),
-            Self::Several(_) => format!("{choose}; the other nodes move their files to the quarantine"),
-            Self::Barred(..) => format!("change its plan with `ringway cluster plan`, or {choose}"),
-            Self::Unused => "start the engine with `ringway run`".to_owned(),
+            Self::Several(nodes) => {
+                format!("run {}; the other nodes move their files to the quarantine", each(nodes))
+            }
+            Self::Barred(node, _) => format!(
+                "run `ringway cluster plan --node {node} --duty standalone --priority 100 --drained false`, or {choose}"
+            ),
+            Self::Unused => format!("start the engine with `ringway run --shard {shard} -- COMMAND`"),
             Self::NoCandidate => {
                 "start another node with the section, and see its problems and its plan".to_owned()
             }

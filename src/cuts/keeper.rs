@@ -504,8 +504,11 @@ impl<H: Host> Keeper<H> {
         self.status.uncut_since = first.as_ref().map(|_| self.status.uncut_since.unwrap_or(self.host.wall()));
         self.left_out.set(first.as_ref().map(|path| {
             let message = format!("the directory has changes, such as {path:?}, and this node lacks the writer lease");
-            let remedy = "stop the engine here, or give this node the lease with `ringway cluster hand-over writer \
-                          --shard N`; the next cut of another node moves the changes to the quarantine";
+            let remedy = format!(
+                "stop the engine here, or give this node the lease with `ringway cluster hand-over writer --shard N \
+                 --to {}`; the next cut of another node moves the changes to the quarantine",
+                self.engine.config().node
+            );
             Problem::new(ProblemKind::NotRegistered, message, remedy).in_shard(self.shard.id())
         }));
         if first.is_none() && self.memory.position.writer.is_some() {

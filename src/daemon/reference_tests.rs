@@ -268,7 +268,8 @@ fn the_page_has_every_field_of_a_status() {
 
 #[test]
 fn the_page_has_every_kind_of_problem() {
-    same("Problems", &lines("Problems", 1), &ProblemKind::ALL.iter().map(ToString::to_string).collect());
+    let kinds = ProblemKind::ALL.iter().map(|kind| format!("{kind} | {}", kind.severity()));
+    same("Problems", &lines("Problems", 2), &kinds.collect());
 }
 
 #[test]

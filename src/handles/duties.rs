@@ -9,7 +9,7 @@ use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::duties::change::change_duties;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
-use crate::node::state::request::{Request, ask, ask_control, ask_shard};
+use crate::node::state::request::{Request, ask, ask_control, ask_shard, read_control};
 use crate::node::state::section::HandOverDelay;
 use crate::shard::BatchRequest;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
@@ -231,6 +231,13 @@ impl Shard {
     pub fn delay_hand_over(&self) -> HandOverDelay {
         HandOverDelay::new(&self.duties, self.id())
     }
+}
+
+/// Returns whether the writer lease of a shard is granted by itself, and not with the cluster's.
+pub fn has_own_writer(engine: &Engine, shard: ShardId) -> Reply<bool> {
+    read_control(engine.first_core(), move |control| {
+        control.group.machine().borrow().is_separate(LeaseId::writer(shard))
+    })
 }
 
 impl ShardAdmin<'_> {

@@ -9,7 +9,7 @@
 mod access;
 pub(crate) mod admin;
 pub(crate) mod checked_file;
-mod duties;
+pub(crate) mod duties;
 pub(crate) mod engine;
 pub(crate) mod follower;
 pub(crate) mod former;

@@ -7,6 +7,7 @@ mod sim;
 
 pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::copy::walk::walk_readable;
+pub use crate::handles::duties::has_own_writer;
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
@@ -17,6 +18,7 @@ pub use crate::node::open::Opened;
 pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 pub use crate::node::state::test_hooks::{CoreProbe, Watch};
+pub use crate::problems::{name_config_file, remedy_of_shards, remedy_pattern};
 pub use crate::root::identity::check_root;
 pub use crate::root::layout::ELSEWHERE;
 pub use crate::segment::{Attributes, is_cut_file};

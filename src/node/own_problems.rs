@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::access::certificate_problem;
 use super::one_way::undialled;
 use super::status_report::other_shards;
-use crate::cluster::Role;
+use crate::cluster::{LeaseId, Role};
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
@@ -18,9 +18,6 @@ use crate::uring::Core;
 /// Remedy for a cluster group without a majority.
 const CLUSTER_LOST: &str = "start them again. If a majority is lost for good, stop every node and run `ringway recover \
                             --config FILE` on one that has its data";
-/// Remedy for a shard without a majority.
-const SHARD_LOST: &str = "start them again. If a majority is lost for good, run `ringway cluster recover --shard N`, \
-                          or `ringway recover --config FILE` if the cluster group has no leader either";
 
 /// Time without a leader, or without a connection to a member, after which that is a problem. An election and a restart
 /// of a node are shorter.
@@ -40,7 +37,7 @@ pub(crate) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
         of_cluster(node, &mut problems);
     }
     problems.extend(undialled(node));
-    node.shards.values().for_each(|shard| of_shard(&shard, &mut problems));
+    node.shards.values().for_each(|shard| of_shard(node, &shard, &mut problems));
     node.reporter.set(problems);
     warnings
 }
@@ -59,10 +56,8 @@ fn warnings(node: &CoreNode) -> Vec<Problem> {
     let shards = node.shards.values().filter(|shard| is_due(shard.id().group()));
     problems.extend(shards.map(|shard| leaderless(node, shard.group(), &unproven)));
     if !problems.is_empty() && is_no_member(node) {
-        let (what, remedy) = (
-            "this node was removed from the cluster, or is not added yet",
-            "stop it, or run `ringway members add`",
-        );
+        let what = "this node was removed from the cluster, or is not added yet";
+        let remedy = format!("stop it, or ask a member to add it: {}", add_command(node));
         problems = vec![Problem::new(ProblemKind::NotAMember, what, remedy)];
     }
     if problems.is_empty() && !unproven.is_empty() {
@@ -94,6 +89,12 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
     let lost: BTreeSet<NodeId> = voters.iter().filter(is_lost).map(|voter| voter.node).collect();
     let voters = list(&voters.iter().map(|voter| voter.node).collect());
     let name = if group.id() == GroupId::CLUSTER { "the cluster's group" } else { "the group" };
+    let shard_lost = group.id().shard().map(|shard| {
+        format!(
+            "start them again. If a majority is lost for good, run `ringway cluster recover --shard {shard}`, or \
+             `ringway recover --config FILE` if the cluster has no leader either"
+        )
+    });
     let (what, remedy) = if voters.is_empty() {
         let remedy = "check that the other nodes run and reach this one, and look at their problems";
         (format!("{name} has no leader here, and this node does not know its voters yet"), remedy)
@@ -101,8 +102,7 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
         let remedy = "check the load of their disks and processors, and the network between them";
         (format!("{name} has no leader, although its voters {voters} answer"), remedy)
     } else if !lost.is_disjoint(&node.generation.foreign.borrow()) {
-        let remedy =
-            "see the problem `other_generation`; `ringway recover` is no remedy while those nodes run";
+        let remedy = "see the problem `other_generation`; a recovery is no remedy while those nodes run";
         (format!("{name} has no leader here: some of the voters {voters} belong to another founding"), remedy)
     } else if lost.is_subset(unproven) {
         let lost = list(&lost);
@@ -118,7 +118,7 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
             format!(
                 "{name} has no leader: of the voters {voters}, these do not answer or have lost their log: {lost}"
             ),
-            if group.id().shard().is_some() { SHARD_LOST } else { CLUSTER_LOST },
+            shard_lost.as_deref().unwrap_or(CLUSTER_LOST),
         )
     };
     let problem = Problem::new(ProblemKind::NoLeader, what, remedy);
@@ -142,8 +142,9 @@ fn of_members(control: &Control, problems: &mut Vec<Problem>) {
     let heard = control.heard.borrow();
     let lost = heard.iter().filter(|(_, known)| !known.is_heard && now.since(known.since) >= LOST_AFTER);
     problems.extend(lost.map(|(member, _)| {
-        let remedy =
-            "start it on its host, or remove it with `ringway members remove` if it is gone for good";
+        let remedy = format!(
+            "start it on its host; if it is gone for good, run `ringway members remove --node {member}`"
+        );
         Problem::new(ProblemKind::MemberLost, "a member does not answer", remedy).of_node(*member)
     }));
 }
@@ -153,8 +154,11 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
     let machine = control.group.machine();
     let state = machine.borrow();
     if state.cluster().is_none() {
-        let remedy = "start the other members, and one node with `--bootstrap`; in a running cluster, run `ringway \
-                      members add`";
+        let remedy = format!(
+            "start the other members, and one node with `--bootstrap`; or ask a member of a running cluster to add \
+             this node: {}",
+            add_command(node)
+        );
         problems.push(Problem::new(ProblemKind::NotFounded, "this node is in no cluster yet", remedy));
     }
     let own = node.parts.config.node;
@@ -167,7 +171,7 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
     problems.extend(control.duties.vacancies());
 }
 
-fn of_shard(shard: &Shard, problems: &mut Vec<Problem>) {
+fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
     let mut add = |problem: Problem| problems.push(problem.in_shard(shard.id()));
     if let Some(missing) = shard.overdue().map(|overdue| overdue.missing).filter(|missing| *missing > 0) {
         let what = format!("this node lags behind; missing files: {missing}");
@@ -176,23 +180,34 @@ fn of_shard(shard: &Shard, problems: &mut Vec<Problem>) {
         add(Problem::new(ProblemKind::ShardBehind, what, remedy));
     }
     for path in shard.changed_files() {
-        let remedy = "restore it or register it again with `ringway repair`";
+        let remedy = "`ringway repair --shard N --restore PATH` restores it, and `ringway repair --shard N --update \
+                      PATH` registers the new content";
         add(Problem::new(ProblemKind::FileChanged, "a registered file was changed", remedy).at_path(path));
     }
     for (path, error) in shard.unread_files() {
         let what = format!("the scrub cannot read the file: {error}");
-        let remedy =
-            "check the rights of the node's user and its limit of open files, then run `ringway scrub`";
+        let remedy = "check the rights of the node's user and its limit of open files, then run \
+                      `ringway scrub --shard N`";
         add(Problem::new(ProblemKind::FileUnchecked, what, remedy).at_path(path));
     }
     for parted in shard.parted() {
         let what = format!("the manifest of that node differs from this node's at index {}", parted.index);
-        let remedy = "run `ringway rejoin` on the node that differs from all others";
+        let remedy = "stop the node that differs from all others, and run `ringway rejoin --config CONFIG \
+                      --shard N` with its configuration";
         add(Problem::new(ProblemKind::ManifestDiffers, what, remedy).of_node(parted.node));
     }
+    let is_writer = || node.parts.duties.held(LeaseId::writer(shard.id())).is_some();
+    shard.full_problem(is_writer).into_iter().for_each(&mut add);
     if let Err(full) = shard.store().check_pins_have_room() {
         add(Problem::new(ProblemKind::TooManyFiles, full.to_string(), ""));
     }
+}
+
+/// Returns the command that adds this node to a cluster.
+fn add_command(node: &CoreNode) -> String {
+    let config = &node.parts.config;
+    let address = config.members.get(&config.node).unwrap_or(&config.listen);
+    format!("`ringway members add --node {} --address {address}`", config.node)
 }
 
 fn list(nodes: &BTreeSet<NodeId>) -> String {

@@ -7,6 +7,7 @@ use crate::ids::Nanos;
 
 use super::kind::ProblemKind;
 use super::problem::Problem;
+use super::remedy::filled;
 
 /// Most paths and nodes that one reporter names for one kind. One more problem counts the rest.
 pub(super) const NAMED_MAX: usize = 100;
@@ -33,6 +34,8 @@ struct State {
     /// Problems at the last observation.
     seen: BTreeMap<Key, Seen>,
     now: Nanos,
+    /// Path of the node's configuration, for remedies. An embedded node has none.
+    config: Option<String>,
 }
 
 #[derive(Debug)]
@@ -113,8 +116,18 @@ impl State {
                     count_with(known, problem);
                     known.message = rest_message(known);
                 }
-                Some(known) if known.message.contains(&problem.message) => {}
-                Some(known) => known.message = format!("{}; {}", known.message, problem.message),
+                Some(known) => {
+                    known.severity = known.severity.max(problem.severity);
+                    if !known.message.contains(&problem.message) {
+                        known.message = format!("{}; {}", known.message, problem.message);
+                    }
+                }
+            }
+        }
+        for (key, problem) in &mut present {
+            problem.remedy = filled(problem, self.config.as_deref());
+            if key.is_rest && ["--shard N", " PATH`"].iter().any(|open| problem.remedy.contains(open)) {
+                "the node names them when the others have ended".clone_into(&mut problem.remedy);
             }
         }
         present
@@ -163,6 +176,11 @@ impl Drop for ProblemReporter {
     }
 }
 
+/// Names the node's configuration in the remedies of all of its reporters.
+pub fn name_config_file(reporter: &ProblemReporter, path: String) {
+    reporter.list.lock().config = Some(path);
+}
+
 fn key(problem: &Problem) -> Key {
     let Problem { kind, shard, node, .. } = *problem;
     Key { kind, is_rest: false, shard, node, path: problem.path.clone() }
@@ -172,6 +190,7 @@ fn key(problem: &Problem) -> Key {
 fn count_with(rest: &mut Problem, problem: &Problem) {
     rest.shard = rest.shard.filter(|shard| Some(*shard) == problem.shard);
     rest.count += problem.count;
+    rest.severity = rest.severity.max(problem.severity);
 }
 
 fn rest_message(rest: &Problem) -> String {

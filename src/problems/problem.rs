@@ -6,17 +6,21 @@ use std::fmt::{self, Write};
 use crate::ids::{NodeId, ShardId};
 
 use super::kind::ProblemKind;
+use super::remedy::{remedy_of_shards, remedy_pattern};
+use super::severity::Severity;
 
 /// End of the text of `EMFILE`, with every C library.
 const NO_DESCRIPTORS: &str = "(os error 24)";
 
 /// Something that waits, is skipped or was given up on a node. Kind, shard, node and path identify the problem.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(from = "Received"))]
 #[non_exhaustive]
 pub struct Problem {
     /// Kind of the problem.
     pub kind: ProblemKind,
+    /// Severity of the problem.
+    pub severity: Severity,
     /// Shard that has the problem, if only one has it.
     pub shard: Option<u32>,
     /// Other node that the problem is about.
@@ -25,7 +29,7 @@ pub struct Problem {
     pub path: Option<String>,
     /// Description of what is wrong.
     pub message: String,
-    /// Advice on what helps.
+    /// Advice on what helps. Its commands are between backquotes.
     pub remedy: String,
     /// Time for which the node has seen the problem, in seconds.
     pub seconds: u64,
@@ -33,12 +37,44 @@ pub struct Problem {
     pub count: u64,
 }
 
+/// Problem from another process. Earlier releases send no severity.
+#[cfg_attr(feature = "serde", derive(serde::Deserialize))]
+pub(crate) struct Received {
+    pub(crate) kind: ProblemKind,
+    pub(crate) severity: Option<Severity>,
+    pub(crate) shard: Option<u32>,
+    pub(crate) node: Option<u64>,
+    pub(crate) path: Option<String>,
+    pub(crate) message: String,
+    pub(crate) remedy: String,
+    pub(crate) seconds: u64,
+    pub(crate) count: u64,
+}
+
+impl From<Received> for Problem {
+    fn from(received: Received) -> Self {
+        let Received { kind, severity, shard, node, path, message, remedy, seconds, count } = received;
+        let severity = severity.unwrap_or_else(|| released_severity(kind, &message, &remedy));
+        Self { kind, severity, shard, node, path, message, remedy, seconds, count }
+    }
+}
+
+/// Returns the severity of a problem from a release without severities. Those releases mark two notices only by their
+/// texts, which can no longer change.
+fn released_severity(kind: ProblemKind, message: &str, remedy: &str) -> Severity {
+    let is_accepted = message.ends_with(" days") || message.starts_with("the authority ");
+    let is_notice = (kind == ProblemKind::CertificateEnds && is_accepted)
+        || (kind == ProblemKind::ConfigNotInForce && remedy == "restart the node");
+    if is_notice { Severity::Notice } else { kind.severity() }
+}
+
 impl Problem {
-    /// Returns a problem of the whole node. The texts need not repeat the shard, node or path.
+    /// Returns a problem of the whole node, with the severity of its kind. The texts need not repeat the shard, node or
+    /// path.
     #[must_use]
     pub fn new(kind: ProblemKind, message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        let (message, remedy) = (message.into(), remedy.into());
-        Self { kind, shard: None, node: None, path: None, message, remedy, seconds: 0, count: 1 }
+        let (message, remedy, severity) = (message.into(), remedy.into(), kind.severity());
+        Self { kind, severity, shard: None, node: None, path: None, message, remedy, seconds: 0, count: 1 }
     }
 
     /// Returns the problem that a record of the node cannot be written.
@@ -55,6 +91,12 @@ impl Problem {
                 .clone_into(&mut self.remedy);
         }
         self
+    }
+
+    /// Sets another severity than that of the kind.
+    #[must_use]
+    pub fn with_severity(self, severity: Severity) -> Self {
+        Self { severity, ..self }
     }
 
     /// Names the shard that has the problem.
@@ -78,22 +120,22 @@ impl Problem {
     /// Returns lines for people. Problems that differ only in their shard share a line.
     #[must_use]
     pub fn lines(problems: &[Self]) -> Vec<String> {
-        let mut lines: Vec<(String, Vec<u32>, &Self)> = Vec::new();
+        let mut lines: Vec<(Vec<u32>, &Self)> = Vec::new();
         let mut places = BTreeMap::new();
         for problem in problems {
-            let text = Self { shard: None, ..problem.clone() }.to_string();
-            let key = (text.clone(), problem.shard.is_some());
-            let place = *places.entry(key).or_insert(lines.len());
+            let text = Self { shard: None, remedy: remedy_pattern(problem), ..problem.clone() }.to_string();
+            let place = *places.entry((text, problem.shard.is_some())).or_insert(lines.len());
             if place == lines.len() {
-                lines.push((text, Vec::new(), problem));
+                lines.push((Vec::new(), problem));
             }
-            lines[place].1.extend(problem.shard);
+            lines[place].0.extend(problem.shard);
         }
-        let line = |(text, shards, first): (String, Vec<u32>, &Self)| match shards.len() {
+        let line = |(shards, first): (Vec<u32>, &Self)| match shards.len() {
             0 | 1 => first.to_string(),
             _ => {
                 let shards: Vec<String> = shards.iter().map(ToString::to_string).collect();
                 let between = if first.node.is_some() || first.path.is_some() { "," } else { ":" };
+                let text = Self { shard: None, remedy: remedy_of_shards(first), ..first.clone() };
                 format!("shards {}{between} {text}", shards.join(", "))
             }
         };

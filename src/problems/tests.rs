@@ -81,6 +81,16 @@ fn problems_that_differ_only_in_their_shard_share_a_line() {
 }
 
 #[test]
+fn shards_share_a_line_whose_command_names_the_first_one() {
+    let problems = Problems::default();
+    let reporter = problems.reporter();
+    let held = Problem::new(ProblemKind::DeletionsHeld, "held", "run `ringway deletions confirm --shard N`");
+    reporter.set([3, 4].map(|shard| held.clone().in_shard(ShardId(shard))));
+    let line = "shards 3, 4: held; run `ringway deletions confirm --shard 3`; likewise for the other shards";
+    assert_eq!(Problem::lines(&problems.list()), [line]);
+}
+
+#[test]
 fn every_kind_has_a_name_of_its_own() {
     assert!(ProblemKind::ALL.iter().all(|kind| ProblemKind::named(kind.name()) == *kind));
     assert_eq!(ProblemKind::named("of_a_later_version"), ProblemKind::Other);

@@ -28,6 +28,18 @@ impl Shard {
     pub(crate) fn lacks_space(&self) -> bool {
         self.0.is_reserve_reached() || self.0.lacks_majority_with_space()
     }
+
+    /// Returns the problem of a shard that takes no write through any node, for lack of space.
+    pub(crate) fn full_problem(&self, is_writer: impl FnOnce() -> bool) -> Option<Problem> {
+        let is_full = self.0.takes_no_data();
+        let why = match self.0.lacks_space_in_majority(is_full) {
+            true => "no majority of its nodes has space",
+            false if is_full && is_writer() => "the disk of its writer is full",
+            false => return None,
+        };
+        let remedy = "add space on the full disks, or delete files; writes resume by themselves";
+        Some(Problem::new(ProblemKind::ShardFull, format!("no write is taken, because {why}"), remedy))
+    }
 }
 
 impl Inner {
@@ -44,16 +56,23 @@ impl Inner {
 
     /// Returns whether other voters have announced a full disk, and the rest are no majority.
     pub(super) fn lacks_majority_with_space(&self) -> bool {
+        self.lacks_space_in_majority(false)
+    }
+
+    fn lacks_space_in_majority(&self, is_own_full: bool) -> bool {
         let Some(driver) = self.replication.driver.get() else { return false };
         driver.with_sources(|sources| {
-            let is_full = |node: &NodeId| sources.announced(*node).is_some_and(|told| told.is_full);
-            if !sources.nodes().any(|node| is_full(&node)) {
+            let is_full = |node: &NodeId| match *node == self.node {
+                true => is_own_full,
+                false => sources.announced(*node).is_some_and(|told| told.is_full),
+            };
+            if !is_own_full && !sources.nodes().any(|node| is_full(&node)) {
                 return false;
             }
             // A voter that is down takes nothing either, and the full one would have to log every put.
             let heard =
                 Vec::from_iter(self.transport.connections().into_iter().filter_map(|one| one.peer.node));
-            let takes = |node: &&NodeId| **node == self.node || (heard.contains(node) && !is_full(node));
+            let takes = |node: &&NodeId| (**node == self.node || heard.contains(node)) && !is_full(node);
             let lacks = |set: &BTreeSet<NodeId>| {
                 set.iter().any(is_full) && set.iter().filter(takes).count() <= set.len() / 2
             };

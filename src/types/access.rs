@@ -6,7 +6,7 @@ use crate::auth::{CertificateRole, Certificates, Secret, SecretSet, Tls};
 use crate::config::TlsMode;
 use crate::ids::Nanos;
 use crate::limits::CERTIFICATE_WARNING;
-use crate::problems::{Problem, ProblemKind};
+use crate::problems::{Problem, ProblemKind, Severity};
 use crate::transport::Transport;
 
 /// Secrets and certificates with which a node, or an end of `serve` and `pull`, proves itself.
@@ -75,7 +75,7 @@ impl Certificates {
     #[must_use]
     pub fn problem(&self, role: CertificateRole, now: u64) -> Option<Problem> {
         let first = self.first_to_end();
-        let renew = "renew it with `ringway certs`, or with the tool that made it";
+        let renew = "renew it with `ringway certs DIR`, or with the tool that made it";
         if let Err(error) = self.check(role, now) {
             let what = format!("peers refuse new connections: {}", error.why);
             return Some(match first.is_some_and(|first| first.ends_at < now) {
@@ -93,7 +93,8 @@ impl Certificates {
         };
         let is_own = first.ends_at == self.own().ends_at;
         let remedy = if is_own { renew } else { "replace it, and the certificates that it has signed" };
-        Some(Problem::new(ProblemKind::CertificateEnds, what, remedy))
+        // Peers accept the certificate still. They ignore the end of an authority.
+        Some(Problem::new(ProblemKind::CertificateEnds, what, remedy).with_severity(Severity::Notice))
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use ringway::engine::ClusterReport;
+use ringway::status::Severity;
 
 use super::duties::{HandOver, Lease, Plan, hand_over, lease, plan};
 use super::growing::{self, AcceptLoss, RemoveGrowing};
@@ -41,6 +42,9 @@ pub(crate) struct Cluster {
     /// Show only the verdict and the problems of all nodes, and exit with 8 unless the cluster is healthy.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
+    /// Check as `--check` does, and exit with 8 only for a problem or a warning of at least this severity.
+    #[arg(long, value_name = "SEVERITY", value_parser = show::severity(), conflicts_with_all = ["watch", "check"])]
+    check_at: Option<Severity>,
 }
 
 /// Changes of duties and leases, asked of any node.
@@ -85,13 +89,17 @@ pub(crate) enum ClusterCommand {
 }
 
 pub(crate) fn run(args: Cluster, output: Output) -> Result<(), Failure> {
-    let Cluster { command, endpoint, authority_file, secret_file, watch, check } = args;
+    let Cluster { command, endpoint, authority_file, secret_file, watch, check, check_at } = args;
     match command {
         None => {
             let endpoint =
                 EndpointArgs { endpoint: endpoint.expect("the grammar asks for it"), authority_file };
             let node = ReadArgs { endpoint, secret_file };
-            if check { show::check(&node, output) } else { show::table(&node, output, watch) }
+            if check || check_at.is_some() {
+                show::check(&node, output, check_at)
+            } else {
+                show::table(&node, output, watch)
+            }
         }
         Some(ClusterCommand::Plan(args)) => plan(args, output),
         Some(ClusterCommand::Lease(args)) => lease(&args, output),

@@ -9,6 +9,6 @@ mod obstacles;
 pub(super) mod placement;
 mod recover_shard;
 mod removal;
-mod show;
+pub(super) mod show;
 
 pub(super) use command::{Cluster, run};

@@ -4,43 +4,75 @@ use std::io::{self, IsTerminal, Write};
 use std::thread;
 use std::time::Duration;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use ringway::engine::{
     ClusterMember, ClusterReport, LeaseStatus, NodeStatus, PlacedReplica, PlacedShard, PlacementReport,
 };
+use ringway::status::Severity;
 
 use crate::cli::client::args::ReadArgs;
 use crate::cli::client::endpoint::{Endpoint, RequestError, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, print};
-use crate::daemon::overview::{Grade, NodeRow, Overview, Verdict, numbers};
+use crate::daemon::overview::{Cause, Finding, Grade, NodeRow, Overview, Verdict, numbers};
 
 /// Interval between two looks with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Clears the terminal and moves to its first line.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// Headings of the table.
-const HEADINGS: [&str; 10] =
-    ["node", "address", "state", "duty", "lease", "leads shards", "lag", "disk free", "version", "max level"];
+/// Headings of the table, each with its explanation if it needs one. A column without any value is left out.
+const COLUMNS: [(&str, &str); 9] = [
+    ("node", ""),
+    ("address", ""),
+    ("state", ""),
+    ("duty", "work that the node's engine may do; standalone is all work"),
+    ("lease", "the primary alone may write, and a standby may follow it"),
+    ("leads shards", "shards whose changes the node puts in order"),
+    ("lag", "committed changes that the node lacks"),
+    ("disk free", ""),
+    ("version", ""),
+];
+/// Cell without a value.
+const NONE: &str = "-";
 
-/// Prints the verdict, and fails unless the cluster is healthy.
-pub(super) fn check(node: &ReadArgs, output: Output) -> Result<(), Failure> {
+/// Returns the parser of `--check-at`.
+pub(crate) fn severity() -> impl TypedValueParser<Value = Severity> {
+    PossibleValuesParser::new(Severity::ALL.map(Severity::name)).map(|name| Severity::named(&name))
+}
+
+/// Returns the word before a problem.
+pub(crate) fn label(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Notice => "notice",
+        Severity::Degraded => "problem",
+        Severity::Critical => "critical problem",
+    }
+}
+
+/// Prints the verdict. Fails if it has at least this severity, and without one unless the cluster is healthy.
+pub(super) fn check(node: &ReadArgs, output: Output, least: Option<Severity>) -> Result<(), Failure> {
     let overview = overview(&read_client(node)?)?;
     print(output, &overview, |out| write_verdict(out, &overview))?;
-    match overview.verdict.state {
-        Grade::Healthy => Ok(()),
-        state @ (Grade::Degraded | Grade::Critical) => {
-            Err(Failure::new(Exit::NotReady, format!("the cluster is {state}")))
-        }
-    }
+    let Verdict { state, severity, .. } = overview.verdict;
+    let why = match severity {
+        _ if least.map_or(state == Grade::Healthy, |least| severity < Some(least)) => return Ok(()),
+        Some(Severity::Notice) => "the cluster has notices; `--check-at degraded` ignores them".to_owned(),
+        Some(Severity::Degraded | Severity::Critical) | None => format!("the cluster is {state}"),
+    };
+    Err(Failure::new(Exit::NotReady, why))
 }
 
 /// Returns a node's overview. If the node has an older version, this program judges its reports.
 fn overview(endpoint: &Endpoint) -> Result<Overview, RequestError> {
-    match endpoint.get("/v1/overview") {
+    match endpoint.get::<Overview>("/v1/overview") {
         Err(error) if error.is_unknown() => {}
-        answer => return answer,
+        answer => {
+            let mut overview = answer?;
+            overview.verdict.complete();
+            return Ok(overview);
+        }
     }
     let cluster = endpoint.get("/v1/cluster")?;
     let placement = match endpoint.get("/v1/placement") {
@@ -65,22 +97,31 @@ fn on_all_members(status: &NodeStatus, cluster: &ClusterReport) -> PlacementRepo
     placement
 }
 
-/// Writes the verdict with its problems, notes and warnings.
+/// Writes the verdict with its causes, notes and warnings.
 fn write_verdict(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
-    let Verdict { state, summary, problems, notes } = &overview.verdict;
-    writeln!(out, "{state}: {summary}")?;
-    for (label, findings) in [("problem", problems), ("note", notes)] {
-        for finding in findings {
-            let place = match finding.nodes.as_slice() {
-                [] => String::new(),
-                [node] => format!(" on node {node}"),
-                nodes => format!(" on nodes {}", numbers(nodes.iter().copied())),
-            };
-            let between = if finding.remedy.is_empty() { "" } else { "; " };
-            writeln!(out, "{label}{place}: {}{between}{}", finding.message, finding.remedy)?;
-        }
+    let Verdict { state, severity, summary, causes, notes, .. } = &overview.verdict;
+    match (state, severity) {
+        (Grade::Degraded, Some(Severity::Notice)) => writeln!(out, "notices only: {summary}")?,
+        (Grade::Healthy | Grade::Degraded | Grade::Critical, _) => writeln!(out, "{state}: {summary}")?,
+    }
+    for Cause { cause, consequences } in causes {
+        write_finding(out, cause.severity.map_or("problem", label), cause)?;
+        consequences.iter().try_for_each(|one| write_finding(out, "  as a result", one))?;
+    }
+    for note in notes {
+        write_finding(out, if note.severity.is_some() { "warning" } else { "note" }, note)?;
     }
     overview.cluster.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))
+}
+
+fn write_finding(out: &mut dyn Write, label: &str, finding: &Finding) -> io::Result<()> {
+    let place = match finding.nodes.as_slice() {
+        [] => String::new(),
+        [node] => format!(" on node {node}"),
+        nodes => format!(" on nodes {}", numbers(nodes.iter().copied())),
+    };
+    let between = if finding.remedy.is_empty() { "" } else { "; " };
+    writeln!(out, "{label}{place}: {}{between}{}", finding.message, finding.remedy)
 }
 
 pub(super) fn table(node: &ReadArgs, output: Output, watch: bool) -> Result<(), Failure> {
@@ -114,26 +155,53 @@ pub(super) fn table(node: &ReadArgs, output: Output, watch: bool) -> Result<(), 
 
 fn write_overview(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
     let report = &overview.cluster;
-    let leader = report.leader.map_or("none".to_owned(), |leader| leader.to_string());
-    writeln!(out, "cluster {}, level {}, leader {leader}", report.cluster, report.level)?;
-    let members =
-        report.members.iter().zip(&overview.nodes).map(|(member, node)| row(overview, member, node));
-    let rows: Vec<[String; 10]> = std::iter::once(HEADINGS.map(str::to_owned)).chain(members).collect();
-    for row in &rows {
-        let mut line = String::new();
-        for (column, cell) in row.iter().enumerate() {
-            let width = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-            line.push_str(&format!("{cell:width$}  "));
-        }
-        writeln!(out, "{}", line.trim_end())?;
-    }
+    let leader = report.leader.map_or("no leader".to_owned(), |leader| format!("led by node {leader}"));
+    writeln!(out, "cluster {}, {leader}", report.cluster)?;
+    write_members(out, overview)?;
+    write_level(out, report)?;
     report.leases.iter().filter(|lease| lease.mode != "off").try_for_each(|lease| write_lease(out, lease))?;
     write_shard_leases(out, &report.shard_leases)?;
     write_verdict(out, overview)
 }
 
-fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 10] {
-    let none = || "-".to_owned();
+fn write_members(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
+    let members = overview.cluster.members.iter().zip(&overview.nodes);
+    let headings = COLUMNS.map(|(heading, _)| heading.to_owned());
+    let rows = Vec::from_iter(
+        [headings].into_iter().chain(members.map(|(member, node)| row(overview, member, node))),
+    );
+    let has_value = |column: &usize| rows[1..].iter().any(|row| row[*column] != NONE);
+    let columns = Vec::from_iter((0..COLUMNS.len()).filter(has_value));
+    for row in rows.iter().filter(|_| !columns.is_empty()) {
+        let mut line = String::new();
+        for column in &columns {
+            let width = rows.iter().map(|row| row[*column].chars().count()).max().unwrap_or(0);
+            line.push_str(&format!("{:width$}  ", row[*column]));
+        }
+        writeln!(out, "{}", line.trim_end())?;
+    }
+    let mut explained =
+        columns.iter().map(|column| COLUMNS[*column]).filter(|(_, meaning)| !meaning.is_empty());
+    explained.try_for_each(|(heading, meaning)| writeln!(out, "  ({heading}: {meaning})"))
+}
+
+/// Writes the level of the cluster, if a member supports a higher one.
+fn write_level(out: &mut dyn Write, report: &ClusterReport) -> io::Result<()> {
+    let supported = report.members.iter().filter_map(|member| level_of(member.version.as_deref()?));
+    match supported.max().filter(|highest| *highest > report.level) {
+        None => Ok(()),
+        Some(highest) => writeln!(
+            out,
+            "the cluster keeps to the data formats of level {}, which older versions read; the newest member supports \
+             level {highest}",
+            report.level
+        ),
+    }
+}
+
+fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 9] {
+    let none = || NONE.to_owned();
+    let has_duties = overview.cluster.members.iter().any(|member| member.duty != "standalone");
     let mut leases: Vec<&str> = Vec::new();
     leases.extend(Some(member.writer.as_str()).filter(|writer| !writer.is_empty()));
     leases.extend(member.is_compactor.then_some("compactor"));
@@ -141,6 +209,7 @@ fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 
     let leads = numbers(leads.map(|shard| u64::from(shard.shard))).replace(", ", ",");
     // The time is that of the member's health, so it says nothing about a drain. A leader has none for itself.
     let state = match node.state.as_str() {
+        "healthy" if node.is_full => "disk full".to_owned(),
         "healthy" | "unhealthy" | "dead" | "unknown" if member.state_seconds > 0 => {
             format!("{} {}", node.state, age(member.state_seconds))
         }
@@ -150,19 +219,18 @@ fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 
         member.node.to_string(),
         member.address.clone(),
         state,
-        member.duty.clone(),
+        if has_duties { member.duty.clone() } else { none() },
         if leases.is_empty() { none() } else { leases.join(",") },
         if leads.is_empty() { none() } else { leads },
         member.lag.map_or_else(none, |lag| lag.to_string()),
         member.disk_free.map_or_else(none, bytes),
         member.version.clone().unwrap_or_else(none),
-        member.version.as_deref().and_then(level_of).map_or_else(none, str::to_owned),
     ]
 }
 
 /// Returns the highest level that a version supports. Builds of twelve levels call themselves 0.1.0.
-fn level_of(version: &str) -> Option<&str> {
-    version.strip_prefix("0.1.").filter(|level| *level != "0")
+fn level_of(version: &str) -> Option<u32> {
+    version.strip_prefix("0.1.")?.parse().ok()
 }
 
 /// Returns a time in the largest unit that fits.
@@ -177,7 +245,7 @@ fn age(seconds: u64) -> String {
 
 fn write_lease(out: &mut dyn Write, lease: &LeaseStatus) -> io::Result<()> {
     let holder = lease.holder.map_or("no node".to_owned(), |holder| format!("node {holder}"));
-    write!(out, "{} lease ({}): {holder}, epoch {}", lease.lease, lease.mode, lease.epoch)?;
+    write!(out, "{} lease ({}): {holder}, grant number {}", lease.lease, lease.mode, lease.epoch)?;
     match lease.successor {
         Some(successor) => writeln!(out, ", to be handed over to node {successor}"),
         None => writeln!(out),

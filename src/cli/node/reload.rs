@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::Args;
 use ringway::engine::{Access, Engine, Problem, ProblemKind, ProblemReporter, block_on};
+use ringway::internal::name_config_file;
+use ringway::status::Severity;
 
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::access::renewal::Renewal;
@@ -14,7 +16,6 @@ use crate::cli::client::endpoint::{Done, Endpoint, client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::overview::RESTART_REMEDY;
 use crate::daemon::{self, Address, AdminAccess, Changeable, Loaded, ReloadReport, Values};
 
 /// `ringway reload`.
@@ -69,6 +70,8 @@ impl Running {
         let Changeable { values, tls_unused, .. } = changeable;
         let problems = engine.problem_reporter();
         problems.set(tls_unused);
+        let whole_path = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
+        name_config_file(&problems, whole_path.display().to_string());
         let state = Mutex::new(State { values: values.clone(), read, renewal: Renewal::new() });
         let (refused, refused_certificate) = (engine.problem_reporter(), engine.problem_reporter());
         Self {
@@ -99,10 +102,13 @@ impl Running {
         }
         self.refused.set(match &reloaded {
             Ok(report) if report.needs_restart.is_empty() => None,
-            Ok(report) => Some(problem(
-                format!("these keys have changed: {}", report.needs_restart.join(", ")),
-                RESTART_REMEDY,
-            )),
+            Ok(report) => Some(
+                problem(
+                    format!("these keys have changed: {}", report.needs_restart.join(", ")),
+                    "restart the node",
+                )
+                .with_severity(Severity::Notice),
+            ),
             Err(why) => Some(problem(
                 format!("the configuration was not read again, and nothing was changed: {why}"),
                 "correct it, and run `ringway reload`",

@@ -1,40 +1,82 @@
 //! `ringway status`: the state of one running node.
 
 use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use ringway::engine::{
     ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, ShardHealth, ShardStatus,
 };
+use ringway::status::Severity;
 
-use crate::cli::client::args::ReadArgs;
-use crate::cli::client::endpoint::read_client;
+use crate::cli::access::secret::read_token;
+use crate::cli::client::args::{EndpointArgs, ReadArgs, admin_address};
+use crate::cli::client::endpoint::{Endpoint, read_client};
 use crate::cli::cluster::members::write_level;
+use crate::cli::cluster::show::{label, severity};
 use crate::cli::files::cuts::write_cuts;
 use crate::cli::files::follow::write_growing;
 use crate::cli::files::trash::write_trash;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
-use crate::daemon::StatusReport;
+use crate::daemon::{self, Address, StatusReport};
 
 /// `ringway status`.
 #[derive(Args, Debug)]
 pub(crate) struct Status {
-    #[command(flatten)]
-    node: ReadArgs,
+    /// Configuration of a node on this host. Its admin address and its secret replace the other options.
+    #[arg(long)]
+    config: Option<PathBuf>,
+    /// Admin address of the node to ask. Required without `--config`.
+    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
+    #[arg(required_unless_present = "config")]
+    endpoint: Option<Address>,
+    /// File with the authority of the node's certificate, for an admin address with TLS.
+    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
+    authority_file: Option<PathBuf>,
+    /// File with the cluster's secret or a token, for a node that asks for it.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
+    secret_file: Option<PathBuf>,
     /// Exit with 8 if the node is not ready.
     #[arg(long)]
     check: bool,
+    /// Exit with 8 if the node has a problem of at least this severity. A node that is not ready counts as degraded.
+    #[arg(long, value_name = "SEVERITY", value_parser = severity())]
+    check_at: Option<Severity>,
 }
 
 /// Prints the status of a node, with the details of its cores and connections if `all` is set.
 pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failure> {
-    let report: StatusReport = read_client(&args.node)?.get("/v1/status")?;
+    let report: StatusReport = match (&args.config, args.endpoint.clone()) {
+        (Some(config), _) => status_of(config)?,
+        (None, endpoint) => {
+            let (endpoint, authority_file) =
+                (endpoint.expect("clap requires it"), args.authority_file.clone());
+            let endpoint = EndpointArgs { endpoint, authority_file };
+            read_client(&ReadArgs { endpoint, secret_file: args.secret_file.clone() })?.get("/v1/status")?
+        }
+    };
     print(output, &report, |out| write_status(out, &report, all))?;
-    match args.check && !report.status.ready {
-        true => Err(Failure::new(Exit::NotReady, "the node is not ready")),
-        false => Ok(()),
+    let counts = |severity: Severity| args.check_at.is_some_and(|least| severity >= least);
+    if !report.status.ready && (args.check || counts(Severity::Degraded)) {
+        return Err(Failure::new(Exit::NotReady, "the node is not ready"));
+    }
+    match report.problems.iter().map(|problem| problem.severity).max().filter(|worst| counts(*worst)) {
+        Some(worst) => Err(Failure::new(Exit::NotReady, format!("the node has a {}", label(worst)))),
+        None => Ok(()),
+    }
+}
+
+/// Asks the node with this configuration. Only a node that demands a token needs its secret to be readable.
+fn status_of(config: &Path) -> Result<StatusReport, Failure> {
+    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let node = Endpoint::of_node(&loaded)?;
+    match node.get("/v1/status") {
+        Err(error) if error.is_unauthorized() => {
+            Ok(node.with_token(&read_token(&loaded.secret_file)?).get("/v1/status")?)
+        }
+        answer => Ok(answer?),
     }
 }
 
@@ -48,7 +90,11 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
     status.not_ready.iter().try_for_each(|line| writeln!(out, "  {line}"))?;
     let is_problem = |line: &&String| problems.iter().any(|problem| line.contains(&problem.message));
     warnings.iter().filter(|line| !is_problem(line)).try_for_each(|line| writeln!(out, "warning: {line}"))?;
-    Problem::lines(problems).iter().try_for_each(|line| writeln!(out, "problem: {line}"))?;
+    for severity in Severity::ALL.into_iter().rev() {
+        let problems =
+            Vec::from_iter(problems.iter().filter(|problem| problem.severity == severity).cloned());
+        Problem::lines(&problems).iter().try_for_each(|line| writeln!(out, "{}: {line}", label(severity)))?;
+    }
     write_trash(out, &report.trash)?;
     for plain in &access.plain {
         let (way, node) = (if plain.dialled { "to" } else { "from" }, plain.node.unwrap_or_default());
@@ -73,9 +119,11 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
     }
     for group in status.groups.iter().filter(|group| all || group.leader.is_none()) {
         let leader = group.leader.map_or_else(|| "none".to_owned(), |node| node.to_string());
+        let of =
+            group.group.checked_sub(1).map_or("the cluster".to_owned(), |shard| format!("shard {shard}"));
         writeln!(
             out,
-            "group {}: {} in term {}, leader {leader}, committed {}, applied {}",
+            "Raft group {}, of {of}: {} in term {}, leader {leader}, changes committed {}, applied {}",
             group.group, group.role, group.term, group.committed, group.applied
         )?;
     }
@@ -108,7 +156,7 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
     let leader =
         status.groups.iter().find(|group| group.group == shard.shard + 1).and_then(|group| group.leader);
     let leader = leader.map_or_else(|| "no leader".to_owned(), |node| format!("node {node} leads"));
-    let (segments, size) = (count(shard.segments, "segment"), bytes(shard.bytes));
+    let (segments, size) = (count(shard.segments, "file"), bytes(shard.bytes));
     let has_replica =
         |member: &&MemberStatus| member.seats.iter().any(|replica| replica.group == shard.shard + 1);
     let replicas = Some(status.members.iter().filter(has_replica).count()).filter(|count| *count > 0);
@@ -127,7 +175,7 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
     }
     writeln!(out)?;
     if all {
-        writeln!(out, "  installed up to entry {} of {}", shard.installed, shard.committed)?;
+        writeln!(out, "  this node has the files up to change {} of {}", shard.installed, shard.committed)?;
     }
     if !shard.direct {
         let why = if shard.direct_asked { "the file system refuses O_DIRECT" } else { "as configured" };
@@ -147,7 +195,11 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
         )?;
     }
     for lost in shard.unavailable.iter().filter(|_| all) {
-        writeln!(out, "  unavailable for {} s: segment {} ({})", lost.seconds, lost.segment, lost.reason)?;
+        writeln!(
+            out,
+            "  unavailable for {} s: the file with the id {} ({})",
+            lost.seconds, lost.segment, lost.reason
+        )?;
     }
     if all { write_transfers(out, shard) } else { Ok(()) }
 }
@@ -155,22 +207,22 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
 /// Writes what an operator has to know about the files of a shard on this node.
 fn write_health(out: &mut dyn Write, health: &ShardHealth, all: bool) -> io::Result<()> {
     for path in &health.changed_files {
-        writeln!(out, "  changed since its registration: {path}; see `ringway repair --help`")?;
+        writeln!(out, "  changed since its registration: {path}")?;
     }
     for node in &health.parted {
-        writeln!(out, "  the manifest of node {node} differs from this node's")?;
+        writeln!(out, "  node {node} has another list of files than this node")?;
     }
     if !all {
         return Ok(());
     }
     if health.damaged_segments > 0 {
-        let (found, repaired) = (count(health.damaged_segments, "damaged segment"), health.repaired_segments);
+        let (found, repaired) = (count(health.damaged_segments, "damaged file"), health.repaired_segments);
         writeln!(out, "  {found} found since the start, {repaired} repaired")?;
     }
     match health.oldest_verification {
         Some(at) => {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-            writeln!(out, "  every segment was verified within {} days", now.saturating_sub(at) / 86_400 + 1)
+            writeln!(out, "  every file was verified within {} days", now.saturating_sub(at) / 86_400 + 1)
         }
         None => Ok(()),
     }
@@ -181,10 +233,10 @@ fn write_transfers(out: &mut dyn Write, shard: &ShardStatus) -> io::Result<()> {
     let (lag, of) = (&shard.lag, &shard.transfers);
     if lag.entries > 0 || lag.bytes > 0 {
         let (entries, seconds) = (lag.entries, lag.millis / 1000);
-        writeln!(out, "  behind by {entries} log entries and {}, for {seconds} s", bytes(lag.bytes))?;
+        writeln!(out, "  behind by {entries} changes and {}, for {seconds} s", bytes(lag.bytes))?;
     }
     if of.landed > 0 {
-        writeln!(out, "  {} copied to this node", count(of.landed, "segment"))?;
+        writeln!(out, "  {} copied to this node", count(of.landed, "file"))?;
     }
     for CountStatus { what, count } in of.failed.iter().filter(|failed| failed.count > 0) {
         writeln!(out, "  fetches that were tried again, {what}: {count}")?;

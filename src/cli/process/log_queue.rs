@@ -88,7 +88,7 @@ impl LogQueue {
                 format!(
                     "standard error does not take the log (lines waiting: {waiting}, dropped: {dropped})"
                 ),
-                "check the program or the disk that receives the log; `ringway support` saves the latest events",
+                "check the program or the disk that receives the log; `ringway support report` saves its end",
             )
         })
     }

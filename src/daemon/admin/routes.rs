@@ -15,7 +15,7 @@ use super::{change, duties, elsewhere, placement, recovery, tails, trash};
 use crate::daemon::cuts::{requests as cuts, runners};
 use crate::daemon::http::{Answer, Empty, ErrorBody, Refusal, Request, Server, json, parse};
 use crate::daemon::metrics;
-use crate::daemon::overview::Gatherer;
+use crate::daemon::overview::{Figures, Gatherer};
 use crate::daemon::page::{PAGE, PAGE_TYPE};
 use crate::daemon::recent::LogReport;
 use crate::daemon::watch;
@@ -32,6 +32,7 @@ impl Admin {
         access: Arc<AdminAccess>,
     ) -> io::Result<Self> {
         let (rules, views) = (Arc::clone(&access), Views::default());
+        Figures::tell_endpoint(address);
         let gatherer = Gatherer::start(&engine)?;
         let serve = move |request: Result<&mut Request<'_>, Refusal>| {
             answer(&engine, &access, &views, &gatherer, request)

@@ -1,5 +1,10 @@
-//! Part of a node's status that the overview needs. The fields are those of `GET /v1/status`, whose whole answer has
+//! Part of a node's status that the overview needs. Most fields are those of `GET /v1/status`, whose whole answer has
 //! megabytes with many shards.
+
+use std::cmp::Reverse;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::{Mutex, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_on};
 use serde::{Deserialize, Serialize};
@@ -9,15 +14,22 @@ use crate::daemon::cuts::requests::with_readiness;
 /// Most problems, and most reasons for not being ready.
 const LINES_MAX: usize = 50;
 
+/// Admin address of this process's node.
+static ENDPOINT: Mutex<Option<SocketAddr>> = Mutex::new(None);
+
 /// Figures of one node. Groups and shards are in the order of their numbers.
 #[derive(Serialize, Deserialize)]
 pub(in crate::daemon) struct Figures {
     pub(super) not_ready: Vec<String>,
     pub(super) warnings: Vec<String>,
-    /// First problems. The cluster's report has more, but leaves out a member that is slow or far away.
+    /// Most severe problems. The cluster's report has more, but leaves out a member that is slow or far away.
     pub(super) problems: Vec<Problem>,
     groups: Vec<GroupFigures>,
     pub(super) shards: Vec<ShardFigures>,
+    /// Time in seconds since 1970. Earlier releases tell none.
+    pub(super) clock: Option<u64>,
+    /// Admin address for commands on the node's host. Earlier releases tell none.
+    pub(super) endpoint: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -43,6 +55,18 @@ pub(super) struct ShardFigures {
 }
 
 impl Figures {
+    /// Sets the admin address that this node tells.
+    pub(in crate::daemon) fn tell_endpoint(mut address: SocketAddr) {
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        *ENDPOINT.lock().unwrap_or_else(PoisonError::into_inner) = Some(address).filter(|at| at.port() != 0);
+    }
+
     /// Returns the figures of this node.
     pub(in crate::daemon) fn of(engine: &Engine) -> Result<Self, NoAnswer> {
         let mut status = with_readiness(engine.status().wait()?);
@@ -50,9 +74,14 @@ impl Figures {
         let (mut warnings, mut problems) = (block_on(engine.warnings())?, engine.problems());
         warnings.retain(|line| !problems.iter().any(|problem| line.contains(&problem.message)));
         if problems.len() > LINES_MAX {
+            problems.sort_by_key(|problem| Reverse(problem.severity));
+            let severity = problems[LINES_MAX].severity;
             let more: u64 = problems.drain(LINES_MAX..).map(|problem| problem.count).sum();
             let remedy = "`ringway status` on that node names them";
-            problems.push(Problem::new(ProblemKind::Other, format!("{more} more problems"), remedy));
+            problems.push(
+                Problem::new(ProblemKind::Other, format!("{more} more problems"), remedy)
+                    .with_severity(severity),
+            );
         }
         let groups = status.groups.iter().map(|one| GroupFigures { group: one.group, leader: one.leader });
         let shards = status.shards.into_iter().map(|one| ShardFigures {
@@ -69,7 +98,9 @@ impl Figures {
             lag: one.lag,
         });
         let (groups, shards) = (groups.collect(), shards.collect());
-        Ok(Self { not_ready: status.not_ready, warnings, problems, groups, shards })
+        let clock = SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs());
+        let endpoint = ENDPOINT.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.to_string());
+        Ok(Self { not_ready: status.not_ready, warnings, problems, groups, shards, clock, endpoint })
     }
 
     /// Returns the figures of a shard that the node has open.

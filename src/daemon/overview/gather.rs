@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
-use super::grid::{Known, ShardRow};
+use super::grid::{FULL, Known, ShardRow};
 use super::verdict::Verdict;
 use crate::daemon::http::{Refusal, json};
 
@@ -39,6 +39,9 @@ pub(crate) struct NodeRow {
     node: u64,
     /// State for people: that of the member, or `drained`, or `silent` until the leader has judged a silence.
     pub(crate) state: String,
+    /// Whether the member has a full disk.
+    #[serde(default)]
+    pub(crate) is_full: bool,
     bytes_fetched: Option<u64>,
     bytes_served: Option<u64>,
 }
@@ -127,6 +130,11 @@ impl NodeRow {
         Self {
             node: member.node,
             state: state.to_owned(),
+            is_full: known
+                .problems_of(member.node)
+                .unwrap_or_default()
+                .iter()
+                .any(|one| FULL.contains(&one.kind)),
             bytes_fetched: sum(|shard| shard.bytes_fetched),
             bytes_served: sum(|shard| shard.bytes_served),
         }

@@ -11,12 +11,15 @@ use serde::{Deserialize, Serialize};
 use super::figures::Figures;
 
 /// Problems that mark a copy as damaged.
-const DAMAGE: [ProblemKind; 4] = [
+pub(super) const DAMAGE: [ProblemKind; 4] = [
     ProblemKind::FileDamaged,
     ProblemKind::FileChanged,
     ProblemKind::ShardUnopened,
     ProblemKind::GroupStopped,
 ];
+
+/// Problems that mark a disk as full.
+pub(super) const FULL: [ProblemKind; 2] = [ProblemKind::DiskFull, ProblemKind::LogFull];
 
 /// Shard with its copies.
 #[derive(Serialize, Deserialize)]
@@ -24,11 +27,14 @@ pub(crate) struct ShardRow {
     pub(crate) shard: u32,
     pub(crate) leader: Option<u64>,
     /// Holder of the writer lease.
-    writer: Option<u64>,
+    pub(super) writer: Option<u64>,
     segments: Option<u64>,
     bytes: Option<u64>,
     /// Number of copies that the shard should have.
     pub(super) wanted: usize,
+    /// Whether the shard takes no writes for lack of space.
+    #[serde(default)]
+    pub(super) is_full: bool,
     pub(super) waits_for: Option<String>,
     pub(super) copies: Vec<CopyCell>,
 }
@@ -38,6 +44,9 @@ pub(crate) struct ShardRow {
 pub(super) struct CopyCell {
     pub(super) node: u64,
     pub(super) state: CopyState,
+    /// Whether the disk of the copy or of its log is full.
+    #[serde(default)]
+    is_full: bool,
     /// Lag behind the furthest copy. `None` if the node has not told it.
     lag: Option<CopyLag>,
 }
@@ -74,6 +83,9 @@ pub(super) enum CopyState {
     #[serde(other)]
     Unknown,
 }
+
+/// Copies, each as its shard and its node.
+type Copies = BTreeSet<(u32, u64)>;
 
 /// Answers from which the overview follows.
 pub(super) struct Known<'a> {
@@ -118,14 +130,27 @@ impl Known<'_> {
         })
     }
 
-    /// Returns a row for each shard of the cluster.
-    pub(super) fn shards(&self) -> Vec<ShardRow> {
-        let damage = self.problems().filter(|(_, problem)| DAMAGE.contains(&problem.kind));
-        let damaged = damage.filter_map(|(node, problem)| Some((problem.shard?, node))).collect();
-        self.placement.shards.iter().map(|placed| self.row(placed, &damaged)).collect()
+    /// Returns the admin address of a node, if it has told one.
+    pub(super) fn endpoint(&self, node: u64) -> Option<&str> {
+        self.figures.get(&node)?.endpoint.as_deref()
     }
 
-    fn row(&self, placed: &PlacedShard, damaged: &BTreeSet<(u32, u64)>) -> ShardRow {
+    /// Returns the nodes with a full disk.
+    pub(super) fn full_nodes(&self) -> BTreeSet<u64> {
+        self.problems().filter(|(_, problem)| FULL.contains(&problem.kind)).map(|(node, _)| node).collect()
+    }
+
+    /// Returns a row for each shard of the cluster.
+    pub(super) fn shards(&self) -> Vec<ShardRow> {
+        let copies_with = |kinds: &[ProblemKind]| -> Copies {
+            let problems = self.problems().filter(|(_, problem)| kinds.contains(&problem.kind));
+            problems.filter_map(|(node, problem)| Some((problem.shard?, node))).collect()
+        };
+        let (damaged, full) = (copies_with(&DAMAGE), copies_with(&FULL));
+        self.placement.shards.iter().map(|placed| self.row(placed, &damaged, &full)).collect()
+    }
+
+    fn row(&self, placed: &PlacedShard, damaged: &Copies, full: &Copies) -> ShardRow {
         let (shard, group) = (placed.shard, ShardId(placed.shard).group().0);
         let nodes = || placed.replicas.iter().map(|replica| replica.node);
         let leads = |node: &u64| match self.figures.get(node) {
@@ -138,19 +163,37 @@ impl Known<'_> {
         let told = nodes().filter_map(|node| self.figures.get(&node)?.shard(shard));
         let furthest = told.max_by_key(|figures| (figures.committed, figures.installed));
         let committed = furthest.map_or(0, |figures| figures.committed);
-        let cell =
-            |one: &PlacedReplica| self.cell(shard, one, committed, damaged.contains(&(shard, one.node)));
+        let cell = |one: &PlacedReplica| CopyCell {
+            is_full: full.contains(&(shard, one.node)),
+            ..self.cell(shard, one, committed, damaged.contains(&(shard, one.node)))
+        };
+        let copies = Vec::from_iter(placed.replicas.iter().map(cell));
         let lease = self.cluster.lease_of(LeaseKind::Writer, ShardId(shard));
+        let writer = lease.filter(|lease| lease.mode != "off").and_then(|lease| lease.holder);
         ShardRow {
             shard,
             leader,
-            writer: lease.filter(|lease| lease.mode != "off").and_then(|lease| lease.holder),
+            writer,
+            is_full: self.lacks_space(&copies, writer),
             segments: furthest.map(|figures| figures.segments),
             bytes: furthest.map(|figures| figures.bytes),
             wanted: self.placement.copies.map_or_else(|| placed.holders().count(), |copies| copies as usize),
             waits_for: placed.waits_for.clone(),
-            copies: placed.replicas.iter().map(cell).collect(),
+            copies,
         }
+    }
+
+    /// Returns whether the writer is full, or so many voters that those with space are no majority. Earlier releases do
+    /// not report that themselves.
+    fn lacks_space(&self, copies: &[CopyCell], writer: Option<u64>) -> bool {
+        let votes = |copy: &&CopyCell| {
+            !matches!(copy.state, CopyState::Copying | CopyState::Leaving)
+                && self.cluster.member(NodeId(copy.node)).is_none_or(|member| member.role != "non_voter")
+        };
+        let voters = || copies.iter().filter(votes);
+        let with_space = voters().filter(|copy| !copy.is_full && copy.state != CopyState::Down).count();
+        copies.iter().any(|copy| copy.is_full && Some(copy.node) == writer)
+            || (voters().any(|copy| copy.is_full) && with_space <= voters().count() / 2)
     }
 
     fn cell(&self, shard: u32, replica: &PlacedReplica, committed: u64, is_damaged: bool) -> CopyCell {
@@ -175,6 +218,6 @@ impl Known<'_> {
             bytes: told.lag.bytes,
             seconds: told.lag.millis / 1000,
         });
-        CopyCell { node, state, lag }
+        CopyCell { node, state, is_full: false, lag }
     }
 }

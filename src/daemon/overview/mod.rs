@@ -2,9 +2,12 @@
 //!
 //! 1. `gather` asks the engine for the members and the placement, and each member for its `figures`.
 //! 2. `grid` derives the state of each copy of each shard.
-//! 3. `verdict` judges the cluster, and `findings` merges the problems of all members into lines for people.
-//! 4. `events` keeps the latest changes that this node has seen.
+//! 3. `verdict` judges the cluster by fields, never by texts. `clocks` compares the members' clocks for it.
+//! 4. `findings` merges the problems of all members into lines for people, and `causes` groups them by event.
+//! 5. `events` keeps the latest changes that this node has seen.
 
+mod causes;
+mod clocks;
 mod events;
 mod figures;
 mod findings;
@@ -12,8 +15,9 @@ mod gather;
 mod grid;
 mod verdict;
 
+pub(crate) use causes::Cause;
 pub(super) use figures::Figures;
-pub(crate) use findings::numbers;
+pub(crate) use findings::{Finding, numbers};
 pub(super) use gather::{Gatherer, PendingFigures};
 pub(crate) use gather::{NodeRow, Overview};
-pub(crate) use verdict::{Grade, RESTART_REMEDY, Verdict};
+pub(crate) use verdict::{Grade, Verdict};

@@ -3,41 +3,44 @@
 //! Nodes report most problems only after some seconds. A script that stops one node after the other cannot wait for
 //! that, so silent members, missing leaders and copies that are not ready count at once.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 
 use ringway::engine::{ClusterMember, Problem, ProblemKind};
 use ringway::ids::{NodeId, ShardId};
+use ringway::status::Severity;
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Finding, Findings};
+use super::causes::{Cause, causes};
+use super::clocks;
+use super::findings::{Finding, Located, merged};
 use super::gather::is_judged_down;
 use super::grid::{CopyState, Known, ShardRow};
 
-/// Problems with which some change or some read cannot succeed.
-const OUTAGES: [ProblemKind; 5] = [
-    ProblemKind::NoLeader,
-    ProblemKind::NoMajority,
-    ProblemKind::NotFounded,
-    ProblemKind::NotAMember,
-    ProblemKind::FileLost,
-];
+/// Problems of a node that finds no leader. They are an outage only if the cluster has none either.
+const LEADERLESS: [ProblemKind; 4] =
+    [ProblemKind::NoLeader, ProblemKind::NoMajority, ProblemKind::NotFounded, ProblemKind::NotAMember];
+
+/// Kinds whose notices only name work that is due. Counting them would block the restarts that do this work.
+const REMINDERS: [ProblemKind; 2] = [ProblemKind::CertificateEnds, ProblemKind::ConfigNotInForce];
 
 /// Time after its start from which on a node that lacks files has the problem `shard_behind`.
 const STARTING_SECONDS: u64 = 70;
-
-/// Remedy of a configuration that is sound, and has changes that a reload cannot take up. Other nodes recognise the
-/// problem by these words.
-pub(crate) const RESTART_REMEDY: &str = "restart the node";
 
 /// Verdict with its reasons.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Verdict {
     pub(crate) state: Grade,
+    /// Highest severity of the problems and notes.
+    pub(crate) severity: Option<Severity>,
     pub(crate) summary: String,
     /// Reasons why the cluster is not healthy. Silent members come first, as the likely cause, and then outages.
-    pub(crate) problems: Vec<Finding>,
-    /// Facts that do not count against the cluster, such as a move or a drained node.
+    problems: Vec<Finding>,
+    /// Causes of those problems, each with its consequences.
+    #[serde(default)]
+    pub(crate) causes: Vec<Cause>,
+    /// Facts and warnings that do not count against the cluster, such as a move or a drained node.
     pub(crate) notes: Vec<Finding>,
 }
 
@@ -47,9 +50,9 @@ pub(crate) struct Verdict {
 pub(crate) enum Grade {
     /// There is no problem.
     Healthy,
-    /// There are problems, and every group has a leader.
+    /// There are problems, and none is critical.
     Degraded,
-    /// A group has no leader, or a file is lost.
+    /// A problem is critical.
     Critical,
 }
 
@@ -57,55 +60,94 @@ struct Judge<'a> {
     known: &'a Known<'a>,
     /// Kind, shard and node of the problems that the nodes report themselves.
     reported: BTreeSet<(ProblemKind, Option<u32>, Option<u64>)>,
-    /// Nodes that report a problem that counts.
+    /// Nodes that report more than notices.
     troubled: BTreeSet<u64>,
-    problems: Findings,
-    notes: Findings,
+    problems: Vec<Located>,
+    /// Notes that have a severity.
+    warnings: Vec<Located>,
+    notes: Vec<Located>,
 }
 
 impl Verdict {
     pub(super) fn of(known: &Known<'_>, shards: &[ShardRow]) -> Self {
-        let reported = known.problems().map(|(_, one)| (one.kind, one.shard, one.node)).collect();
         let mut judge = Judge {
             known,
-            reported,
+            reported: known.problems().map(|(_, one)| (one.kind, one.shard, one.node)).collect(),
             troubled: BTreeSet::new(),
-            problems: Findings::default(),
-            notes: Findings::default(),
+            problems: Vec::new(),
+            warnings: clocks::differing(known),
+            notes: Vec::new(),
         };
-        for (node, problem) in known.problems().filter(|(node, one)| !is_part_of_move(*node, one, shards)) {
-            if is_reminder(problem) {
-                judge.notes.add(Some(node), problem);
-            } else {
-                judge.problems.add(Some(node), problem);
-                judge.troubled.insert(node);
-            }
-        }
+        known.problems().for_each(|(node, problem)| judge.report(node, problem, shards));
         judge.cluster();
-        let members = &known.cluster.members;
-        members.iter().for_each(|member| judge.member(member));
+        known.cluster.members.iter().for_each(|member| judge.member(member));
         shards.iter().for_each(|shard| judge.shard(shard));
-        let mut problems = judge.problems.merged();
-        problems.sort_by_key(|one| (one.kind != ProblemKind::MemberLost, !OUTAGES.contains(&one.kind)));
-        let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
-        let is_led = known.cluster.leader.is_some() && !members.is_empty() && led == shards.len();
-        let state = match problems.iter().any(|finding| finding.kind == ProblemKind::FileLost) {
-            false if is_led && problems.is_empty() => Grade::Healthy,
-            false if is_led => Grade::Degraded,
-            _ => Grade::Critical,
+        let mut problems = merged(&judge.problems, known);
+        problems.sort_by_key(|one| (one.kind != ProblemKind::MemberLost, Reverse(one.severity)));
+        let state = match problems.iter().filter_map(|one| one.severity).max() {
+            None => Grade::Healthy,
+            Some(Severity::Notice | Severity::Degraded) => Grade::Degraded,
+            Some(Severity::Critical) => Grade::Critical,
         };
-        let answering = members.iter().filter(|member| known.answers(member.node)).count();
-        let whole = shards.iter().filter(|shard| shard.good_copies() >= shard.wanted).count();
-        let (members, shards) = (members.len(), shards.len());
-        let summary = format!(
-            "{answering} of {members} members answer, {led} of {shards} shards have a leader, {whole} of {shards} have \
-             all copies"
-        );
-        Self { state, summary, problems, notes: judge.notes.merged() }
+        let mut notes = merged(&judge.warnings, known);
+        notes.extend(merged(&judge.notes, known).into_iter().map(|note| Finding { severity: None, ..note }));
+        let severity = problems.iter().chain(&notes).filter_map(|one| one.severity).max();
+        let causes = causes(&judge.problems, known, shards);
+        Self { state, severity, summary: summary(known, shards), problems, causes, notes }
+    }
+
+    /// Adds the severities and causes that the verdict of an earlier release lacks. Each problem is its own cause.
+    pub(crate) fn complete(&mut self) {
+        let limit = match self.state {
+            _ if self.severity.is_some() => return,
+            Grade::Healthy => return,
+            Grade::Degraded => Severity::Degraded,
+            Grade::Critical => Severity::Critical,
+        };
+        for problem in &mut self.problems {
+            problem.severity = Some(problem.kind.severity().min(limit));
+            self.causes.push(Cause { cause: problem.clone(), consequences: Vec::new() });
+        }
+        self.severity = self.problems.iter().filter_map(|problem| problem.severity).max();
     }
 }
 
+fn summary(known: &Known<'_>, shards: &[ShardRow]) -> String {
+    let members = &known.cluster.members;
+    let answering = members.iter().filter(|member| known.answers(member.node)).count();
+    let led = shards.iter().filter(|shard| shard.leader.is_some()).count();
+    let whole = shards.iter().filter(|shard| shard.good_copies() >= shard.wanted).count();
+    let full = match shards.iter().filter(|shard| shard.is_full).count() {
+        0 => String::new(),
+        full => format!(", {full} of {} take no writes for lack of space", shards.len()),
+    };
+    let (members, shards) = (members.len(), shards.len());
+    format!(
+        "{answering} of {members} members answer, {led} of {shards} shards have a leader, {whole} of {shards} have all \
+         copies{full}"
+    )
+}
+
 impl Judge<'_> {
+    /// Takes a problem that a node reports.
+    fn report(&mut self, node: u64, problem: &Problem, shards: &[ShardRow]) {
+        if is_part_of_move(node, problem, shards) {
+            return;
+        }
+        if problem.severity == Severity::Notice && REMINDERS.contains(&problem.kind) {
+            return self.warnings.push((Some(node), problem.clone()));
+        }
+        let cluster = self.known.cluster;
+        let leader = match problem.shard {
+            Some(shard) => shards.get(shard as usize).and_then(|row| row.leader),
+            None => cluster.leader.filter(|_| !cluster.members.is_empty()),
+        };
+        let is_alone = LEADERLESS.contains(&problem.kind) && leader.is_some();
+        let severity = if is_alone { Severity::Degraded } else { problem.severity };
+        self.troubled.extend((severity > Severity::Notice).then_some(node));
+        self.problems.push((Some(node), problem.clone().with_severity(severity)));
+    }
+
     fn cluster(&mut self) {
         let cluster = self.known.cluster;
         if cluster.members.is_empty() {
@@ -126,8 +168,10 @@ impl Judge<'_> {
         let other = |what: &str, remedy: &str| Problem::new(ProblemKind::Other, what, remedy);
         let lost = |what, remedy| Problem::new(ProblemKind::MemberLost, what, remedy).of_node(NodeId(node));
         if member.is_drained {
-            self.notes
-                .add(Some(node), &other("drained for maintenance", "`ringway drain --undo` there ends that"));
+            self.notes.push((
+                Some(node),
+                other("drained for maintenance", "`ringway drain --undo` there ends that"),
+            ));
         }
         if !known.answers(node) {
             return self.add_unreported(&lost("a member does not answer", "start it, or check the network"));
@@ -137,25 +181,27 @@ impl Judge<'_> {
         }
         if known.problems_of(node).is_none() {
             let remedy = "`ringway status` there shows them; members tell them from level 9 on";
-            self.problems.add(Some(node), &other("the problems are unknown", remedy));
+            self.problems.push((Some(node), other("the problems are unknown", remedy)));
         }
         if let Some(why) = known.failures.get(&node) {
             let what = format!("readiness is unknown: {why}");
             return self
                 .problems
-                .add(Some(node), &other(&what, "check again, or run `ringway status` there"));
+                .push((Some(node), other(&what, "check again, or run `ringway status` there")));
         }
         let Some(figures) = known.figures.get(&node) else {
             let what = "readiness is unknown: the node has an older version, or is embedded";
             return match member.started_at.is_some_and(|at| known.now.saturating_sub(at) < STARTING_SECONDS) {
-                true => self.problems.add(Some(node), &other(what, "it has just started, so wait a minute")),
-                false => self.notes.add(Some(node), &other(what, "")),
+                true => {
+                    self.problems.push((Some(node), other(what, "it has just started, so wait a minute")))
+                }
+                false => self.notes.push((Some(node), other(what, ""))),
             };
         };
-        figures.warnings.iter().for_each(|line| self.notes.add(Some(node), &other(line, "")));
+        figures.warnings.iter().for_each(|line| self.notes.push((Some(node), other(line, ""))));
         // Otherwise a problem or the state of a copy has the reason.
         if !self.troubled.contains(&node) && figures.shards.iter().all(|shard| shard.ready) {
-            figures.not_ready.iter().for_each(|line| self.problems.add(Some(node), &other(line, "")));
+            figures.not_ready.iter().for_each(|line| self.problems.push((Some(node), other(line, ""))));
         }
     }
 
@@ -172,15 +218,21 @@ impl Judge<'_> {
             }
             return;
         }
+        if row.is_full {
+            let remedy = "add space on the full disks, or delete files";
+            self.add_unreported(&new(ProblemKind::ShardFull, "no write is taken for lack of space", remedy));
+        }
         let has_problem = |node| {
-            self.known.problems_of(node).unwrap_or_default().iter().any(|one| one.shard == Some(row.shard))
+            let problems = self.known.problems_of(node).unwrap_or_default();
+            problems.iter().any(|one| one.shard == Some(row.shard) && one.severity > Severity::Notice)
         };
         for copy in &row.copies {
             let (kind, what) = match copy.state {
                 CopyState::Behind => (ProblemKind::ShardBehind, "the copy is not ready"),
                 CopyState::Damaged => (ProblemKind::FileDamaged, "the copy has a damaged file"),
                 CopyState::Copying if row.waits_for.is_none() => {
-                    self.notes.add(Some(copy.node), &new(ProblemKind::Other, "a new copy is being made", ""));
+                    self.notes
+                        .push((Some(copy.node), new(ProblemKind::Other, "a new copy is being made", "")));
                     continue;
                 }
                 CopyState::Complete
@@ -193,34 +245,28 @@ impl Judge<'_> {
             };
             if !has_problem(copy.node) {
                 self.problems
-                    .add(Some(copy.node), &new(kind, what, "`ringway status` there has the details"));
+                    .push((Some(copy.node), new(kind, what, "`ringway status` there has the details")));
             }
         }
+        let is_wait =
+            |one: &&Problem| one.kind == ProblemKind::PlacementWaits && one.shard == Some(row.shard);
+        let remedy = || self.known.problems().map(|(_, one)| one).find(is_wait).map_or("", |one| &one.remedy);
         if row.good_copies() < row.wanted {
             let what = format!("{} of {} copies are ready", row.good_copies(), row.wanted);
-            let why = row.waits_for.as_deref().unwrap_or_default();
-            self.problems.add(None, &new(ProblemKind::Other, &what, why));
+            let why = row.waits_for.iter().flat_map(|why| [why.as_str(), remedy()]);
+            let why = Vec::from_iter(why.filter(|text| !text.is_empty())).join("; ");
+            self.problems.push((None, new(ProblemKind::Other, &what, &why)));
         } else if let Some(why) = &row.waits_for {
-            self.notes.add(None, &new(ProblemKind::PlacementWaits, why, ""));
+            self.notes.push((None, new(ProblemKind::PlacementWaits, why, remedy())));
         }
     }
 
     /// Adds a problem of the cluster, unless a node reports it already.
     fn add_unreported(&mut self, problem: &Problem) {
         if !self.reported.contains(&(problem.kind, problem.shard, problem.node)) {
-            self.problems.add(None, problem);
+            self.problems.push((None, problem.clone()));
         }
     }
-}
-
-/// Returns whether a problem only names work that is due. Counting it would block the restarts that do this work.
-///
-/// Both kinds also cover real faults, and only the texts tell them apart. Peers ignore the end of an authority.
-fn is_reminder(problem: &Problem) -> bool {
-    let Problem { kind, message, remedy, .. } = problem;
-    let is_accepted = message.ends_with(" days") || message.starts_with("the authority ");
-    (*kind == ProblemKind::CertificateEnds && is_accepted)
-        || (*kind == ProblemKind::ConfigNotInForce && remedy == RESTART_REMEDY)
 }
 
 /// Returns whether a problem only says that a move takes long. The shard's row shows the move, and any missing copy.

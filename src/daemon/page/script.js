@@ -4,9 +4,10 @@ const PAUSE_MILLIS = 2000, ANSWER_MILLIS = 15000, HISTORY_MILLIS = 600000;
 const ROWS_MAX = 16, LINES_MAX = 6;
 const TONES = {
   healthy: "good", complete: "good", fetching: "good", held: "good",
-  copying: "busy", leaving: "busy", joining: "busy", drained: "busy",
+  copying: "busy", leaving: "busy", joining: "busy", drained: "busy", notice: "busy",
   degraded: "warn", behind: "warn", unknown: "warn",
 };
+const LABELS = { notice: "Notice", degraded: "Problem", critical: "Critical" };
 const URGENCY = ["bad", "warn", "busy", "good"];
 
 let overview = null, gatheredAt = 0, firstRow = 0;
@@ -17,7 +18,7 @@ const unfolded = new Set();
 const at = (id) => document.getElementById(id);
 const tone = (state) => TONES[state] ?? "bad";
 const sum = (list, of) => list.reduce((total, one) => total + (of(one) ?? 0), 0);
-const count = (number, one, many = `${one}s`) => `${number} ${number === 1 ? one : many}`;
+const count = (number, one) => `${number} ${one}${number === 1 ? "" : "s"}`;
 
 // Paths, zones and messages are user input. `append` inserts them as text, never as markup.
 function make(tag, classes, ...children) {
@@ -53,10 +54,11 @@ function fillTable(id, columns, rows) {
   fill(at(id), [make("thead", "", head), make("tbody", "", ...rows.map(row))]);
 }
 
-function fillList(id, items, line) {
+// `hidden` counts the lines that are folded away inside of the items.
+function fillList(id, items, line, hidden = 0) {
   fill(at(id), (unfolded.has(id) ? items : items.slice(0, LINES_MAX)).map(line));
-  at(`all-${id}`).hidden = items.length <= LINES_MAX;
-  at(`all-${id}`).textContent = unfolded.has(id) ? "Show fewer" : `Show all ${items.length}`;
+  at(`all-${id}`).hidden = items.length <= LINES_MAX && !hidden;
+  at(`all-${id}`).textContent = unfolded.has(id) ? "Show fewer" : hidden ? "Show all" : `Show all ${items.length}`;
 }
 
 function size(bytes, suffix = "") {
@@ -82,7 +84,7 @@ function lag(copies) {
   if (!lags.length) return null;
   const [files, bytes, entries] = ["files", "bytes", "entries"].map((name) => sum(lags, (one) => one[name]));
   if (files) return `${count(files, "file")}, ${size(bytes)}, ${time(Math.max(...lags.map((one) => one.seconds)))}`;
-  return entries ? count(entries, "log entry", "log entries") : "none";
+  return entries ? count(entries, "change") : "none";
 }
 
 function showBanner(kind, title, text) {
@@ -92,25 +94,31 @@ function showBanner(kind, title, text) {
   document.title = `${title} · Ringway`;
 }
 
+function finding(label, { nodes, message, remedy, seconds }) {
+  const place = nodes.length ? ` on node${nodes.length > 1 ? "s" : ""} ${nodes.join(", ")}` : "";
+  return [make("b", "", `${label}${place}: `), message, make("span", "faint", seconds ? ` (for ${time(seconds)})` : ""),
+    make("div", "remedy", ...advice(remedy))];
+}
+
+// One box has a cause, its remedy, and then its consequences.
 function showFindings() {
-  const { verdict, cluster } = overview;
+  const { causes, notes } = overview.verdict;
   const all = [
-    ...verdict.problems.map((one) => ["Problem", tone(verdict.state), one]),
-    ...cluster.warnings.map((message) => ["Warning", "warn", { message, nodes: [] }]),
-    ...verdict.notes.map((one) => ["Note", "busy", one]),
+    ...causes.map(({ cause, consequences }) => [LABELS[cause.severity], tone(cause.severity), cause, consequences]),
+    ...notes.map((one) => [one.severity ? "Warning" : "Note", one.severity ? "warn" : "busy", one, []]),
   ];
-  fillList("findings", all, ([label, kind, { nodes, message, remedy, seconds }]) => {
-    const place = nodes.length ? ` on node${nodes.length > 1 ? "s" : ""} ${nodes.join(", ")}` : "";
-    return make("li", kind, make("b", "", `${label}${place}: `), message,
-      make("span", "faint", seconds ? ` (for ${time(seconds)})` : ""), make("div", "faint", ...advice(remedy ?? "")));
-  });
+  fillList("findings", all, ([label, kind, cause, consequences]) => {
+    const shown = unfolded.has("findings") ? consequences : consequences.slice(0, LINES_MAX);
+    const lines = shown.map((one) => make("div", "result", ...finding("As a result", { ...one, seconds: 0 })));
+    return make("li", kind, ...finding(label, cause), ...lines);
+  }, sum(all, ([, , , consequences]) => Math.max(0, consequences.length - LINES_MAX)));
 }
 
 const ready = (shard) => shard.copies.filter((copy) => tone(copy.state) === "good").length;
 
 function shardTone(shard) {
-  if (shard.leader == null || shard.copies.some((copy) => copy.state === "damaged")) return "bad";
-  if (ready(shard) < shard.wanted) return "warn";
+  if (shard.leader == null || shard.is_full || shard.copies.some((copy) => copy.state === "damaged")) return "bad";
+  if (ready(shard) < shard.wanted || shard.copies.some((copy) => copy.is_full)) return "warn";
   return ready(shard) < shard.copies.length ? "busy" : "good";
 }
 
@@ -119,9 +127,11 @@ function copyCell(shard, node) {
   if (!copy) return "";
   const hasProgress = copy.state === "copying" && copy.lag?.bytes && shard.bytes;
   const done = hasProgress ? ` ${Math.max(0, Math.floor(100 - 100 * copy.lag.bytes / shard.bytes))}%` : "";
-  const word = copy.state === "behind" && lag([copy]) === "none" ? "not ready" : copy.state;
+  const state = copy.state === "behind" && lag([copy]) === "none" ? "not ready" : copy.state;
+  const isFull = copy.is_full && copy.state !== "damaged";
+  const [word, kind] = isFull ? ["disk full", shard.is_full ? "bad" : "warn"] : [state, tone(copy.state)];
   const marks = [["L", shard.leader], ["W", shard.writer]].filter(([, holder]) => holder === node);
-  const cell = make("div", `copy ${tone(copy.state)}`, make("span", "", word + done),
+  const cell = make("div", `copy ${kind}`, make("span", "", word + done),
     ...marks.map(([letter]) => make("b", "mark", letter)));
   cell.title = `shard ${shard.shard} on node ${node}, lag: ${lag([copy]) ?? "unknown"}`;
   return cell;
@@ -146,7 +156,8 @@ function shownShards() {
 }
 
 function showShards() {
-  const copies = (shard) => (shard.leader == null ? "no leader" : `${ready(shard)} of ${shard.wanted} nodes`);
+  const copies = (shard) => (shard.leader == null ? "no leader"
+    : `${ready(shard)} of ${shard.wanted} nodes${shard.is_full ? ", no writes" : ""}`);
   fillTable("grid", [
     ["shard", (shard) => shard.shard],
     ["ready on", (shard) => make("span", `state ${shardTone(shard)}`, copies(shard))],
@@ -161,10 +172,12 @@ function showNodes() {
   const rows = overview.cluster.members.map((member, place) =>
     ({ ...member, ...overview.nodes[place], copies: copies.filter((copy) => copy.node === member.node) }));
   const roles = (row) => [row.role.replace("_", "-"), row.node === overview.cluster.leader && "cluster leader",
-    row.duty !== "standalone" && row.duty, row.writer === "primary" && "primary"].filter(Boolean).join(", ");
+    row.duty !== "standalone" && `duty: ${row.duty}`, row.writer === "primary" && "primary writer"]
+    .filter(Boolean).join(", ");
   fillTable("nodes", [
     ["node", (row) => row.node],
-    ["state", (row) => make("span", `state ${tone(row.state)}`, row.state)],
+    ["state", (row) => (row.is_full ? make("span", "state bad", "disk full")
+      : make("span", `state ${tone(row.state)}`, row.state))],
     ["address", (row) => row.address],
     ...(rows.some((row) => row.zone) ? [["zone", (row) => row.zone]] : []),
     ["role", roles],
@@ -175,6 +188,7 @@ function showNodes() {
     ["disk free", (row) => size(row.disk_free), "number"],
     ["version", (row) => row.version],
   ], rows);
+  fill(at("duties"), overview.cluster.warnings.map((text) => make("li", "state warn", text)));
 }
 
 function noteRates(next, now) {
@@ -245,7 +259,9 @@ async function look() {
     noteRates(next, begun);
     [overview, gatheredAt] = [next, begun];
     show();
-    showBanner(tone(next.verdict.state), `The cluster is ${next.verdict.state}`, next.verdict.summary);
+    const { state, severity, summary } = next.verdict;
+    if (state === "degraded" && severity === "notice") showBanner("busy", "The cluster works, with notices", summary);
+    else showBanner(tone(state), `The cluster is ${state}`, summary);
     at("main").className = "";
   } catch (error) {
     const age = overview ? ` The figures below are ${time((performance.now() - gatheredAt) / 1000)} old.` : "";

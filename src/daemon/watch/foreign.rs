@@ -112,8 +112,8 @@ impl ForeignFiles {
     /// Returns the remedy for a file that `compare` has found to differ.
     pub(super) fn remedy(&self, path: &str) -> Option<&'static str> {
         self.differing.contains(path).then_some(
-            "`ringway repair PATH --update` registers this file, and `ringway repair PATH --restore` brings the other \
-             one back",
+            "`ringway repair --shard N --update PATH` registers this file, and `ringway repair --shard N --restore \
+             PATH` brings the other one back",
         )
     }
 

@@ -26,7 +26,7 @@ use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 use super::outlines::{self, Outlines};
 use super::own_outline::Compared;
 use super::owners::{Owners, memory_file};
-use super::problems::{EXCLUDE, not_registered, nothing_registered};
+use super::problems::{EXCLUDE, change_failed, not_registered, nothing_registered};
 use super::scan::{Modes, Scan, Scanner, below};
 use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, Known, facts, folders};
 use crate::daemon::new_file::write_anew;
@@ -244,7 +244,7 @@ impl Watcher {
                 is_leaving.then(|| scan.files.iter().find(is_closed).map(|(path, _)| path.clone())).flatten();
             let is_compared = compared.is_ok();
             self.is_settled = is_compared && !self.is_waiting(&scan);
-            problems.extend(compared.err().map(|error| nothing_registered(&error)));
+            problems.extend(compared.err().map(|error| change_failed(&error, &self.engine, self.shard.id())));
             problems.extend(self.publish_outline(&scan, is_compared));
             let removals = self.foreign.removals(&self.shard, &self.known);
             problems.extend(removals.unwrap_or_else(|error| vec![nothing_registered(&error)]));

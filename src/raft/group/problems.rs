@@ -63,8 +63,11 @@ impl<M: Machine> Group<M> {
         let lagging = figures.matched.iter().filter(|(_, matched)| **matched < figures.last.index);
         let refusing = lagging.filter_map(|(node, _)| {
             let message = format!("the log cannot be replicated: {}", self.rpc_pool().refusal(*node)?);
-            let remedy =
-                "remove the cause; if the member's log is of another history, run `ringway rejoin` there";
+            let group = if self.id().shard().is_some() { "--shard N" } else { "--cluster" };
+            let remedy = format!(
+                "remove the cause; if the member's log is of another history, stop it and run `ringway rejoin \
+                 --config CONFIG {group}` with its configuration"
+            );
             Some(Problem::new(ProblemKind::ReplicationRefused, message, remedy).of_node(*node))
         });
         refusing.collect()

@@ -186,12 +186,12 @@ fn problem(why: Absence, detail: Option<String>) -> Problem {
         Absence::Lost => (
             ProblemKind::FileLost,
             "put the file under its path on one node, from a backup or a removed node, or give it up with \
-             `ringway delete`",
+             `ringway delete --shard N PATH`",
         ),
         Absence::Unavailable => (
             ProblemKind::FileUnavailable,
             "start the nodes that are down, check the network, and repair or remove nodes that stay behind; `ringway \
-             cluster` shows them; if all nodes answer, run `ringway scrub` on the holders",
+             cluster` shows them; if all nodes answer, run `ringway scrub --shard N` on each holder",
         ),
         Absence::Blocked => (
             ProblemKind::FileBlocked,

@@ -156,7 +156,7 @@ impl Inner {
             "the record of a log at offset {offset} is damaged, and no member that answers has a sound copy"
         );
         let remedy = "start the nodes that are down, and open the log again; \
-                      `ringway cluster remove-growing` gives the file's records up";
+                      `ringway cluster remove-growing --shard N PATH` gives the file's records up";
         let problem = Problem::new(ProblemKind::FileDamaged, message, remedy);
         tail.damage.set([problem.in_shard(self.id).at_path(tail.path.as_str())]);
         LogUnchecked::Damaged { offset }

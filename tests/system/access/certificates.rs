@@ -183,7 +183,7 @@ fn a_coming_expiry_and_keys_that_wait_for_a_restart_are_notes_of_the_verdict() {
         let checked = issued.run("cluster --check");
         let text = String::from_utf8_lossy(&checked.stdout);
         checked.status.success()
-            && text.contains("note on node 1: the certificate ends")
+            && text.contains("warning on node 1: the certificate ends")
             && text.contains("cores.count")
     });
     issued.shell("echo nonsense >>node.toml");

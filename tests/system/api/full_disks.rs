@@ -48,10 +48,15 @@ fn a_put_that_no_majority_can_take_fails_with_an_error_of_its_own_until_there_is
     let is_named =
         || cluster.engine(2).problems().iter().any(|problem| problem.kind == ProblemKind::DiskFull);
     until("the node tells that it is full", is_named);
+    let is_critical =
+        || cluster.engine(1).problems().iter().any(|problem| problem.kind == ProblemKind::ShardFull);
+    until("the node with space tells that the shard takes no writes", || {
+        writer.put("more", content(1, bytes)).wait().is_err() && is_critical()
+    });
     reads(&cluster, 3, bytes);
     writer.commit(deletions).wait().expect("a deletion needs no room");
     resumes(&writer, bytes);
-    until("the problem ends", || !is_named());
+    until("the problem ends", || !is_named() && !is_critical());
 }
 
 #[test]

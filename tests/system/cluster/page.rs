@@ -102,7 +102,10 @@ fn long_behind_a_proxy_the_page_shows_a_thousand_shards_names_refusals_and_keeps
     let row = |shard| json!({"shard": shard, "leader": 1, "writer": 1, "wanted": 1, "copies": copies});
     seen["shards"] = (0..1024).map(row).collect();
     seen["shards"][1000]["copies"][0]["state"] = "damaged".into();
-    seen["verdict"]["problems"] = json!([{"nodes": [1], "message": "<hr>", "remedy": "<hr> `<hr>`"}]);
+    let markup = json!({"severity": "degraded", "nodes": [1], "message": "<hr>", "remedy": "<hr> `<hr>`"});
+    seen["verdict"]["causes"] = json!([{"cause": markup, "consequences": [markup]}]);
+    (seen["nodes"][0]["is_full"], seen["shards"][0]["copies"][0]["is_full"]) = (true.into(), true.into());
+    seen["cluster"]["warnings"] = json!(["<hr>"]);
     (seen["events"][0]["text"], seen["cluster"]["members"][0]["zone"]) = ("<hr>".into(), "<hr>".into());
     let proxy = stand_in(move |path, head| match path {
         "/a/b" | "/a/b/" | "/gone/" => (200, page.clone()),
@@ -111,8 +114,10 @@ fn long_behind_a_proxy_the_page_shows_a_thousand_shards_names_refusals_and_keeps
         _ => (502, "Bad Gateway".to_owned()),
     });
     let grid =
-        [("<i ", 1024), ("<tbody><tr><td>1000<", 1), (">W</b></div>", 16), ("&lt;hr&gt;", 5), ("<hr>", 0)];
-    shows(&format!("{proxy}/a/b#token=right"), &grid);
+        [("<i ", 1024), ("<tbody><tr><td>1000<", 1), (">W</b></div>", 16), ("&lt;hr&gt;", 9), ("<hr>", 0)];
+    let full =
+        [("\"state bad\">disk full<", 1), ("\"copy warn\"", 1), ("<b>Problem on", 1), ("<b>As a result", 1)];
+    shows(&format!("{proxy}/a/b#token=right"), &[&grid[..], &full].concat());
     shows(&format!("{proxy}/a/b/"), &[("reading needs a token", 1), ("#token=TOKEN", 1)]);
     shows(&format!("{proxy}/gone/"), &[("No verdict</h1>", 1), ("HTTP 502", 1)]);
 }

@@ -59,7 +59,7 @@ fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
     fleet.kill(3);
     fleet.wait("both others name it", |fleet| own_kinds(fleet, 1) == lost && is_on(fleet, 2, &lost));
     assert!(text(&fleet, &["status"]).contains(&format!("\n{began}; start it")));
-    assert!(text(&fleet, &["cluster"]).contains("\nproblem on nodes 1, 2: node 3: a member does not answer"));
+    assert!(text(&fleet, &["cluster"]).contains("\nproblem: node 3 does not answer; start it"));
     assert!(metrics().contains(&sample(1)));
     fleet.wait("the problem has an age", |fleet| {
         fleet.status(1).is_some_and(|status| status["problems"][0]["seconds"].as_u64() >= Some(2))

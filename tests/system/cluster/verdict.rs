@@ -9,6 +9,7 @@ use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::placed::{holders, placement};
 use crate::cluster::stand_in::stand_in;
+use ringway::Engine;
 use ringway::testing::TestCluster;
 
 use crate::nodes::{CLUSTER, SECRET};
@@ -36,6 +37,44 @@ pub fn placed(place: &Place, nodes: u8, shards: u32, copies: usize) -> Fleet {
     fleet
 }
 
+/// Cluster of a process, which is node 1, and an embedded node 2.
+pub struct Mixed {
+    pub admin: String,
+    pub embedded: Engine,
+    _rest: (Running, TestCluster, tempfile::TempDir),
+}
+
+impl Mixed {
+    pub fn start() -> Self {
+        let (mut nodes, admin) = (TestCluster::unfounded(2, 1), ports::address());
+        let (dir, one, two) = (tempfile::tempdir().expect("a directory"), nodes.address(1), nodes.address(2));
+        fs::write(secret(dir.path(), "secret"), SECRET).expect("written");
+        let text = format!(
+            "cluster = '{CLUSTER}'\nnode = 1\nroot = 'root'\nlisten = '{one}'\nadmin = '{admin}'\n\
+         secret_file = 'secret'\nshards = 1\n[members]\n1 = '{one}'\n2 = '{two}'\n"
+        );
+        write(dir.path(), "node.toml", text.as_bytes());
+        let (embedded, mut command) = (nodes.open(2).clone(), ringway());
+        command.args(["node", "-q", "--bootstrap", "--config", "node.toml"]).current_dir(&dir);
+        let node = Running::start(command);
+        Self { admin: admin.to_string(), embedded, _rest: (node, nodes, dir) }
+    }
+
+    /// Lets node 2 tell the figures of a ready node of an earlier release, and these further fields.
+    pub fn answer_figures(&self, more: impl Fn() -> Value + Send + 'static) {
+        let embedded = self.embedded.clone();
+        thread::spawn(move || {
+            while let Ok(request) = embedded.next_read().wait() {
+                let Ok(status) = embedded.status().wait() else { return };
+                let mut figures = more();
+                (figures["shards"], figures["groups"]) = (json!(status.shards), json!(status.groups));
+                ["not_ready", "warnings", "problems"].into_iter().for_each(|list| figures[list] = json!([]));
+                request.answer([&200_u16.to_be_bytes()[..], figures.to_string().as_bytes()].concat());
+            }
+        });
+    }
+}
+
 /// Returns the nodes that hold shard 0, and one that does not.
 pub fn holders_and_other(fleet: &Asked) -> (Vec<u64>, u64) {
     let nodes = holders(&placement(fleet, 1).expect("it answers")).remove(&0).expect("a shard");
@@ -61,8 +100,10 @@ fn slow_any_node_judges_shards_that_it_does_not_hold() {
     write(&fleet.segments(nodes[0]), "file", &content(1, 300_000));
     fleet.register_to(nodes[0], "file", "all", PATIENCE).expect("copied");
     let lag = json!({"entries": 0, "files": 0, "bytes": 0, "seconds": 0});
-    let copies: Value =
-        nodes.iter().map(|node| json!({"node": node, "state": "complete", "lag": lag})).collect();
+    let copies: Value = nodes
+        .iter()
+        .map(|node| json!({"node": node, "state": "complete", "is_full": false, "lag": lag}))
+        .collect();
     fleet.wait("both copies are complete", |fleet| {
         let shard = &overview(fleet, other)["shards"][0];
         shard["copies"] == copies && shard["bytes"] == 300_000
@@ -79,7 +120,7 @@ fn slow_any_node_judges_shards_that_it_does_not_hold() {
     fleet.kill(nodes[1]);
     let (code, text) = said(fleet.run(other, &["cluster", "--check"]));
     assert_eq!(code, Some(8), "a silent member counts at once: {text}");
-    assert!(text.contains(&format!("node {}: a member does not answer", nodes[1])), "{text}");
+    assert!(text.contains(&format!("node {} does not answer", nodes[1])), "{text}");
     fleet.wait("the shard has no leader, and the loss is an event", |fleet| {
         let seen = overview(fleet, other);
         (seen["verdict"]["state"] == "critical" && seen["shards"][0]["leader"].is_null())
@@ -107,7 +148,7 @@ fn slow_the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_li
         let (message, remedy) = ("a\nb", "\x1b");
         json!({"kind": kind, "shard": shard, "message": message, "remedy": remedy, "seconds": 1, "count": 1})
     };
-    let full = |step| (0..1024).step_by(step).map(|shard| problem("disk_full", shard)).collect();
+    let full = |step| (0..1024).step_by(step).map(|shard| problem("file_blocked", shard)).collect();
     let cases = [
         ("problems", json!([problem("placement_waits", 7)]), "healthy", "note: shard 7: moves are held"),
         ("problems", json!([problem("placement_waits", 8)]), "degraded", "problem on node 1: shard 8: "),
@@ -156,18 +197,8 @@ fn a_version_without_placement_has_every_shard_on_every_member() {
 /// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
 #[test]
 fn only_older_and_embedded_members_need_not_report_their_readiness() {
-    let (mut nodes, admin) = (TestCluster::unfounded(2, 1), ports::address());
-    let (dir, one, two) = (tempfile::tempdir().expect("a directory"), nodes.address(1), nodes.address(2));
-    fs::write(secret(dir.path(), "secret"), SECRET).expect("written");
-    let text = format!(
-        "cluster = '{CLUSTER}'\nnode = 1\nroot = 'root'\nlisten = '{one}'\nadmin = '{admin}'\n\
-         secret_file = 'secret'\nshards = 1\n[members]\n1 = '{one}'\n2 = '{two}'\n"
-    );
-    write(dir.path(), "node.toml", text.as_bytes());
-    let (embedded, mut command) = (nodes.open(2).clone(), ringway());
-    command.args(["node", "-q", "--bootstrap", "--config", "node.toml"]).current_dir(&dir);
-    let _node = Running::start(command);
-    let check = || said(run(&["cluster", "--check", "--endpoint", &admin.to_string()])).1;
+    let Mixed { embedded, admin, .. } = &Mixed::start();
+    let check = || said(run(&["cluster", "--check", "--endpoint", admin])).1;
     let (excused, failed) = (["or is embedded", "1 of 1 have all"], ["is unknown: busy", "0 of 1 have all"]);
     for (code, words) in [(None, excused), (Some(503_u16), failed), (Some(404), excused)] {
         let is_told = || {

@@ -8,7 +8,7 @@ use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
-use crate::problems::{Problem, ProblemKind};
+use crate::problems::{Problem, ProblemKind, Received, Severity};
 use crate::uring::{Core, Priority};
 use crate::wire::{DecodeError, decode_value, encode_value};
 
@@ -28,6 +28,14 @@ struct Told {
     remedy: String,
     seconds: u64,
     count: u64,
+}
+
+/// Answer with the name of each problem's severity. An archive ends with its root, and this root ends with
+/// `problems`. Earlier builds therefore read the answer as the plain list that they send themselves.
+#[derive(Archive, Serialize, Deserialize)]
+struct Answer {
+    severities: Vec<String>,
+    problems: Vec<Told>,
 }
 
 impl DutyKeeper {
@@ -64,35 +72,42 @@ pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
         bytes += size_of::<Told>();
         match rest.iter_mut().find(|rest| rest.kind == problem.kind) {
             _ if bytes <= TEXT_BYTES_MAX => told.push(problem),
-            Some(rest) => rest.count += problem.count,
+            Some(rest) => {
+                (rest.count, rest.severity) =
+                    (rest.count + problem.count, rest.severity.max(problem.severity));
+            }
             None => {
                 let remedy = "`ringway status` on that node names them";
-                rest.push(Problem { count: problem.count, ..Problem::new(problem.kind, "", remedy) });
+                let first = Problem::new(problem.kind, "", remedy).with_severity(problem.severity);
+                rest.push(Problem { count: problem.count, ..first });
             }
         }
     }
     let counted =
         |rest: Problem| Problem { message: format!("{} more of the kind {}", rest.count, rest.kind), ..rest };
     let told = told.into_iter().chain(rest.into_iter().map(counted)).map(|problem| {
-        let Problem { kind, shard, node, path, message, remedy, seconds, count } = problem;
-        Told { kind: kind.name().to_owned(), shard, node, path, message, remedy, seconds, count }
+        let Problem { kind, severity, shard, node, path, message, remedy, seconds, count } = problem;
+        let told = Told { kind: kind.name().to_owned(), shard, node, path, message, remedy, seconds, count };
+        (severity.name().to_owned(), told)
     });
-    encode_value(&told.collect::<Vec<_>>()).to_vec()
+    let (severities, problems): (Vec<_>, Vec<_>) = told.unzip();
+    match problems.is_empty() {
+        true => encode_value(&problems).to_vec(),
+        false => encode_value(&Answer { severities, problems }).to_vec(),
+    }
 }
 
 /// Reads the answer to `Question::Problems`.
 fn decode(bytes: &[u8]) -> Result<Vec<Problem>, DecodeError> {
-    let problem = |Told { kind, shard, node, path, message, remedy, seconds, count }| Problem {
-        kind: ProblemKind::named(&kind),
-        shard,
-        node,
-        path,
-        message,
-        remedy,
-        seconds,
-        count,
+    // A plain list fails as an `Answer`, or has no severities: the upper half of its last count is their number.
+    let Answer { severities, problems } = decode_value(bytes)
+        .or_else(|_| decode_value(bytes).map(|problems| Answer { severities: Vec::new(), problems }))?;
+    let mut severities = severities.iter().map(|name| Severity::named(name));
+    let problem = |Told { kind, shard, node, path, message, remedy, seconds, count }| {
+        let (kind, severity) = (ProblemKind::named(&kind), severities.next());
+        Problem::from(Received { kind, severity, shard, node, path, message, remedy, seconds, count })
     };
-    decode_value(bytes).map(|told: Vec<Told>| told.into_iter().map(problem).collect())
+    Ok(problems.into_iter().map(problem).collect())
 }
 
 #[cfg(test)]
@@ -104,6 +119,7 @@ mod tests {
         let problem = |number: u32| {
             let kind = ProblemKind::ALL[number as usize % ProblemKind::ALL.len()];
             let problem = Problem::new(kind, "what", "remedy").at_path("p".repeat(number as usize % 900));
+            let problem = problem.with_severity(Severity::ALL[number as usize % 3]);
             Problem { seconds: 7, ..problem.in_shard(ShardId(number)).of_node(NodeId(2)) }
         };
         (0..count).map(problem).collect()
@@ -119,6 +135,13 @@ mod tests {
             changed[place] ^= 1 << (place % 8);
             let _either = decode(&changed);
         }
+    }
+
+    #[test]
+    fn earlier_builds_read_an_answer_and_their_own_gets_the_severities_of_its_kinds() {
+        let plain: Vec<Told> = decode_value(&encode(problems(20))).expect("it ends with the list");
+        let usual = problems(20).into_iter().map(|one| Problem { severity: one.kind.severity(), ..one });
+        assert_eq!(decode(&encode_value(&plain)), Ok(usual.collect()));
     }
 
     #[test]

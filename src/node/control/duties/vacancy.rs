@@ -9,7 +9,13 @@ use crate::node::state::duty_keeper::DutyKeeper;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
 
-const PLAN: &str = "give a node the duty and a priority above 0 with `ringway cluster plan`";
+/// Returns the remedy for a lease that no node may hold, with one node as the example.
+fn plan(node: NodeId) -> String {
+    format!(
+        "let a node hold it, as with `ringway cluster plan --node {node} --duty standalone --priority 100 --drained \
+         false`"
+    )
+}
 
 /// Returns the shards' leases that are on and may differ from the cluster's in holder or in use.
 pub(super) fn shown_leases(state: &ClusterState) -> Vec<(LeaseId, ShardId)> {
@@ -54,12 +60,17 @@ pub(super) fn vacancy(
         .map(|node| node.record.id)
         .filter(|node| state.unfit(*node, id).is_none())
         .collect();
+    let to = fit.iter().copied().find(|node| answers(*node));
+    let example = to.or(state.replicas(shard).map(|node| node.record.id).next()).unwrap_or(NodeId(1));
+    let of_shard = if state.is_separate(id) { " --shard N" } else { "" };
+    let hand_over = format!("run `ringway cluster hand-over {}{of_shard} --to {example}`", id.kind);
+    let plan = plan(example);
     let (more, remedy) = if fit.is_empty() {
-        ("; no node with a complete copy may hold it", PLAN)
-    } else if !fit.into_iter().any(answers) {
+        ("; no node with a complete copy may hold it", &*plan)
+    } else if to.is_none() {
         ("; no node that may hold it answers", "start the nodes that hold the shard")
     } else if state.lease(id).rule.mode == LeaseMode::Manual {
-        ("; the lease is manual", "hand the lease over with `ringway cluster hand-over`")
+        ("; the lease is manual", &*hand_over)
     } else {
         (
             "",
@@ -105,7 +116,7 @@ impl DutyKeeper {
         let vacant: Vec<_> = LeaseKind::ALL.iter().filter(is_vacant).map(ToString::to_string).collect();
         if !vacant.is_empty() {
             let what = format!("no node holds the {} lease", vacant.join(" and the "));
-            problems.push(Problem::new(ProblemKind::LeaseVacant, what, PLAN));
+            problems.push(Problem::new(ProblemKind::LeaseVacant, what, plan(self.group.node())));
         }
         let mut add = |kind: LeaseKind, shard, why: &str, remedy: &str| {
             let what = format!("the shard has no {kind}: {why}");

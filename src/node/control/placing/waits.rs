@@ -1,7 +1,7 @@
 //! Problems of the placement: shards whose copies are not where the rules want them, and a removal that has begun.
 
 use super::report::conditions;
-use crate::cluster::{Level, PinObstacle, Wait};
+use crate::cluster::{ClusterState, Level, PinObstacle, Role, Wait};
 use crate::ids::{NodeId, ShardId};
 use crate::node::state::control::Control;
 use crate::problems::{Problem, ProblemKind};
@@ -18,23 +18,28 @@ pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
         return Vec::new();
     }
     let plan = control.parts.duties.placing.plan(&state, &conditions(control, &state));
-    let waits = plan.waits.iter().map(|(shard, wait)| wait_problem(*shard, wait, state.level()));
-    waits.chain(plan.targets.obstacles.iter().map(pin_problem)).collect()
+    let waits = plan.waits.iter().map(|(shard, wait)| wait_problem(*shard, wait, &state));
+    waits.chain(plan.targets.obstacles.iter().map(|pin| pin_problem(pin, &state))).collect()
 }
 
-fn wait_problem(shard: ShardId, wait: &Wait, level: Level) -> Problem {
+fn wait_problem(shard: ShardId, wait: &Wait, state: &ClusterState) -> Problem {
     let remedy = match wait {
         Wait::NoMajority(_) => {
-            let remedy = match level >= Level::SHARDS {
+            let remedy = match state.level() >= Level::SHARDS {
                 true => format!("run `ringway cluster recover --shard {shard}`"),
-                false => "stop every node and run `ringway recover`".to_owned(),
+                false => "stop every node and run `ringway recover --config FILE`".to_owned(),
             };
             let remedy = format!("start the shard's nodes; if a majority of them is lost for good, {remedy}");
             return Problem::new(ProblemKind::NoMajority, wait.to_string(), remedy).in_shard(shard);
         }
         Wait::Held => "let the moves go on with `ringway cluster replicas --hold false`",
-        Wait::NoNode => "add a node, or lower the number of copies with `ringway cluster replicas`",
-        Wait::Away(_) => "start that node, or remove it with `ringway members remove` if it is gone for good",
+        Wait::NoNode => &format!(
+            "add a node, or lower the number of copies with `ringway cluster replicas {}`",
+            state.replicas(shard).filter(|node| node.record.role != Role::NonVoter).count().max(1)
+        ),
+        Wait::Away(node) => {
+            &format!("start that node; if it is gone for good, run `ringway members remove --node {node}`")
+        }
         Wait::Stalled(..) => {
             "`ringway cluster` shows the problems of that node; the move goes on when they end"
         }
@@ -46,16 +51,21 @@ fn wait_problem(shard: ShardId, wait: &Wait, level: Level) -> Problem {
     Problem::new(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
 }
 
-fn pin_problem((shard, node, obstacle): &(ShardId, NodeId, PinObstacle)) -> Problem {
+fn pin_problem((shard, node, obstacle): &(ShardId, NodeId, PinObstacle), state: &ClusterState) -> Problem {
+    let more = state.placements().rules().0.copies.saturating_add(1);
     let remedy = match obstacle {
-        PinObstacle::TooMany => "raise the number of copies with `ringway cluster replicas`",
+        PinObstacle::TooMany => &format!("raise the number of copies with `ringway cluster replicas {more}`"),
         PinObstacle::Replaced | PinObstacle::Silent => "start the node",
         PinObstacle::DiskFull => "free some space on the node",
         PinObstacle::Drained => "complete the node's removal, or run `ringway drain --undo` there",
         PinObstacle::Excluded => "change the node's plan",
-        PinObstacle::SharesZone => "correct the zones with `ringway cluster plan`",
+        PinObstacle::SharesZone => {
+            &format!("correct the zones, as with `ringway cluster plan --node {node} --zone ZONE`")
+        }
     };
-    let remedy = format!("{remedy}, or remove a pin: `ringway cluster unpin`, or a node's `[register.N]`");
+    let remedy = format!(
+        "{remedy}, or remove the pin: `ringway cluster unpin --shard N --node {node}`, or the node's `[register.N]`"
+    );
     Problem::new(ProblemKind::PinWaits, obstacle.to_string(), remedy).in_shard(*shard).of_node(*node)
 }
 

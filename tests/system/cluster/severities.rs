@@ -1,0 +1,247 @@
+//! Tests the severities of problems, `--check-at`, and that the verdict shows each cause once.
+
+use std::fs;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ringway::status::{Problem, ProblemKind, Severity};
+use serde_json::{Value, json};
+
+use crate::cluster::asked::Asked;
+use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::placed::placement;
+use crate::cluster::stand_in::stand_in;
+use crate::cluster::verdict::{Mixed, overview, placed};
+use crate::disk::Disk;
+use crate::processes::{Place, config};
+use support::binary::{json, run};
+use support::wait::{until, until_or_tell};
+
+/// Flags of the checks, in the order of `codes`.
+const CHECKS: [&str; 4] = ["--check", "--check-at=notice", "--check-at=degraded", "--check-at=critical"];
+
+fn codes(command: &str, endpoint: &str) -> [i32; 4] {
+    CHECKS.map(|flag| run(&[command, flag, "--endpoint", endpoint]).status.code().expect("it exits"))
+}
+
+/// Returns each cause as its severity, its kind, and the kinds of its consequences.
+fn causes(overview: &Value) -> Vec<String> {
+    let line = |one: &Value| {
+        let kinds =
+            one["consequences"].as_array().expect("a list").iter().map(|one| format!(" {}", one["kind"]));
+        format!("{} {}:{}", one["cause"]["severity"], one["cause"]["kind"], String::from_iter(kinds))
+            .replace('"', "")
+    };
+    overview["verdict"]["causes"].as_array().expect("a list").iter().map(line).collect()
+}
+
+/// Waits until the verdict of node 1 has only one cause, with these words in its line. Returns the overview.
+#[track_caller]
+fn one_cause(fleet: &Asked, words: &[&str]) -> Value {
+    let mut seen = Value::Null;
+    let is_one = || {
+        seen = overview(fleet, 1);
+        matches!(&causes(&seen)[..], [line] if words.iter().all(|word| line.contains(word)))
+    };
+    until_or_tell(&format!("one cause has {words:?}"), is_one, || overview(fleet, 1)["verdict"].to_string());
+    seen
+}
+
+#[test]
+fn the_severity_of_a_members_problem_reaches_the_verdict_and_the_checks() {
+    let mixed = Mixed::start();
+    let reporter = mixed.embedded.problem_reporter();
+    let seen = || json(&run(&["cluster", "--check", "-o", "json", "--endpoint", &mixed.admin]));
+    mixed.answer_figures(|| json!({}));
+    until("the cluster is healthy", || {
+        run(&["cluster", "--check", "--endpoint", &mixed.admin]).status.success()
+    });
+    let cases = [
+        (ProblemKind::Other, Severity::Notice, "degraded", [8, 8, 0, 0]),
+        (ProblemKind::Other, Severity::Degraded, "degraded", [8, 8, 8, 0]),
+        (ProblemKind::Other, Severity::Critical, "critical", [8, 8, 8, 8]),
+        (ProblemKind::CertificateEnds, Severity::Notice, "healthy", [0, 8, 0, 0]),
+        (ProblemKind::CertificateEnds, Severity::Degraded, "degraded", [8, 8, 8, 0]),
+    ];
+    for (kind, severity, state, expected) in cases {
+        // The verdict once took these words for a mere reminder.
+        reporter.set([Problem::new(kind, "it ends in 9 days", "").with_severity(severity)]);
+        let is_judged = || {
+            let verdict = seen()["verdict"].take();
+            verdict["state"] == state && verdict["severity"] == severity.name()
+        };
+        until_or_tell(&format!("{kind} {severity}"), is_judged, || seen()["verdict"].to_string());
+        until(&format!("{kind} {severity}: {expected:?}"), || codes("cluster", &mixed.admin) == expected);
+    }
+}
+
+/// Two nodes that were two days ahead were healthy, without a word.
+#[test]
+fn a_clock_that_differs_by_minutes_is_a_warning() {
+    for (ahead, warning) in [(20, None), (-300, Some("5 minutes behind")), (172_800, Some("2 days ahead"))] {
+        let mixed = Mixed::start();
+        let now = || SystemTime::now().duration_since(UNIX_EPOCH).expect("later").as_secs();
+        mixed.answer_figures(move || json!({"clock": now().saturating_add_signed(ahead)}));
+        let mut text = String::new();
+        until("the cluster is healthy", || {
+            let checked = run(&["cluster", "--check", "--endpoint", &mixed.admin]);
+            text = String::from_utf8_lossy(&checked.stdout).into_owned();
+            checked.status.success()
+        });
+        match warning {
+            Some(words) => {
+                assert!(text.contains(&format!("warning on node 2: the clock is about {words}")), "{text}")
+            }
+            None => assert!(!text.contains("clock"), "{text}"),
+        }
+    }
+}
+
+#[test]
+fn a_status_is_checked_by_severity_and_finds_its_node_by_the_configuration() {
+    let place = Place::new();
+    let fleet = placed(&place, 1, 1, 1);
+    let (file, endpoint) = (config(&place.root, 1), crate::processes::admin(&place.root, 1));
+    assert_eq!(codes("status", &endpoint), [0; 4]);
+    let sound = fs::read_to_string(&file).expect("there");
+    fs::write(&file, format!("admin_read_token = true\n{sound}")).expect("written");
+    assert!(fleet.run(1, &["reload"]).status.success());
+    assert_eq!(run(&["status", "--endpoint", &endpoint]).status.code(), Some(4));
+    assert_eq!(json(&run(&["status", "-o", "json", "--config", file.to_str().expect("utf-8")]))["node"], 1);
+    let restart = sound.replace("slab_buffers = 16", "slab_buffers = 32");
+    for (text, expected) in [(restart, [0, 8, 0, 0]), (format!("no such line\n{sound}"), [0, 8, 8, 0])] {
+        fs::write(&file, text).expect("written");
+        let _may_fail = fleet.run(1, &["reload"]);
+        assert_eq!(codes("status", &endpoint), expected);
+    }
+}
+
+/// The reports are those of a release without severities: three members, of which node 3 is silent in some cases.
+#[test]
+fn problems_without_severities_are_judged_and_grouped_by_their_fields() {
+    let place = Place::new();
+    let fleet = placed(&place, 1, 1, 1);
+    let (mut cluster, mut shards) =
+        (overview(&fleet, 1)["cluster"].take(), placement(&fleet, 1).expect("it answers"));
+    let member = cluster["members"][0].take();
+    let member = |node: u64| {
+        let mut member = member.clone();
+        (member["node"], member["started_at"]) = (node.into(), 1.into());
+        member["leads"] = if node == 1 { json!([0, 1]) } else { json!([]) };
+        member
+    };
+    (cluster["members"], cluster["leader"]) = ((1..=3).map(member).collect(), 1.into());
+    shards["shards"][0]["replicas"] = (1..=3).map(|node| json!({"node": node, "state": "present"})).collect();
+    shards["copies"] = 3.into();
+    let problem = |kind: &str, node: Option<u64>, message: &str| {
+        let mut problem = json!({"kind": kind, "shard": 0, "remedy": "", "seconds": 1, "count": 1});
+        (problem["node"], problem["message"]) = (node.into(), message.into());
+        problem
+    };
+    let (missing, failing) = (problem("engine_missing", Some(3), ""), problem("engine_failing", None, ""));
+    let (full, aside) = (problem("disk_full", None, ""), problem("files_set_aside", None, ""));
+    let cases = [
+        (json!([[aside], []]), false, &["notice files_set_aside:"][..]),
+        (json!([[problem("certificate_ends", None, "it ends in 9 days")], []]), false, &[]),
+        (json!([[full], []]), false, &["degraded disk_full: disk_full"]),
+        (json!([[full], [full]]), false, &["critical disk_full: shard_full disk_full"]),
+        (
+            json!([[full], []]),
+            true,
+            &["critical disk_full: shard_full disk_full", "degraded member_lost: other"],
+        ),
+        (json!([[failing], [aside]]), false, &["degraded engine_failing: files_set_aside"]),
+        (json!([[missing], [failing]]), false, &["critical engine_missing: engine_failing"]),
+        (json!([[missing], []]), true, &["critical member_lost: engine_missing other"]),
+        (
+            json!([[missing], [failing]]),
+            true,
+            &["critical engine_missing: engine_failing", "degraded member_lost: other"],
+        ),
+        (json!([[problem("file_damaged", None, "")], []]), false, &["degraded file_damaged: other"]),
+    ];
+    for (problems, is_silent, expected) in cases {
+        let (mut cluster, shards) = (cluster.clone(), shards.to_string());
+        (0..2).for_each(|place| cluster["members"][place]["problems"] = problems[place].clone());
+        if is_silent {
+            cluster["members"][2]["version"] = Value::Null;
+        }
+        let older = stand_in(move |path, _| match path {
+            "/v1/cluster" => (200, cluster.to_string()),
+            "/v1/placement" => (200, shards.clone()),
+            _ => (404, json!({"error": "unknown"}).to_string()),
+        });
+        let mut seen = json(&run(&["cluster", "--check", "-o", "json", "--endpoint", &older]));
+        assert_eq!(causes(&seen), expected, "{problems}");
+
+        // A release with an overview, and without severities in it.
+        let verdict = seen["verdict"].as_object_mut().expect("an object");
+        let (severity, _) = (verdict.remove("severity"), verdict.remove("causes"));
+        let older = stand_in(move |_, _| (200, seen.to_string()));
+        let code = run(&["cluster", "--check-at=degraded", "--endpoint", &older]).status.code();
+        assert_eq!(code, Some(if severity == Some("notice".into()) { 0 } else { 8 }), "{problems}");
+    }
+}
+
+/// One event filled six boxes, and the first two suggested to remove the members.
+#[test]
+#[ignore = "CI tier"]
+fn slow_two_of_five_nodes_that_are_down_are_one_cause_whose_remedy_is_to_start_them() {
+    let place = Place::new();
+    let mut fleet = placed(&place, 5, 4, 3);
+    let of_shard = |shard: &Value| {
+        let nodes =
+            shard["copies"].as_array().expect("a list").iter().filter_map(|copy| copy["node"].as_u64());
+        Vec::from_iter(nodes.filter(|node| *node != 1).take(2))
+    };
+    let lost = of_shard(&overview(&fleet, 1)["shards"][0]);
+    lost.iter().for_each(|node| fleet.kill(*node));
+    fleet.wait("the nodes tell it", |fleet| {
+        overview(fleet, 1)["verdict"]["problems"].to_string().contains("ringway cluster recover --shard")
+    });
+    let seen = one_cause(&fleet, &["critical member_lost: no_leader"]);
+    let cause = &seen["verdict"]["causes"][0]["cause"];
+    assert_eq!(cause["message"], format!("nodes {}, {} do not answer", lost[0], lost[1]));
+    assert_eq!(cause["remedy"], "start them, or check the network");
+    assert!(!seen["verdict"].to_string().contains("--shard N"), "{}", seen["verdict"]);
+    assert!(!seen["verdict"].to_string().contains("--config FILE"), "{}", seen["verdict"]);
+    lost.iter().for_each(|node| fleet.start(*node));
+    fleet.wait("the remedy works", |fleet| causes(&overview(fleet, 1)).is_empty());
+}
+
+/// The shards of a writer with a full disk took no write, and the node and its copies were green. A node noticed a disk
+/// that another program had filled only at its next put or fetch.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_full_disk_is_one_cause_and_critical_while_its_node_is_the_writer() {
+    let place = Place::new();
+    let Some(disk) = Disk::mount(&place.root.join("small"), 96) else { return };
+    let mut fleet = Fleet::new(&place.root, &loopback(3));
+    for number in fleet.numbers() {
+        let file = config(&place.root, number);
+        let (text, root) = (fs::read_to_string(&file).expect("there"), "root = \".\"");
+        let text = text.replace(root, if number == 3 { "root = \"../small/root\"" } else { root });
+        fs::write(&file, text + "[trash]\nfree_percent = 0\n").expect("written");
+    }
+    fleet.found();
+    let succeeds = |line: &str| {
+        fleet.wait(line, |fleet| fleet.run(1, &Vec::from_iter(line.split(' '))).status.success());
+    };
+    succeeds("cluster lease writer --mode manual");
+    succeeds("cluster hand-over writer --to 1");
+    disk.fill_but(1);
+    let seen = one_cause(&fleet, &["degraded disk_full:"]);
+    assert_eq!(seen["verdict"]["causes"][0]["cause"]["message"], "the disk of node 3 is full");
+    assert_eq!([&seen["nodes"][2]["is_full"], &seen["shards"][0]["copies"][2]["is_full"]], [true, true]);
+    assert_eq!([&seen["nodes"][1]["is_full"], &seen["shards"][0]["is_full"]], [false, false]);
+    assert!(fleet.run(3, &["status", "--check-at=critical"]).status.success());
+
+    succeeds("cluster hand-over writer --to 3");
+    let seen = one_cause(&fleet, &["critical disk_full: shard_full"]);
+    assert!(seen["verdict"]["state"] == "critical" && seen["shards"][0]["is_full"] == true);
+    fleet.wait("the writer says so itself", |fleet| {
+        fleet.run(3, &["status", "--check-at=critical"]).status.code() == Some(8)
+    });
+    assert!(String::from_utf8_lossy(&fleet.run(1, &["cluster"]).stdout).contains("  disk full  "));
+    disk.make_room();
+    succeeds("cluster --check");
+}
