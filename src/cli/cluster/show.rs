@@ -15,7 +15,7 @@ use crate::cli::client::endpoint::{Endpoint, RequestError, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, print};
-use crate::daemon::overview::{Cause, Finding, Grade, NodeRow, Overview, Verdict, numbers};
+use crate::daemon::overview::{Cause, Finding, Grade, NodeRow, Overview, Verdict, age, numbers};
 
 /// Interval between two looks with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -161,6 +161,10 @@ fn write_overview(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
     write_level(out, report)?;
     report.leases.iter().filter(|lease| lease.mode != "off").try_for_each(|lease| write_lease(out, lease))?;
     write_shard_leases(out, &report.shard_leases)?;
+    overview
+        .engines
+        .iter()
+        .try_for_each(|one| writeln!(out, "engine of shard {}: {}", one.shard, one.text))?;
     write_verdict(out, overview)
 }
 
@@ -231,16 +235,6 @@ fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 
 /// Returns the highest level that a version supports. Builds of twelve levels call themselves 0.1.0.
 fn level_of(version: &str) -> Option<u32> {
     version.strip_prefix("0.1.")?.parse().ok()
-}
-
-/// Returns a time in the largest unit that fits.
-fn age(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds}s"),
-        120..7200 => format!("{}m", seconds / 60),
-        7200..172_800 => format!("{}h", seconds / 3600),
-        _ => format!("{}d", seconds / 86_400),
-    }
 }
 
 fn write_lease(out: &mut dyn Write, lease: &LeaseStatus) -> io::Result<()> {

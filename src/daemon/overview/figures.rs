@@ -10,6 +10,8 @@ use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_o
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::cuts::requests::with_readiness;
+use crate::daemon::cuts::run_keeper;
+use crate::daemon::cuts::runs::EngineFigures;
 
 /// Most problems, and most reasons for not being ready.
 const LINES_MAX: usize = 50;
@@ -30,6 +32,8 @@ pub(in crate::daemon) struct Figures {
     pub(super) clock: Option<u64>,
     /// Admin address for commands on the node's host. Earlier releases tell none.
     pub(super) endpoint: Option<String>,
+    #[serde(default)]
+    pub(super) engines: Vec<EngineFigures>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -100,7 +104,16 @@ impl Figures {
         let (groups, shards) = (groups.collect(), shards.collect());
         let clock = SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|time| time.as_secs());
         let endpoint = ENDPOINT.lock().unwrap_or_else(PoisonError::into_inner).map(|at| at.to_string());
-        Ok(Self { not_ready: status.not_ready, warnings, problems, groups, shards, clock, endpoint })
+        Ok(Self {
+            not_ready: status.not_ready,
+            warnings,
+            problems,
+            groups,
+            shards,
+            clock,
+            endpoint,
+            engines: run_keeper::figures(),
+        })
     }
 
     /// Returns the figures of a shard that the node has open.

@@ -9,6 +9,7 @@ use ringway::engine::{ClusterMember, ClusterReport, Engine, NoAnswer, PlacementR
 use ringway::ids::{Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 
+use super::engines::{EngineRow, engines};
 use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
@@ -30,6 +31,8 @@ pub(crate) struct Overview {
     /// Rows of the members, in the same order.
     pub(crate) nodes: Vec<NodeRow>,
     pub(crate) shards: Vec<ShardRow>,
+    #[serde(default)]
+    pub(crate) engines: Vec<EngineRow>,
     events: Vec<Event>,
 }
 
@@ -114,7 +117,8 @@ impl Overview {
         let shards = known.shards();
         let verdict = Verdict::of(&known, &shards);
         let nodes = cluster.members.iter().map(|member| NodeRow::of(&known, member)).collect();
-        Self { cluster, verdict, nodes, shards, events: Vec::new() }
+        let engines = engines(&known, &shards);
+        Self { cluster, verdict, nodes, shards, engines, events: Vec::new() }
     }
 }
 

@@ -1,13 +1,14 @@
 //! Overview of the whole cluster with one verdict. `ringway cluster` and the status page both show it.
 //!
 //! 1. `gather` asks the engine for the members and the placement, and each member for its `figures`.
-//! 2. `grid` derives the state of each copy of each shard.
+//! 2. `grid` derives the state of each copy of each shard, and `engines` that of each engine.
 //! 3. `verdict` judges the cluster by fields, never by texts. `clocks` compares the members' clocks for it.
 //! 4. `findings` merges the problems of all members into lines for people, and `causes` groups them by event.
 //! 5. `events` keeps the latest changes that this node has seen.
 
 mod causes;
 mod clocks;
+mod engines;
 mod events;
 mod figures;
 mod findings;
@@ -16,6 +17,7 @@ mod grid;
 mod verdict;
 
 pub(crate) use causes::Cause;
+pub(crate) use engines::age;
 pub(super) use figures::Figures;
 pub(crate) use findings::{Finding, numbers};
 pub(super) use gather::{Gatherer, PendingFigures};

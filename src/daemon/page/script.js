@@ -167,6 +167,19 @@ function showShards() {
   ], shownShards());
 }
 
+function showEngines() {
+  const tones = { running: "good", finished: "busy", none: "busy", stopped: "warn" };
+  const words = { none: "not under ringway run" };
+  at("with-engines").hidden = !overview.engines.length;
+  fillTable("engines", [
+    ["shard", (row) => row.shard],
+    ["state", (row) => make("span", `state ${tones[row.state] ?? "bad"}`, words[row.state] ?? row.state)],
+    ["on node", (row) => row.node],
+    ["since", (row) => (row.seconds == null ? null : `${time(row.seconds)} ago`)],
+    ["standbys wait on", (row) => row.standbys.map((node) => `node ${node}`).join(", ") || "no node"],
+  ], overview.engines);
+}
+
 function showNodes() {
   const copies = overview.shards.flatMap((shard) => shard.copies);
   const rows = overview.cluster.members.map((member, place) =>
@@ -232,7 +245,7 @@ function show() {
   at("main").hidden = false;
   const { cluster, node } = overview.cluster;
   fill(at("cluster"), [`cluster ${cluster || "not founded"}, as node ${node} sees it`]);
-  for (const part of [showFindings, showShards, showNodes, showRates, showEvents]) part();
+  for (const part of [showFindings, showShards, showEngines, showNodes, showRates, showEvents]) part();
 }
 
 async function fetchOverview() {
