@@ -80,7 +80,8 @@ impl Catalog {
 
 /// Returns a page of the first rows. `after` makes the request for the next page.
 fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> ListRequest<'_>) -> Page {
-    let (mut rows, mut entries) = (rows.zip(1..), listing::begin_rows());
+    let has_modes = matches!(after(b""), ListRequest::Archive(_));
+    let (mut rows, mut entries) = (rows.zip(1..), listing::begin_rows(has_modes));
     let last = rows.find(|(row, count)| {
         listing::put_row(row, &mut entries).expect("a surveyed path fits");
         *count == limit || entries.len() >= PAGE_BYTES
@@ -137,7 +138,7 @@ mod tests {
                     skipped = Some(count);
                     rows
                 }
-                Answer::Rows(rows) => rows,
+                Answer::Rows(rows, _) => rows,
                 Answer::Wait(_) | Answer::Name(_) => panic!("a page of rows was asked for"),
             };
             paths.extend(rows.iter().map(|row| row.path().escape_ascii().to_string()));

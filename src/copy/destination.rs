@@ -1,7 +1,8 @@
 //! The destination of a pull: its store, and how the files in it compare with the source's list.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::{fmt, fs};
 
@@ -12,7 +13,7 @@ use super::other_file_systems::{PART, Place};
 use super::path_filter::PathFilter;
 use super::remote_listing::Listing;
 use super::report::PullError;
-use crate::copy::archive::entry::{Entries, Entry, ROOT, folders_above};
+use crate::copy::archive::entry::{Entries, Entry, ROOT, STICKY, folders_above};
 use crate::copy::archive::record::Record;
 use crate::copy::archive::tree::Tree;
 use crate::host::digests::kernel;
@@ -55,7 +56,7 @@ impl Destination {
         recognise(store, &mut have, &mut want).await?;
         let mut dest =
             Self { prefix, store: Rc::clone(store), have, want, gone, blocked: Vec::new(), tree: None };
-        dest.compare_tree(root, entries, archive).await?;
+        dest.compare_tree(root, (entries, if listing.has_sticky { 0 } else { STICKY }), archive).await?;
         let Self { prefix, gone, .. } = &mut dest;
         keep_left_out(gone, prefix, &listing.left_out);
         let whole = |path: &str| format!("{prefix}{}", path.trim_end_matches('/'));
@@ -79,13 +80,14 @@ impl Destination {
     async fn compare_tree(
         &mut self,
         root: PathBuf,
-        entries: Entries,
+        entries: (Entries, u32),
         archive: bool,
     ) -> Result<(), PullError> {
         let Some(record) = Record::load(&root).or_else(|| archive.then(Record::default)) else {
             return Ok(());
         };
-        let tree = Tree::compare((root, &self.store), record, entries, &self.have).await?;
+        let have = if archive { &self.have } else { &Files::new() };
+        let tree = Tree::compare((root, &self.store), record, entries, have).await?;
         // Without `archive`, the list does not tell which folders the source has.
         let ours = tree.ours.iter().filter(|(path, entry)| *path != ROOT && (archive || !entry.is_folder()));
         self.gone.extend(ours.map(|(path, entry)| (entry.marked(path), None)));
@@ -169,6 +171,17 @@ fn umask() -> u32 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
     mask.and_then(|mask| u32::from_str_radix(mask.trim(), 8).ok()).unwrap_or(0o077)
+}
+
+/// Returns the path of the destination without links. A missing one is created, as a copy of a folder with this mode.
+pub(crate) fn resolve(dest: &Path, mode: Option<u32>) -> Result<PathBuf, PullError> {
+    let create = |path: &Path, mode| fs::DirBuilder::new().recursive(true).mode(mode).create(path);
+    let created = dest.parent().map_or(Ok(()), |above| create(above, 0o777));
+    let created = created.and_then(|()| create(dest, mode.unwrap_or(0o777) | 0o700));
+    created.and_then(|()| fs::canonicalize(dest)).map_err(|error| match error.raw_os_error() {
+        Some(libc::ENOSPC | libc::EDQUOT) => PullError::DiskFull,
+        _ => PullError::Dest { why: format!("{}: {error}", dest.display()) },
+    })
 }
 
 /// Opens the store of a place. Files of a replica that was moved, restored or copied are recognised by their content.

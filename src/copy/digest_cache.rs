@@ -85,14 +85,19 @@ impl Cache {
         self.0.is_empty()
     }
 
-    /// Returns whether the cache has lasting digests of exactly these files, which are sorted by path.
+    /// Returns whether the cache has digests of exactly these files, which are sorted by path.
     pub(crate) fn has_exactly(&self, files: &[Seen]) -> bool {
         self.0.len() == files.len()
             && self
                 .0
                 .iter()
                 .zip(files)
-                .all(|((path, known), seen)| *path == seen.path && known.lasts && known.stamp == seen.stamp)
+                .all(|((path, known), seen)| *path == seen.path && known.stamp == seen.stamp)
+    }
+
+    /// Returns whether all digests last.
+    pub(crate) fn lasts(&self) -> bool {
+        self.0.values().all(|known| known.lasts)
     }
 
     /// Writes the digests that last to a new file, then renames that over the old one.
@@ -146,7 +151,7 @@ fn decode(bytes: &[u8], magic: Magic) -> Option<Cache> {
         let chunks = (0..count).map(|_| reader.array().map(Digest)).collect::<Result<Vec<_>, _>>().ok()?;
         let chunks = Arc::new(ChunkList { len: bytes, chunks }.verify(root).ok()?);
         let stamp = Stamp { bytes, inode, modified, changed };
-        cache.0.insert(path, FileDigest { stamp, chunks, lasts: true });
+        cache.0.insert(path, FileDigest { stamp, chunks, lasts: true, denied_to_group: None });
     }
     Some(cache)
 }
@@ -164,7 +169,7 @@ mod tests {
         let (bytes, root) = (tree.len, tree.root);
         let stamp = Stamp { bytes, inode: 7, modified: UnixNanos(9), changed: UnixNanos(10) };
         let chunks = Arc::new(ChunkList::from(tree).verify(root).expect("just made"));
-        FileDigest { stamp, chunks, lasts }
+        FileDigest { stamp, chunks, lasts, denied_to_group: None }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Scanner of a served directory: digests new and changed files, on as many threads as there are processors.
 
 use std::num::NonZero;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -15,6 +16,7 @@ use super::survey::{Rules, Seen, Survey, survey};
 use crate::copy::archive::entry::{Entries, attributes_of};
 use crate::segment::{Attributes, is_inside_link};
 use crate::transfer::{Served, ServedFiles};
+use crate::uring::{Acl, Dir};
 
 /// Progress of digesting a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -35,7 +37,14 @@ pub(crate) type Tell<'a> = &'a (dyn Fn(DigestProgress) + Sync);
 /// Served directory with the digests of its files.
 #[derive(Debug)]
 pub(crate) struct Scanner {
+    /// Absolute path of the directory, with its links. Each scan follows them again.
+    given: PathBuf,
+    /// Path of the directory without links, at the last scan.
     root: PathBuf,
+    /// Device and inode of that directory.
+    identity: (u64, u64),
+    /// Whether the last list is of another directory, whose files may have the same metadata.
+    has_moved: bool,
     cache_path: Option<PathBuf>,
     magic: Magic,
     known: Cache,
@@ -46,8 +55,19 @@ pub(crate) struct Scanner {
 /// Result of a scan.
 #[derive(Debug)]
 pub(crate) struct Scan {
+    /// Absolute path of the directory, without links.
+    pub(crate) root: PathBuf,
     pub(crate) catalog: Catalog,
     pub(crate) files: ServedFiles,
+}
+
+impl Scan {
+    /// Opens the scanned directory. The error is a text that names it.
+    pub(crate) async fn open_root(&self) -> Result<Dir, String> {
+        let shown = self.root.display();
+        let path = self.root.to_str().ok_or_else(|| format!("{shown}: the path is not UTF-8"))?;
+        Dir::open_root(path).await.map_err(|error| format!("{shown}: {error}"))
+    }
 }
 
 /// Result of the threads that digest.
@@ -64,16 +84,12 @@ struct Done {
 impl Scanner {
     /// Opens a directory. Digests of unchanged files come from the cache file.
     pub(crate) fn new(root: &Path, cache_path: Option<&Path>) -> Result<Self, ServeError> {
-        let root = fs::canonicalize(root).map_err(|why| unreadable(root, &why))?;
+        let given = std::path::absolute(root).map_err(|why| unreadable(root, &why))?;
+        let (root, identity) = resolve(&given).map_err(|why| unreadable(root, &why))?;
         let magic = Magic::of(&root);
         let known = cache_path.map(|path| Cache::load(path, magic)).unwrap_or_default();
-        let cache_path = cache_path.map(Path::to_owned);
-        Ok(Self { root, cache_path, magic, known, entries: Entries::new(), left_out: Vec::new() })
-    }
-
-    /// Returns the absolute path of the directory.
-    pub(crate) fn root(&self) -> &Path {
-        &self.root
+        let (cache_path, entries, left_out) = (cache_path.map(Path::to_owned), Entries::new(), Vec::new());
+        Ok(Self { given, root, identity, has_moved: false, cache_path, magic, known, entries, left_out })
     }
 
     /// Digests every file that is new or changed. Returns `None` if `is_over` ended the scan.
@@ -82,29 +98,41 @@ impl Scanner {
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
     ) -> Result<Option<Scan>, ServeError> {
-        Ok(self.rescan(self.survey()?, is_over, tell).map(|done| self.publish(done)))
+        let survey = self.survey()?;
+        Ok(self.rescan(survey, is_over, tell).map(|done| self.publish(done)))
     }
 
-    /// Scans as [`Self::scan`] does. The inner option is `None` if nothing changed since the previous scan.
-    pub(crate) fn scan_changes(
+    /// Completes a scan that began with a survey. The inner option is `None` if nothing has changed.
+    pub(super) fn scan_changes(
         &mut self,
+        survey: Survey,
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
-    ) -> Result<Option<Option<Scan>>, ServeError> {
-        let survey = self.survey()?;
-        if self.known.has_exactly(&survey.files)
-            && (&survey.left_out, &survey.entries) == (&self.left_out, &self.entries)
-        {
-            return Ok(Some(None));
+    ) -> Option<Option<Scan>> {
+        if self.looks_unchanged(&survey) && self.known.lasts() {
+            return Some(None);
         }
-        let done = self.rescan(survey, is_over, tell);
-        Ok(done.map(|done| done.is_new.then(|| self.publish(done))))
+        self.rescan(survey, is_over, tell).map(|done| done.is_new.then(|| self.publish(done)))
     }
 
-    fn survey(&self) -> Result<Survey, ServeError> {
-        let mut survey = survey(&self.root, Rules::Served).map_err(|why| unreadable(&self.root, &why))?;
+    /// Surveys the directory that the given path leads to now.
+    pub(super) fn survey(&mut self) -> Result<Survey, ServeError> {
+        let (root, identity) = resolve(&self.given).map_err(|why| unreadable(&self.given, &why))?;
+        if (&root, identity) != (&self.root, self.identity) {
+            (self.magic, self.has_moved) = (Magic::of(&root), true);
+            (self.root, self.identity) = (root, identity);
+        }
+        let surveyed = survey(&self.root, Rules::Served);
+        let mut survey = surveyed.map_err(|why| ServeError::Directory { why: why.to_string() })?;
         survey.left_out.sort_by(|one, other| one.path.cmp(&other.path));
         Ok(survey)
+    }
+
+    /// Returns whether a survey has found the same names and metadata as the previous scan.
+    pub(super) fn looks_unchanged(&self, survey: &Survey) -> bool {
+        !self.has_moved
+            && self.known.has_exactly(&survey.files)
+            && (&survey.left_out, &survey.entries) == (&self.left_out, &self.entries)
     }
 
     /// Digests new and changed files, and takes all other digests from the previous scan.
@@ -121,10 +149,15 @@ impl Scanner {
             while !is_over() {
                 let Some(seen) = survey.files.get(next.fetch_add(1, Ordering::Relaxed)) else { return };
                 let known = lock(&old).remove(&seen.path);
-                let digested = match &known {
+                let mut digested = match &known {
                     Some(known) if known.lasts && known.stamp == seen.stamp => Ok(Some(known.clone())),
                     _ => digest_file(&self.root, &seen.path, is_over),
                 };
+                if let Ok(Some(digest)) = &mut digested {
+                    let same = known.as_ref().filter(|known| known.stamp == digest.stamp);
+                    let read = || Some(Acl::denied_to_group(Acl::at(&self.root.join(&seen.path))));
+                    digest.denied_to_group = same.and_then(|known| known.denied_to_group).or_else(read);
+                }
                 lock(&done).note((&self.root, seen), digested, known, tell);
             }
         };
@@ -144,7 +177,10 @@ impl Scanner {
         }
         done.left_out.extend(survey.left_out);
         done.left_out.sort_by(|one, other| one.path.cmp(&other.path));
-        done.is_new |= !gone.is_empty() || done.left_out != self.left_out || survey.entries != self.entries;
+        done.is_new |= self.has_moved
+            || !gone.is_empty()
+            || done.left_out != self.left_out
+            || survey.entries != self.entries;
         self.entries = survey.entries;
         self.known = std::mem::take(&mut done.known);
         Some(done)
@@ -165,10 +201,11 @@ impl Scanner {
                 Some(_) | None => tracing::warn!(%path, why = %omitted.reason, "it is not served"),
             }
         }
-        self.left_out = done.left_out;
+        (self.left_out, self.has_moved) = (done.left_out, false);
         self.save();
         let catalog = Catalog::new(&done.files, self.entries.clone(), self.left_out.clone());
-        Scan { catalog, files: done.files.into_iter().map(|(served, _)| served).collect() }
+        let files = done.files.into_iter().map(|(served, _)| served).collect();
+        Scan { root: self.root.clone(), catalog, files }
     }
 
     fn save(&self) {
@@ -200,7 +237,8 @@ impl Done {
                 let (path, chunks, stamp) = (seen.path.clone(), digest.chunks.clone(), digest.stamp);
                 // The file may have changed between the survey and its digest.
                 let newer = (stamp != seen.stamp).then(|| fs::symlink_metadata(root.join(&path)).ok());
-                let attributes = newer.flatten().map_or(seen.attributes, |facts| attributes_of(&facts));
+                let mut attributes = newer.flatten().map_or(seen.attributes, |facts| attributes_of(&facts));
+                attributes.mode &= !digest.denied_to_group.unwrap_or_default();
                 self.files.push((Served { path, chunks, stamp }, attributes));
                 self.known.put(&seen.path, digest);
             }
@@ -215,6 +253,18 @@ impl Done {
             }
         }
         tell(self.progress);
+    }
+}
+
+/// Returns a path without links, and the device and inode of its directory.
+fn resolve(path: &Path) -> io::Result<(PathBuf, (u64, u64))> {
+    let root = fs::canonicalize(path)?;
+    let facts = fs::metadata(&root)?;
+    // The survey would block on a FIFO.
+    if facts.is_dir() {
+        Ok((root, (facts.dev(), facts.ino())))
+    } else {
+        Err(io::Error::from_raw_os_error(libc::ENOTDIR))
     }
 }
 
@@ -248,7 +298,8 @@ mod tests {
         }
         let cache = dir.path().join("cache/digests");
         let scan = |scanner: &mut Scanner| {
-            let changes = scanner.scan_changes(&|| false, &|_| {}).expect("readable");
+            let survey = scanner.survey().expect("readable");
+            let changes = scanner.scan_changes(survey, &|| false, &|_| {});
             changes.expect("the scan is not interrupted").is_some()
         };
         let mut scanner = Scanner::new(&root, Some(&cache)).expect("there");

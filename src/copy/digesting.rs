@@ -37,6 +37,8 @@ pub(super) struct FileDigest {
     pub(crate) chunks: Arc<VerifiedChunks>,
     /// Whether every later write changes the metadata. If not, the digest must not be used for a later list.
     pub(crate) lasts: bool,
+    /// Bits of the mode that are only an ACL's mask, if the ACL was read. A change of the ACL changes the stamp.
+    pub(crate) denied_to_group: Option<u32>,
 }
 
 /// Outcome of one attempt.
@@ -100,7 +102,7 @@ fn attempt(path: &Path, is_over: &dyn Fn() -> bool) -> io::Result<Attempt> {
     match ChunkList::from(tree).verify(root) {
         Ok(chunks) => {
             let lasts = changes_are_seen && is_settled;
-            Ok(Attempt::Done(FileDigest { stamp, chunks: Arc::new(chunks), lasts }))
+            Ok(Attempt::Done(FileDigest { stamp, chunks: Arc::new(chunks), lasts, denied_to_group: None }))
         }
         Err(error) => Err(io::Error::new(io::ErrorKind::FileTooLarge, error.to_string())),
     }

@@ -15,7 +15,7 @@ use crate::segment::Store;
 use crate::stats::TransferStats;
 use crate::transfer::{Driver, Failure, Fetcher, Helpers, Pacer, Plan, Unavailable, Want};
 use crate::transport::{Peer, Transport};
-use crate::uring::{Core, Notify, Priority};
+use crate::uring::{Core, DESCRIPTORS, Notify, Priority};
 
 /// Files by the id that they land under.
 pub(crate) type Files = BTreeMap<SegmentId, Listed>;
@@ -66,6 +66,18 @@ impl Fetching {
         })
     }
 
+    /// Makes the files get the modes and times of the list.
+    pub(crate) fn give_attributes(self: &Rc<Self>) {
+        let me = Rc::downgrade(self);
+        self.store.find_attributes_by(move |id| me.upgrade()?.listed.get(&id)?.attributes);
+    }
+
+    /// Makes new files and folders get no more rights than they have at the source.
+    pub(crate) fn give_modes(self: &Rc<Self>, of_folder: impl Fn(&str) -> Option<u32> + 'static) {
+        let me = Rc::downgrade(self);
+        self.store.find_modes_by(move |id| Some(me.upgrade()?.listed.get(&id)?.attributes?.mode), of_folder);
+    }
+
     /// Progress of the pull so far.
     pub(crate) fn progress(&self) -> PullProgress {
         self.progress.get()
@@ -79,8 +91,6 @@ impl Fetching {
         tell: Rc<dyn Fn(PullProgress)>,
     ) -> Result<Losses, PullError> {
         tell(self.progress.get());
-        let me = Rc::downgrade(&self);
-        self.store.find_attributes_by(move |id| me.upgrade()?.listed.get(&id)?.attributes);
         let (store, stats) = (Rc::clone(&self.store), Rc::clone(&self.stats));
         let fetcher = Fetcher::new(transport, store, GroupId::CLUSTER, stats);
         let fetcher = fetcher.with_helpers(helpers).with_pacer(self.pacer.clone());
@@ -93,6 +103,7 @@ impl Fetching {
         let driver = Driver::new(fetcher, Box::new(move |_| Some(peer)), hook, Rc::clone(&self.stats));
         driver.set_sources([SOURCE]);
         let _descriptors = driver.widen();
+        driver.narrow(fetches_max());
         let running = Core::current().spawn(Priority::Bulk, Rc::clone(&driver).run());
         let mut left = self.listed.iter().peekable();
         let done = loop {
@@ -189,6 +200,15 @@ impl Fetching {
         }
         Some(PullError::Unreachable { why: format!("{}: the connection is lost", self.options.address) })
     }
+}
+
+/// Returns the number of fetches for which the process has descriptors. A fetch needs up to three: its file, its
+/// folder, and its map of chunks or a folder above. A third of the free ones, at most 128, stays for connections and
+/// other cores.
+fn fetches_max() -> usize {
+    let open = std::fs::read_dir(DESCRIPTORS).map_or(0, Iterator::count);
+    let free = Core::current().descriptors_max().saturating_sub(open);
+    ((free - (free / 3).min(128)) / 3).max(1)
 }
 
 /// Reason for which one file is given up; none if the failure concerns the source, the network or the whole disk.

@@ -25,6 +25,10 @@ const REQUEST_NAME: u8 = 2;
 const REQUEST_ARCHIVE: u8 = 3;
 /// First field of every page of format 2. In format 1 it is the number of skipped entries, which is never that large.
 const PAGE_MARK: u32 = u32::MAX;
+/// Beginning of the path in a page that says why there is no list. Earlier pulls refuse this path, and print it.
+const FAILURE: &str = "//error: ";
+/// Value of a page of rows whose modes have the sticky bit.
+const WITH_STICKY: u64 = 1;
 
 /// Returns whether `serve` lists a path in format 2: every relative UTF-8 path without control characters. Format 1 and
 /// manifests also refuse a path that begins with a letter and a colon.
@@ -106,8 +110,8 @@ impl<'a> ListRequest<'a> {
 pub(crate) enum Answer {
     /// Format 1: the number of entries that are not replicated, and files.
     Files(u32, Vec<Row>),
-    /// Formats 2 and 3: rows.
-    Rows(Vec<Row>),
+    /// Formats 2 and 3: rows, and whether their modes have the sticky bit.
+    Rows(Vec<Row>, bool),
     /// Format 2: the list is not ready, because the source digests files. The number of bytes digested so far.
     Wait(u64),
     /// Format 2: whether the name exists.
@@ -129,6 +133,9 @@ const ENTRY: u8 = 4;
 /// Reason why a page of the list is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum ListingError {
+    /// The source has no list. Control characters of its reason are escaped here.
+    #[error("the source cannot list its directory: {why}")]
+    Source { why: String },
     /// The bytes do not decode.
     #[error("the source's list does not decode: {0}")]
     Codec(#[from] CodecError),
@@ -172,9 +179,17 @@ fn begin(answer: u32, value: u64) -> Vec<u8> {
     page
 }
 
-/// Begins a page of rows in format 2.
-pub(crate) fn begin_rows() -> Vec<u8> {
-    begin(ROWS, 0)
+/// Begins a page of rows in format 2 or 3.
+pub(crate) fn begin_rows(has_sticky: bool) -> Vec<u8> {
+    begin(ROWS, if has_sticky { WITH_STICKY } else { 0 })
+}
+
+/// Returns a page that makes a pull of any format fail with this reason.
+pub(crate) fn failure(why: &str) -> Vec<u8> {
+    let (mut page, mut path) = (begin_files(0), [FAILURE, why].concat().into_bytes());
+    path.truncate(PATH_BYTES_MAX);
+    put_file(&path, 0, Digest::default(), &mut page).expect("the path was cut to the limit");
+    page
 }
 
 /// Returns a page that tells the pull to ask again later.
@@ -239,7 +254,7 @@ pub(crate) fn decode(page: &[u8]) -> Result<Answer, ListingError> {
             while reader.left() > 0 {
                 rows.push(row(&mut reader)?);
             }
-            Ok(Answer::Rows(rows))
+            Ok(Answer::Rows(rows, value & WITH_STICKY != 0))
         }
         WAIT => Ok(Answer::Wait(value)),
         NAME => Ok(Answer::Name(value != 0)),
@@ -277,7 +292,7 @@ fn entry(reader: &mut Reader<'_>) -> Result<Row, ListingError> {
     Ok(Row::Entry(path, Entry { target, attributes: attributes(reader)? }))
 }
 
-/// Reads a mode without its special bits, and a time within the range of the kernel.
+/// Reads a mode without its setuid and setgid bits, and a time within the range of the kernel.
 fn attributes(reader: &mut Reader<'_>) -> Result<Attributes, CodecError> {
     let (mode, limit) = (reader.u32()? & MODE_BITS, i128::from(i64::MAX) * SECOND);
     Ok(Attributes { mode, modified: i128::from_le_bytes(reader.array()?).clamp(-limit, limit) })
@@ -285,6 +300,9 @@ fn attributes(reader: &mut Reader<'_>) -> Result<Attributes, CodecError> {
 
 fn path(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<String, ListingError> {
     let raw = reader.bytes(PATH_BYTES_MAX)?;
+    if let Some(why) = raw.strip_prefix(FAILURE.as_bytes()) {
+        return Err(ListingError::Source { why: why.escape_ascii().to_string() });
+    }
     let refuse = |why: &dyn fmt::Display| ListingError::Path {
         path: raw.escape_ascii().to_string(),
         why: why.to_string(),
@@ -328,7 +346,7 @@ mod tests {
     }
 
     fn rows(rows: &[Row]) -> Vec<u8> {
-        let mut page = begin_rows();
+        let mut page = begin_rows(false);
         rows.iter().for_each(|row| put_row(row, &mut page).expect("short"));
         page
     }
@@ -339,6 +357,7 @@ mod tests {
         let both = [Row::File(listed("a/b")), Row::LeftOut(omitted(b"a/c"))];
         assert_eq!(hex(&rows(&both)), vector("list 2"));
         assert_eq!(hex(&wait(9)), vector("list wait"));
+        assert_eq!(hex(&failure("x")), vector("list failure"));
         assert_eq!(hex(&name(true)), vector("list name"));
         assert_eq!(hex(&ListRequest::Rows(b"a/b").encode()), vector("cursor rows"));
         assert_eq!(hex(&ListRequest::Name(b"a/b").encode()), vector("cursor name"));
@@ -354,7 +373,7 @@ mod tests {
         assert_eq!(decode(&page[..4]), Ok(Answer::Files(5, vec![])), "a page without files");
         let both = vec![Row::File(listed("x:1.sst")), Row::LeftOut(omitted(b"\xff\n"))];
         let page = rows(&both);
-        assert_eq!(decode(&page), Ok(Answer::Rows(both)));
+        assert_eq!(decode(&page), Ok(Answer::Rows(both, false)));
         for cut in (0..16).chain(17..40) {
             assert!(matches!(decode(&page[..cut]), Err(ListingError::Codec(_))), "{cut} bytes");
         }
@@ -388,9 +407,21 @@ mod tests {
             let mode = crc32fast::hash(&seed.to_le_bytes());
             let modified = i128::from(mode.cast_signed()) << (seed % 60);
             let page = rows(&archived("a/c", Attributes { mode, modified }));
-            let expected = archived("a/c", Attributes { mode: mode & 0o777, modified });
-            assert_eq!(decode(&page), Ok(Answer::Rows(expected)), "seed {seed}");
+            let expected = archived("a/c", Attributes { mode: mode & 0o1777, modified });
+            assert_eq!(decode(&page), Ok(Answer::Rows(expected, false)), "seed {seed}");
             assert!(decode(&page[..page.len() - 1 - seed as usize % 32]).is_err(), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn the_reason_of_a_failure_reads_back_without_control_characters() {
+        for seed in 0..200_u32 {
+            let random = crc32fast::hash(&seed.to_le_bytes());
+            let text = String::from_utf8_lossy(&random.to_le_bytes()).repeat(random as usize % 2000);
+            let Err(ListingError::Source { why }) = decode(&failure(&format!("gone {text}"))) else {
+                panic!("seed {seed}: the page is no failure");
+            };
+            assert!(why.starts_with("gone ") && !why.chars().any(char::is_control), "seed {seed}");
         }
     }
 

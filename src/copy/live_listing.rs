@@ -2,7 +2,8 @@
 //!
 //! The first page of a list is answered after a scan that began when the page was requested. The scan runs on a thread
 //! of its own, because it reads files. While the scan lasts, a pull that knows format 2 is told to ask again. A pull of
-//! level 1 waits for a limited time, and then gets the previous list.
+//! level 1 waits for a limited time. It then gets the previous list if no name and no metadata has changed, and else
+//! fails. Every pull fails while the directory cannot be read.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -32,15 +33,29 @@ const OVER_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of a requested scan. A scan answers every number up to the one that it began with.
 type Ticket = u64;
 
-/// Result of a scan; `None` if nothing changed.
-pub(crate) type Scanned = (Ticket, Option<Scan>);
+/// News of a scan.
+pub(crate) type Scanned = (Ticket, Stage);
+
+/// Stage that a scan has reached.
+pub(crate) enum Stage {
+    /// The names and the metadata are unchanged. The contents may still have to be read.
+    LooksUnchanged,
+    /// The scan is complete; `None` if nothing changed.
+    Done(Option<Scan>),
+    /// The directory cannot be read, for this reason.
+    Failed(String),
+}
 
 /// Served directory as its peers see it.
 pub(crate) struct Live {
     directory: Rc<Directory>,
     catalog: RefCell<Rc<Catalog>>,
     asked: Cell<Ticket>,
+    /// Last scan that found the names and the metadata of the catalog.
+    confirmed: Cell<Ticket>,
     done: Cell<Ticket>,
+    /// Reason why the last scan has failed.
+    failure: RefCell<Option<String>>,
     news: Notify,
     requests: Sender<Ticket>,
     /// Number of bytes digested by the scan under way.
@@ -57,7 +72,9 @@ impl Live {
             directory: Rc::clone(directory),
             catalog: RefCell::new(Rc::new(catalog)),
             asked: Cell::new(0),
+            confirmed: Cell::new(0),
             done: Cell::new(0),
+            failure: RefCell::default(),
             news: Notify::default(),
             requests,
             bytes_done,
@@ -82,21 +99,39 @@ impl Live {
     }
 
     /// Takes the results of scans.
-    pub(crate) async fn take_scans(self: Rc<Self>, root: String, mut scans: MailReceiver<Scanned>) {
-        while let Some((ticket, scan)) = scans.receive().await {
-            if let Some(Scan { catalog, files }) = scan {
-                // Another file system may be mounted there by now.
-                match Dir::open_root(&root).await {
-                    Ok(dir) => {
-                        self.directory.replace(dir, files);
-                        *self.catalog.borrow_mut() = Rc::new(catalog);
-                    }
-                    Err(error) => tracing::warn!(%error, root, "the served directory cannot be opened"),
+    pub(crate) async fn take_scans(self: Rc<Self>, mut scans: MailReceiver<Scanned>) {
+        // The scanner reports a change once. So its scan waits here while its directory cannot be opened.
+        let mut waiting = None;
+        while let Some((ticket, stage)) = scans.receive().await {
+            let failure = match stage {
+                Stage::LooksUnchanged => {
+                    self.confirmed.set(ticket);
+                    continue;
                 }
+                Stage::Done(scan) => {
+                    waiting = scan.or(waiting);
+                    self.publish(&mut waiting).await.err()
+                }
+                Stage::Failed(why) => Some(why),
+            };
+            if let Some(why) = failure.as_ref().filter(|_| failure != *self.failure.borrow()) {
+                tracing::warn!(why, "the served directory cannot be read; pulls fail until it can");
             }
+            self.failure.replace(failure);
             self.done.set(ticket);
             self.news.notify();
         }
+    }
+
+    /// Takes a scan and serves its files, unless its directory cannot be opened.
+    async fn publish(&self, waiting: &mut Option<Scan>) -> Result<(), String> {
+        let Some(scan) = waiting else { return Ok(()) };
+        let dir = scan.open_root().await?;
+        if let Some(Scan { catalog, files, .. }) = waiting.take() {
+            self.directory.replace(dir, files);
+            *self.catalog.borrow_mut() = Rc::new(catalog);
+        }
+        Ok(())
     }
 
     /// Returns the function that answers one stream's requests for pages. All pages of a list come from the catalog of
@@ -138,11 +173,18 @@ impl Lister {
             let ticket = self.awaited.get().unwrap_or_else(|| live.ask());
             self.awaited.set(Some(ticket));
             let done = live.news.until(|| (live.done.get() >= ticket).then_some(()));
-            if timeout(wait, done).await.is_err() && !matches!(request, ListRequest::Files(_)) {
+            let is_done = timeout(wait, done).await.is_ok();
+            if !is_done && !matches!(request, ListRequest::Files(_)) {
                 let entries = listing::wait(live.bytes_done.load(Ordering::Relaxed));
                 return Page { entries, next: Vec::new() };
             }
             self.awaited.set(None);
+            let is_current = is_done || live.confirmed.get() >= ticket;
+            let late =
+                || (!is_current).then(|| "changed files are still being hashed; pull again later".to_owned());
+            if let Some(why) = live.failure.borrow().clone().or_else(late) {
+                return Page { entries: listing::failure(&why), next: Vec::new() };
+            }
             *self.shown.borrow_mut() = Rc::clone(&live.catalog.borrow());
         }
         let shown = Rc::clone(&self.shown.borrow());
@@ -178,15 +220,18 @@ pub(crate) fn scan_when_asked(
             Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        let scan = match scanner.scan_changes(is_over, &tell) {
-            Ok(Some(scan)) => scan,
-            Ok(None) => return,
-            Err(error) => {
-                tracing::warn!(%error, "the served directory cannot be read; the list stays as it was");
-                None
+        let report = |stage| block_on(scans.send((ticket, stage))).is_ok();
+        let stage = match scanner.survey() {
+            Ok(survey) => {
+                if scanner.looks_unchanged(&survey) && !report(Stage::LooksUnchanged) {
+                    return;
+                }
+                let Some(scan) = scanner.scan_changes(survey, is_over, &tell) else { return };
+                Stage::Done(scan)
             }
+            Err(error) => Stage::Failed(error.to_string()),
         };
-        if block_on(scans.send((ticket, scan))).is_err() {
+        if !report(stage) {
             return;
         }
     }

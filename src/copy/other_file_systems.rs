@@ -1,7 +1,7 @@
 //! Folders of a destination that lie on another file system: links to a folder elsewhere, and mount points.
 //!
 //! A file gets its final name by a rename, which works within one file system only. So each such folder is a place of
-//! its own, with its own `.ringway`.
+//! its own, with its own `.ringway`. So is a folder with another project quota than a `.ringway` that has one.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use super::listing::Listed;
 use crate::copy::archive::entry::{Entries, Entry, ROOT};
 use crate::copy::archive::record::Record;
 use crate::segment::{PRIVATE_FOLDER, is_inside_link};
+use crate::uring::project_of;
 
 /// File in the `.ringway` of a place that belongs to a larger destination (docs/formats.md, section 18).
 pub(crate) const PART: &str = "part";
@@ -43,10 +44,17 @@ pub(crate) fn places(dest: &Path, listed: &[Listed], entries: &Entries) -> Place
         let device = fs::metadata(&place.root).map(|facts| facts.dev()).unwrap_or_default();
         let record = Record::load(&place.root).or_else(|| (!entries.is_empty()).then(Record::default));
         finder.record = record.map(|record| (record, place.prefix.len()));
-        finder.search(&place.root, &place.prefix, device);
+        // A `.ringway` without a project takes the files of all projects (kernel-notes/inheritance.md).
+        let private = place.root.join(PRIVATE_FOLDER);
+        let project = project(if private.exists() { &private } else { &place.root });
+        finder.search(&place.root, &place.prefix, (device, project));
         next += 1;
     }
     finder.places
+}
+
+fn project(folder: &Path) -> Option<u32> {
+    project_of(&fs::File::open(folder).ok()?)
 }
 
 /// Mount points below a directory. A rename between two mounts fails, even if both are of one file system.
@@ -76,7 +84,7 @@ struct Finder<'a> {
 impl Finder<'_> {
     /// Searches a folder and those below it on the same file system. A folder that cannot be read has no place: its
     /// files fail one by one, with the reason.
-    fn search(&mut self, dir: &Path, prefix: &str, device: u64) {
+    fn search(&mut self, dir: &Path, prefix: &str, (device, quota): (u64, Option<u32>)) {
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             let (Ok(kind), Ok(name)) = (entry.file_type(), entry.file_name().into_string()) else { continue };
             let (at, inner) = (dir.join(&name), format!("{prefix}{name}/"));
@@ -89,9 +97,10 @@ impl Finder<'_> {
                 }
                 continue;
             }
-            let is_other = fs::metadata(&at).is_ok_and(|facts| facts.dev() != device);
+            let is_other = fs::metadata(&at).is_ok_and(|facts| facts.dev() != device)
+                || (quota.is_some() && project(&at) != quota);
             if !is_other && !self.mounts.contains(&at) {
-                self.search(&at, &inner, device);
+                self.search(&at, &inner, (device, quota));
             } else if self.is_needed(&at, &inner) {
                 self.places.found.push(Place { root: at, prefix: inner });
             }

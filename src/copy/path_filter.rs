@@ -21,6 +21,16 @@ impl PathFilter {
         Ok(Self { include, exclude: set(exclude)? })
     }
 
+    /// Creates a filter as `new` does, and refuses an empty pattern. It would match every path, and comes from an unset
+    /// variable. `new` accepts it, because stored cuts may have one.
+    pub(crate) fn of_pull(include: &[String], exclude: &[String]) -> Result<Self, PatternError> {
+        if include.iter().chain(exclude).any(String::is_empty) {
+            let why = "it is empty; leave it out, or write `*` for all files".to_owned();
+            return Err(PatternError { pattern: String::new(), why });
+        }
+        Self::new(include, exclude)
+    }
+
     /// Returns whether the filter chooses a file.
     #[must_use]
     pub fn selects(&self, path: &str) -> bool {

@@ -1,7 +1,9 @@
 //! The source as a pull sees it. This module connects to the source, reads its list, and measures for how long it is
 //! busy.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 use futures_util::future::try_join;
 
@@ -74,8 +76,12 @@ async fn open(transport: &Transport, peer: Peer, tell: &dyn Fn(PullProgress)) ->
 pub(crate) struct Listing {
     /// Files, in the order of their paths.
     pub(crate) files: Vec<Listed>,
-    /// Folders and links, in format 3.
+    /// Folders and links, for a pull with `archive`.
     pub(crate) entries: Entries,
+    /// Modes of the folders, for a pull without `archive` from a source of format 3.
+    pub(crate) folder_modes: Rc<BTreeMap<String, u32>>,
+    /// Whether the modes have the sticky bit.
+    pub(crate) has_sticky: bool,
     /// Entries that the source does not replicate, in the order of their paths.
     pub(crate) left_out: Vec<Omitted>,
     /// Number of those entries.
@@ -84,7 +90,7 @@ pub(crate) struct Listing {
     pub(crate) names_left_out: bool,
 }
 
-/// Reads the source's list, in format 3 with `archive`.
+/// Reads the source's list in the newest format that the source knows. `archive` needs format 3.
 pub(crate) async fn list(
     transport: &Transport,
     peer: Peer,
@@ -95,8 +101,8 @@ pub(crate) async fn list(
     let broken =
         |error: &dyn fmt::Display| PullError::Unreachable { why: format!("{}: {error}", peer.address) };
     let bad = |why: &dyn fmt::Display| PullError::List { why: why.to_string() };
-    let (mut rows, mut skipped) = (Vec::new(), None);
-    let first = if archive { ListRequest::Archive(b"") } else { ListRequest::Rows(b"") };
+    let (mut rows, mut skipped, mut has_sticky) = (Vec::new(), None, false);
+    let mut first = ListRequest::Archive(b"");
     let (mut after, mut busy) = (first.encode(), Busy::default());
     loop {
         let limit = u32::try_from(PAGE_ENTRIES_MAX).expect("a small constant");
@@ -112,11 +118,20 @@ pub(crate) async fn list(
         };
         let more = match listing::decode(page.entries).map_err(|error| bad(&error))? {
             Answer::Files(..) if archive => return Err(PullError::OldSource { address: peer.address }),
+            // A source of format 2 has no file after the cursor of format 3.
+            Answer::Files(_, more) if more.is_empty() && after == ListRequest::Archive(b"").encode() => {
+                first = ListRequest::Rows(b"");
+                after = first.encode();
+                continue;
+            }
             Answer::Files(count, more) => {
                 skipped = Some(u64::from(count));
                 more
             }
-            Answer::Rows(more) => more,
+            Answer::Rows(more, is_told) => {
+                has_sticky = is_told;
+                more
+            }
             Answer::Wait(bytes_done) => {
                 busy = busy.again(bytes_done, Core::current().now());
                 if busy.length >= SOURCE_BUSY_MAX {
@@ -130,9 +145,9 @@ pub(crate) async fn list(
         };
         extend(&mut rows, more, page.end, ENTRIES_MAX).map_err(|error| bad(&error))?;
         if page.end {
-            let listing = Listing::of(rows, skipped);
-            listing.check(archive).map_err(|error| bad(&error))?;
-            return Ok(listing);
+            return Listing { has_sticky, ..Listing::of(rows, skipped) }
+                .fit(archive)
+                .map_err(|error| bad(&error));
         }
         // A source of format 1 answers a cursor of format 2 with its first page, and that cursor is above all of its
         // own.
@@ -184,21 +199,49 @@ impl Listing {
         self.entries.values_mut().for_each(|entry| entry.attributes.mode |= 0o500);
     }
 
-    /// Checks that all rows have the requested format. In format 3, each path must be in a listed folder, and so not
-    /// below a link.
-    fn check(&self, archive: bool) -> Result<(), ListingError> {
+    /// Returns the mode of the served directory, if the source tells it.
+    pub(crate) fn root_mode(&self) -> Option<u32> {
+        self.entries.get(ROOT).map(|root| root.attributes.mode).or(self.folder_modes.get(ROOT).copied())
+    }
+
+    /// Returns the list in the form that a pull with or without `archive` uses.
+    fn fit(self, archive: bool) -> Result<Self, ListingError> {
+        if archive { self.checked() } else { Ok(self.plain()) }
+    }
+
+    /// Leaves out all links, and keeps of the folders only their modes.
+    fn plain(mut self) -> Self {
+        let mut modes = BTreeMap::new();
+        for (path, entry) in std::mem::take(&mut self.entries) {
+            if entry.is_folder() {
+                modes.insert(path, entry.attributes.mode);
+            } else {
+                self.left_out.push(Omitted {
+                    path: path.into_bytes(),
+                    reason: LeftOutReason::Symlink,
+                    last: None,
+                });
+                self.skipped += 1;
+            }
+        }
+        self.left_out.sort_by(|one, other| one.path.cmp(&other.path));
+        Self { folder_modes: Rc::new(modes), ..self }
+    }
+
+    /// Checks that all rows have format 3. Each path must be in a listed folder, and so not below a link.
+    fn checked(self) -> Result<Self, ListingError> {
         let files = self.files.iter().map(|file| (&file.path, file.attributes.is_some()));
         for (path, has_attributes) in files.chain(self.entries.keys().map(|path| (path, true))) {
             let refuse = |why: &str| Err(ListingError::Path { path: path.clone(), why: why.to_owned() });
-            if has_attributes != archive {
+            if !has_attributes {
                 return refuse("its row has another format than the pull asked for");
             }
             let folder = path.rsplit_once('/').map_or(ROOT, |(folder, _)| folder);
-            if archive && !self.entries.get(folder).is_some_and(Entry::is_folder) {
+            if !self.entries.get(folder).is_some_and(Entry::is_folder) {
                 return refuse("it is in no listed folder");
             }
         }
-        Ok(())
+        Ok(self)
     }
 }
 
@@ -271,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_with_a_path_below_a_link_or_with_unrequested_links_is_refused() {
+    fn a_path_below_a_link_is_refused_and_unrequested_links_are_left_out() {
         let attributes = crate::segment::Attributes { mode: 0o777, modified: 0 };
         let listing = |target: Option<&str>| {
             let row = |(path, target): (&str, Option<&str>)| {
@@ -279,9 +322,10 @@ mod tests {
             };
             Listing::of([(".", None), ("a", target), ("a/b", Some(".."))].map(row).into(), None)
         };
-        assert_eq!(listing(None).check(true), Ok(()));
-        assert!(listing(None).check(false).is_err());
-        assert!(listing(Some(".")).check(true).is_err());
+        assert!(listing(None).checked().is_ok());
+        assert!(listing(Some(".")).checked().is_err());
+        let plain = listing(None).plain();
+        assert_eq!((plain.entries.len(), plain.folder_modes.len(), plain.skipped), (0, 2, 1));
     }
 
     #[test]

@@ -41,7 +41,7 @@ pub struct PullRequest {
     /// Patterns of the files to pull, or none for all. `*` and `?` match within a name, `**` also across folders. A
     /// pattern without a `/` matches names at any depth, and a folder selects everything in it.
     pub include: Vec<String>,
-    /// Patterns of files to leave alone: they are neither fetched nor deleted.
+    /// Patterns of files to leave alone: they are neither fetched nor deleted. No pattern may be empty.
     pub exclude: Vec<String>,
     /// Change nothing, and report what would be fetched and deleted.
     pub dry_run: bool,
@@ -265,9 +265,9 @@ impl fmt::Display for PullError {
                 let seconds = SOURCE_BUSY_MAX.0 / Nanos::SECOND.0;
                 write!(f, "{address} has been busy for {seconds} s; what came is kept, pull again later")
             }
-            Self::DiskFull => {
-                f.write_str("the disk is full; what came is kept, pull again when there is room")
-            }
+            Self::DiskFull => f.write_str(
+                "the disk is full, or a quota is used up; what came is kept, pull again when there is room",
+            ),
             Self::Incomplete { count: 1, path, why } => write!(f, "{path} could not be had: {why}"),
             Self::Incomplete { count, path, why } => {
                 write!(f, "{count} files could not be had, {path} among them: {why}")

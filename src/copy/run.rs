@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::delete::Deletion;
-use super::destination::{Destination, open_store};
+use super::destination::{Destination, open_store, resolve};
 use super::endpoint::SOURCE;
 use super::fetch::{Fetching, Losses};
 use super::helper_cores::PullCores;
@@ -35,10 +35,12 @@ use crate::uring::Core;
 
 /// Limit on how often the source's list is read, if files change at the source while they are pulled.
 const ROUNDS_MAX: usize = 3;
+/// Lowest limit of open files with which a pull works.
+const DESCRIPTORS_MIN: usize = 32;
 
 /// Pulls on the current core, while the other cores fetch parts of large files. `tell` is called on all progress.
 pub(crate) async fn run(
-    request: PullRequest,
+    mut request: PullRequest,
     secrets: SecretSet,
     (boot, others): ([u8; 16], Rc<PullCores>),
     tell: Rc<dyn Fn(PullProgress)>,
@@ -47,7 +49,17 @@ pub(crate) async fn run(
     let peer = Peer { node: Some(SOURCE), address: request.options.address };
     let transport = endpoint::transport(secrets, None);
     let (stats, stores) = (Rc::default(), BTreeMap::new());
-    let filter = PathFilter::new(&request.include, &request.exclude).map_err(PullError::Pattern)?;
+    let filter = PathFilter::of_pull(&request.include, &request.exclude).map_err(PullError::Pattern)?;
+    let limit = Core::current().descriptors_max();
+    if limit < DESCRIPTORS_MIN {
+        let why = format!(
+            "the limit of open files is {limit}, and a pull needs {DESCRIPTORS_MIN}; raise `ulimit -n`"
+        );
+        return Err(PullError::Dest { why });
+    }
+    if request.options.dest.exists() {
+        request.options.dest = resolve(&request.options.dest, None)?;
+    }
     let rates = Rates { receive: request.bytes_per_second, ..Rates::default() };
     let limits = Limits::new(&rates, 1);
     let mut pull = Pull { request, filter, limits, transport, peer, boot, others, tell, stats, stores };
@@ -91,6 +103,7 @@ impl Pull {
     /// files are left out if this is the last round; otherwise nothing is deleted yet.
     async fn round(&mut self, is_last: bool) -> Result<(PullOutcome, bool), PullError> {
         let mut listing = self.list().await?;
+        self.request.options.dest = resolve(&self.request.options.dest, listing.root_mode())?;
         let (mut dests, refused) = self.compare(&mut listing).await?;
         let mut done = self.change(&listing, (&mut dests, refused), is_last).await;
         // Folders get their modes back after a failure too.
@@ -122,7 +135,7 @@ impl Pull {
         for dest in &mut *dests {
             report.removed += dest.make_way(deletion.as_ref()).await?;
         }
-        let lost = self.fetch(dests, &mut report, listing.names_left_out).await?;
+        let lost = self.fetch(dests, &mut report, listing).await?;
         for tree in dests.iter_mut().filter_map(|dest| dest.tree.as_mut()) {
             tree.make_links().await;
         }
@@ -243,7 +256,7 @@ impl Pull {
         &self,
         dests: &mut [Destination],
         report: &mut PullReport,
-        is_live: bool,
+        listing: &Listing,
     ) -> Result<Losses, PullError> {
         let mut progress = PullProgress::default();
         for dest in &*dests {
@@ -259,9 +272,15 @@ impl Pull {
             let want = std::mem::take(&mut dest.want);
             let missing = want.values().map(|file| file.bytes).sum();
             let helpers = Rc::clone(&self.others).helpers(missing);
-            let options = (&self.request.options, is_live);
+            let options = (&self.request.options, listing.names_left_out);
             let pacer = self.limits.pacer(ShardId(0), Direction::Receive);
             let fetching = Fetching::new(options, &dest.store, want, (progress, &self.stats), pacer);
+            if self.request.archive {
+                fetching.give_attributes();
+            } else {
+                let (modes, prefix) = (Rc::clone(&listing.folder_modes), dest.prefix.clone());
+                fetching.give_modes(move |folder| modes.get(&format!("{prefix}{folder}")).copied());
+            }
             let connection = (self.transport.clone(), self.peer);
             let given_up = Rc::clone(&fetching).run(connection, helpers, Rc::clone(&self.tell)).await?;
             progress = fetching.progress();

@@ -4,9 +4,7 @@
 //! `serve` writes nothing into the directory. It refuses a file that changed since it was digested, and digests it
 //! again.
 
-use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -23,13 +21,11 @@ use crate::stats::TransferStats;
 use crate::transfer::{self, Directory, Holdings, Pacer, ServeLimiter};
 use crate::transport::Transport;
 use crate::types::access::{Access, replace_secrets};
-use crate::uring::{Core, Dir, Errno, MailReceiver, Priority, sleep};
+use crate::uring::{Core, Errno, MailReceiver, Priority, sleep};
 use crate::wire::Purpose;
 
 /// Served directory, its first scan, and the channels to the thread that scans it again.
 pub(crate) struct Serving {
-    /// Absolute path of the directory.
-    pub(crate) root: PathBuf,
     /// Result of the first scan.
     pub(crate) first: Scan,
     /// Asks the scanning thread for another scan.
@@ -88,14 +84,11 @@ pub(crate) async fn run(
     renewals: Receiver<Access>,
     ready: impl FnOnce(SocketAddr),
 ) -> Result<(), ServeError> {
-    let Serving { root: path, first, requests, scans, bytes_done } = serving;
-    let directory_error =
-        |why: &dyn fmt::Display| ServeError::Directory { why: format!("{}: {why}", path.display()) };
-    let path = path.to_str().ok_or_else(|| directory_error(&"the path is not UTF-8"))?.to_owned();
-    let root = Dir::open_root(&path).await.map_err(|error| directory_error(&error))?;
+    let Serving { first, requests, scans, bytes_done } = serving;
+    let root = first.open_root().await.map_err(|why| ServeError::Directory { why })?;
     let directory = Rc::new(Directory::new(root, true, first.files));
     let live = Live::new(&directory, first.catalog, (requests, bytes_done));
-    drop(Core::current().spawn(Priority::Bulk, Rc::clone(&live).take_scans(path, scans)));
+    drop(Core::current().spawn(Priority::Bulk, Rc::clone(&live).take_scans(scans)));
     drop(Core::current().spawn(Priority::Bulk, Rc::clone(&live).heed_stale()));
     let holdings = Holdings::Directory(directory);
     let stats = Rc::new(TransferStats::default());

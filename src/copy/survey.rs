@@ -19,6 +19,7 @@ use crate::copy::archive::entry::{Entries, ROOT, attributes_of};
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
 use crate::segment::{Attributes, CUTS_FOLDER, is_put_file};
 use crate::transfer::Stamp;
+use crate::uring::Acl;
 
 /// Depth at which a folder is left out. It is deeper than any path that a manifest takes (4096 bytes, two a level).
 /// Each level holds a descriptor open, so the limit on descriptors usually comes first.
@@ -70,7 +71,7 @@ pub(crate) fn survey(root: &Path, rules: Rules) -> io::Result<Survey> {
     let folder = File::open(root).map(Folder).map_err(|error| at(root, &error))?;
     let entries = folder.entries().map_err(|error| at(root, &error))?;
     let mut surveyor = Surveyor { rules, found: Survey::default() };
-    surveyor.note(ROOT, None, &folder.0.metadata()?);
+    surveyor.note_folder(ROOT, &folder)?;
     surveyor.visit_all(&folder, entries, root, "", 0);
     let mut found = surveyor.found;
     found.files.sort_by(|one, other| one.path.cmp(&other.path));
@@ -160,7 +161,7 @@ impl Surveyor {
                 && let Ok(target) = fs::read_link(folder.path().join(name))
                 && let Some(target) = target.to_str()
             {
-                self.note(path, Some(target), facts);
+                self.note(path, Some(target), attributes_of(facts));
             }
             return self.leave_out(raw, LeftOutReason::Symlink);
         }
@@ -196,17 +197,25 @@ impl Surveyor {
         if self.rules == Rules::Served && has_state && !is_part(folder) {
             return self.leave_out(path.into_bytes(), LeftOutReason::Replica);
         }
-        match folder.0.metadata() {
-            Ok(facts) => self.note(&path, None, &facts),
-            Err(error) => return self.fail(dir, path.into_bytes(), &error),
+        if let Err(error) = self.note_folder(&path, folder) {
+            return self.fail(dir, path.into_bytes(), &error);
         }
         self.visit_all(folder, entries, dir, &format!("{path}/"), depth);
     }
 
-    /// Notes a folder, or a link with its target.
-    fn note(&mut self, path: &str, target: Option<&str>, facts: &Metadata) {
+    fn note_folder(&mut self, path: &str, folder: &Folder) -> io::Result<()> {
+        let mut attributes = attributes_of(&folder.0.metadata()?);
         if self.rules == Rules::Served {
-            let entry = entry::Entry { target: target.map(str::to_owned), attributes: attributes_of(facts) };
+            attributes.mode &= !Acl::denied_to_group(Acl::of(&folder.0));
+        }
+        self.note(path, None, attributes);
+        Ok(())
+    }
+
+    /// Notes a folder, or a link with its target.
+    fn note(&mut self, path: &str, target: Option<&str>, attributes: Attributes) {
+        if self.rules == Rules::Served {
+            let entry = entry::Entry { target: target.map(str::to_owned), attributes };
             self.found.entries.insert(path.to_owned(), entry);
         }
     }

@@ -5,7 +5,6 @@
 //! threads, and also end when the caller sets `stop`.
 
 use std::net::SocketAddr;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -117,9 +116,9 @@ fn serve_boxed(
     let Some(first) = scanner.scan(&|| stop.load(Ordering::Relaxed), tell)? else { return Ok(()) };
     let ((requests, asked), (results, scans)) = (mpsc::channel(), mailbox(SCANS_MAX));
     let (over, bytes_done) = (AtomicBool::new(false), Arc::new(AtomicU64::new(0)));
-    let (root, theirs) = (scanner.root().to_owned(), Arc::clone(&bytes_done));
+    let theirs = Arc::clone(&bytes_done);
     let is_over = || over.load(Ordering::Relaxed) || stop.load(Ordering::Relaxed);
-    let serving = Serving { root, first, requests, scans, bytes_done };
+    let serving = Serving { first, requests, scans, bytes_done };
     thread::scope(|scope| {
         let is_over = &is_over;
         scope.spawn(move || scan_when_asked(scanner, &asked, &results, (&theirs, is_over)));
@@ -172,20 +171,13 @@ pub fn pull_secured(
 
 /// Pulls without a generic parameter, for the same reason as `serve_boxed`.
 fn pull_boxed(
-    mut request: PullRequest,
+    request: PullRequest,
     access: Access,
     stop: &AtomicBool,
     tell: Rc<dyn Fn(PullProgress)>,
 ) -> Result<PullOutcome, PullError> {
     let secrets = access.secrets_without_numbers();
-    let options = &mut request.options;
-    if !request.dry_run || options.dest.exists() {
-        let shown = options.dest.display().to_string();
-        let dest = |error: std::io::Error| PullError::Dest { why: format!("{shown}: {error}") };
-        fs::DirBuilder::new().recursive(true).mode(0o777).create(&options.dest).map_err(&dest)?;
-        options.dest = fs::canonicalize(&options.dest).map_err(&dest)?;
-    }
-    let cores = options.cores;
+    let cores = request.options.cores;
     let core = core().map_err(|error| PullError::Ring { why: error.to_string() })?;
     capabilities::tell(&core.probe(), 0, Some(endpoint::CONGESTION));
     let others = Rc::new(PullCores::new(cores, secrets.clone()));

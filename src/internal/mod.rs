@@ -26,6 +26,7 @@ pub use crate::tail::is_log_file;
 pub use crate::trash::{restore_folders, watchers};
 pub use crate::uring::{
     Foreground, ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together,
+    take_over_access,
 };
 #[cfg(feature = "sim")]
 pub use sim::{Opening, recover_here, rejoin_here, seal_here};

@@ -1,21 +1,93 @@
 //! Permissions of the files that a store gives a final name.
 //!
 //! A node's segments without attributes have mode 0600, and `staging/` has 0700. The destination of a pull is for
-//! other users too. There a new file follows the umask, and an update keeps mode, owner and group of the older file.
+//! other users too, and follows cp(1):
+//! - A new file or folder has the mode of its original, less the umask. It inherits from its folder.
+//! - An update keeps the mode, the owner, the group and the ACL of the older file.
+//!
+//! A file inherits when it is created, and a rename changes nothing. So a file is created in its final folder if that
+//! passes on something else than `staging/`. See kernel-notes/inheritance.md.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::rc::Rc;
 
 use crate::ids::SegmentId;
-use crate::uring::{Dir, Errno, File, FileKind};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::uring::{AccessRules, Acl, Buffer, Dir, Errno, FileKind, Inheritance};
 
-use super::store::{Inner, Store, Want};
+use super::path::PRIVATE_FOLDER;
+use super::staging::staging_file::Staging;
+use super::store::{Inner, Store, Want, above};
+
+/// Returns the permission bits of an original: of a file by its id, or of a folder by its path.
+type Originals = (Box<dyn Fn(SegmentId) -> Option<u32>>, Box<dyn Fn(&str) -> Option<u32>>);
+
+/// State of a store whose files get their permissions as copies do.
+pub(super) struct Modes {
+    umask: u32,
+    staging: Rc<Inheritance>,
+    /// Inheritance of the final folders that were looked at.
+    folders: RefCell<BTreeMap<String, Rc<Inheritance>>>,
+    originals: RefCell<Option<Originals>>,
+}
 
 impl Store {
-    /// Makes new files and folders get their permissions by this file mode creation mask from now on.
+    /// Makes new files and folders get their permissions as copies do, by this file mode creation mask.
     pub async fn follow_umask(&self, umask: u32) {
         // Staged files have their final mode, and somebody may have opened the whole destination with `chmod -R`.
-        if let Err(errno) = self.0.folders.staging.set_mode(0o700).await {
+        let staging = &self.0.folders.staging;
+        let mode = staging.stat().await.map_or(0, |stat| stat.mode);
+        if mode & 0o777 != 0o700
+            && let Err(errno) = staging.set_mode(0o700 | (mode & libc::S_ISGID)).await
+        {
             tracing::debug!(%errno, "the file system takes no mode");
         }
-        self.0.umask.set(Some(umask));
+        let path = Path::new(&self.0.options.private).join(PRIVATE_FOLDER).join("staging");
+        let staging = Rc::new(Inheritance::of(&path).unwrap_or_default());
+        self.0.modes.get_or_init(|| Modes {
+            umask,
+            staging,
+            folders: RefCell::default(),
+            originals: RefCell::default(),
+        });
+    }
+
+    /// Sets the functions that return the modes of the originals of new files and folders. The defaults are 0666 and
+    /// 0777. The call has no effect before `follow_umask`.
+    pub fn find_modes_by(
+        &self,
+        of_file: impl Fn(SegmentId) -> Option<u32> + 'static,
+        of_folder: impl Fn(&str) -> Option<u32> + 'static,
+    ) {
+        if let Some(modes) = self.0.modes.get() {
+            modes.originals.replace(Some((Box::new(of_file), Box::new(of_folder))));
+        }
+    }
+}
+
+impl Modes {
+    fn of_file(&self, id: SegmentId) -> u32 {
+        self.originals.borrow().as_ref().and_then(|(of_file, _)| of_file(id)).unwrap_or(0o666) & 0o777
+    }
+
+    /// Returns what a folder passes on. A missing folder is going to pass on the same as the folder above it.
+    fn inheritance(&self, root: &str, folder: &str) -> Rc<Inheritance> {
+        let mut known = self.folders.borrow_mut();
+        if let Some(found) = known.get(folder) {
+            return Rc::clone(found);
+        }
+        if known.len() >= PAGE_ENTRIES_MAX {
+            known.clear();
+        }
+        let look = |at: &str| match known.get(at) {
+            Some(found) => Some(Rc::clone(found)),
+            None => Inheritance::of(&Path::new(root).join(at)).ok().map(Rc::new),
+        };
+        let (at, found) = upwards(folder).find_map(|at| Some((at, look(at)?))).unwrap_or_default();
+        known.extend([at, folder].map(|path| (path.to_owned(), Rc::clone(&found))));
+        found
     }
 }
 
@@ -23,38 +95,90 @@ impl Inner {
     /// Returns the mode with which a staging file is created. For most files that is their final one.
     pub(super) fn staged_mode(&self, id: SegmentId) -> u32 {
         let is_new = || !self.occupied.borrow().contains(&id) && self.attributes_of(id).is_none();
-        self.umask.get().filter(|_| is_new()).map_or(0o600, |umask| 0o600 | (0o666 & !umask))
+        self.modes.get().filter(|_| is_new()).map_or(0o600, |modes| modes.of_file(id))
     }
 
-    /// Sets the permissions of a staged file that has the mode `staged`, and is about to get a name in `folder`.
-    pub(super) async fn set_mode(&self, (file, staged): (&File, u32), folder: &Dir, want: &Want) {
-        let Some(umask) = self.umask.get() else { return };
+    /// Returns whether a file that is created in `staging/` inherits the same as in its final folder.
+    pub(super) fn inherits_in_staging(&self, want: &Want) -> bool {
+        let root = &self.options.segments_root;
+        self.modes.get().is_none_or(|modes| modes.inheritance(root, want.path.folder()) == modes.staging)
+    }
+
+    /// Creates an empty staging file in its final folder, or the nearest existing one, and moves it to `staging/`.
+    pub(super) async fn create_inheriting(&self, want: &Want) -> Result<(), Errno> {
+        let mut folder = self.segments();
+        for at in upwards(want.path.folder()).filter(|at| !at.is_empty()) {
+            if let Ok(found) = folder.open_dir(at).await {
+                folder = found;
+                break;
+            }
+        }
+        let (staging, name) = (&self.folders.staging, want.version().to_string());
+        if let (Ok(file), _) = folder.create_whole(None, 0o600, Buffer::heap(0)).await
+            && file.link(staging, &name).await.is_ok()
+        {
+            return Ok(());
+        }
+        // Some file systems, such as NFS, have no unnamed files.
+        let first = format!("{PRIVATE_FOLDER}-{name}");
+        folder.remove(&first).await?;
+        drop(folder.create(&first, false, 0).await?);
+        match folder.rename(&first, staging, &name).await {
+            Ok(()) => Ok(()),
+            Err(errno) => folder.remove(&first).await.and(Err(errno)),
+        }
+    }
+
+    /// Sets the permissions of a staged file with this owner, group and mode, which is about to get a name in `folder`.
+    pub(super) async fn set_access(
+        &self,
+        staging: &Staging,
+        staged: (u32, u32, u32),
+        folder: &Dir,
+    ) -> Result<(), Errno> {
+        let (Some(modes), want) = (self.modes.get(), &staging.want) else { return Ok(()) };
         let (name, is_occupied) = (want.path.name(), self.occupied.borrow().contains(&want.id));
         let older = if is_occupied { folder.stat_name(name).await.ok() } else { None };
-        let (mode, owner) = match older {
-            Some(older) if older.kind == FileKind::Regular => {
-                (older.mode & 0o777, Some((older.owner, older.group)))
-            }
-            Some(_) | None => (0o666 & !umask, None),
+        let older = older.filter(|older| older.kind == FileKind::Regular);
+        let inherited = modes.inheritance(&self.options.segments_root, want.path.folder());
+        let given = self.attributes_of(want.id).map(|attributes| attributes.mode_of_copy());
+        let (owner, group) = match older {
+            Some(older) => (older.owner, older.group),
+            None => (staged.0, inherited.group.unwrap_or(staged.1)),
         };
-        if (mode, owner) != (staged, None)
-            && let Err(errno) = file.set_mode(mode, owner).await
+        let (mode, acl) = match (given, older) {
+            (None, Some(older)) => {
+                let path = Path::new(&self.options.segments_root).join(want.path.as_str());
+                // The bits of the group may be the mask of an ACL that cannot be read.
+                Acl::at(&path).map_or((older.mode & 0o707, None), |acl| (older.mode & 0o777, acl))
+            }
+            (None, None) => {
+                (inherited.mode_of_new(modes.of_file(want.id), modes.umask), inherited.acl.clone())
+            }
+            (Some(mode), _) => (mode, inherited.acl.clone()),
+        };
+        // An earlier pull may have staged the content for another folder.
+        if staging.is_resumed.get() || acl != inherited.acl || (owner, group) != (staged.0, staged.1) {
+            return Ok(AccessRules { owner, group, mode, acl }.give_to(&staging.file.duplicate()?)?);
+        }
+        if mode != given.unwrap_or(staged.2)
+            && let Err(errno) = staging.file.set_mode(mode, None).await
         {
             tracing::debug!(name, %errno, "the file system takes no mode");
         }
+        Ok(())
     }
 
-    /// Opens a folder of one component, and makes it if it is absent.
-    pub(super) async fn make_one(&self, above: &Dir, name: &str) -> Result<Dir, Errno> {
-        let Some(umask) = self.umask.get() else { return above.make_dir(name).await };
-        match above.open_dir(name).await {
-            Err(Errno::NOT_FOUND) => {}
-            opened => return opened,
-        }
-        let made = above.make_dir(name).await?;
-        if let Err(errno) = made.set_mode(0o777 & !umask).await {
-            tracing::debug!(name, %errno, "the file system takes no mode");
-        }
-        Ok(made)
+    /// Opens the folder with this path, which is in `above`, and makes it if it is absent.
+    pub(super) async fn make_one(&self, above: &Dir, path: &str) -> Result<Dir, Errno> {
+        let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
+        let Some(modes) = self.modes.get() else { return above.make_dir(name).await };
+        let original = modes.originals.borrow().as_ref().and_then(|(_, of_folder)| of_folder(path));
+        above.make_dir_with_mode(name, original.unwrap_or(0o777) | 0o700).await
     }
+}
+
+/// Returns a folder and those above it, up to the root.
+fn upwards(folder: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(folder), |at| (!at.is_empty()).then(|| above(at)))
 }

@@ -12,8 +12,8 @@ use std::rc::{Rc, Weak};
 
 use crate::digest::Kernel;
 use crate::ids::{Digest, SegmentId, ShardId};
-use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN};
-use crate::uring::{Dir, Errno, File, FirstName, Notify, OpenOptions, Reserve, WriteScheduler};
+use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN, STORE_OPERATIONS_MAX};
+use crate::uring::{Core, Dir, Errno, File, FirstName, Notify, OpenOptions, Reserve, WriteScheduler};
 
 use super::attributes::AttributeSource;
 use super::disk::folder_sync::FolderSync;
@@ -30,6 +30,7 @@ use super::inventory::record::{Ownership, Record};
 use super::inventory::table::RecordState;
 use super::inventory::unsynced::Pins;
 use super::locks::Locks;
+use super::modes::Modes;
 use super::path::{PRIVATE_FOLDER, RelativePath};
 use super::pins::listing::PinListing;
 use super::pins::unregistered::Drafts;
@@ -164,8 +165,8 @@ pub(super) struct Inner {
     /// Reserve of the file system, if the store keeps it.
     pub(super) reserve: OnceCell<Rc<Reserve>>,
     pub(super) rename_flags_refused: Cell<bool>,
-    /// File mode creation mask of the files and folders that get a final name. `None` if only the process may use them.
-    pub(super) umask: Cell<Option<u32>>,
+    /// Permissions of the files and folders that get a final name. Unset if only the process may use them.
+    pub(super) modes: OnceCell<Modes>,
     /// Wanted segments whose paths had a file, from which they take their permissions.
     pub(super) occupied: RefCell<BTreeSet<SegmentId>>,
     pub(super) attributes: AttributeSource,
@@ -469,14 +470,14 @@ impl Inner {
     }
 
     async fn make_all(&self, folder: &str) -> Result<Dir, Errno> {
-        if let Some((parent, name)) = folder.rsplit_once('/')
+        if let Some((parent, _)) = folder.rsplit_once('/')
             && let Ok(parent) = self.segments().open_dir(parent).await
         {
-            return self.make_one(&parent, name).await;
+            return self.make_one(&parent, folder).await;
         }
         let mut at = self.segments();
-        for component in folder.split('/') {
-            at = self.make_one(&at, component).await?;
+        for end in folder.match_indices('/').map(|(end, _)| end).chain([folder.len()]) {
+            at = self.make_one(&at, &folder[..end]).await?;
         }
         Ok(at)
     }
@@ -545,8 +546,13 @@ impl Inner {
     }
 }
 
+/// Returns the number of folders that one request keeps open. It is lower than usual below 1,024 descriptors.
+pub(super) fn open_folders_max() -> usize {
+    (Core::current().descriptors_max() / 16).clamp(1, STORE_OPERATIONS_MAX)
+}
+
 /// Returns the folder that contains a folder; empty for the root.
-fn above(folder: &str) -> &str {
+pub(super) fn above(folder: &str) -> &str {
     folder.rsplit_once('/').map_or("", |(above, _)| above)
 }
 

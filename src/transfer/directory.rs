@@ -153,6 +153,8 @@ impl Directory {
         };
         let (mut file, stat) = match open(false).await {
             Ok(opened) => opened,
+            // A pull would leave the file out as one that changes.
+            Err(Errno::TOO_MANY_FILES) => return Err(Refusal::Busy),
             Err(errno) => {
                 self.note_stale();
                 return Err(refuse(errno));
@@ -178,6 +180,7 @@ impl Directory {
                         );
                     }
                 }
+                Err(Errno::TOO_MANY_FILES) => direct = false,
                 Err(errno) => return Err(refuse(errno)),
             }
         }

@@ -102,6 +102,11 @@ impl Driver {
         permits
     }
 
+    /// Fetches at most `most` segments at a time.
+    pub fn narrow(&self, most: usize) {
+        self.plan.borrow_mut().narrow(most);
+    }
+
     /// Asks the embedder's resolver first for the sources of a segment from now on.
     pub fn resolve_by(&self, resolver: Resolver) {
         self.sources.borrow_mut().resolve_by(resolver);

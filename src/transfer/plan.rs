@@ -120,6 +120,8 @@ pub struct Plan {
     behind: usize,
     /// Fetches that may be in flight beyond `FETCHES_MAX`.
     more: usize,
+    /// Number of fetches for which the process has descriptors, if it is known.
+    most: Option<usize>,
     paused_until: Option<Nanos>,
     overflowed: bool,
     /// Number of segments that were stranded since the last `take_stranded`.
@@ -139,6 +141,11 @@ impl Plan {
     /// Allows `more` fetches at a time than `FETCHES_MAX`, of at most one leaf each: their content waits in memory.
     pub fn widen(&mut self, more: usize) {
         self.more = more;
+    }
+
+    /// Allows at most `most` fetches at a time.
+    pub fn narrow(&mut self, most: usize) {
+        self.most = Some(most);
     }
 
     /// Looks up each segment on this node first from now on.
@@ -224,6 +231,7 @@ impl Plan {
     /// Returns the next fetch to begin, or `None` if none can begin now.
     pub fn next(&mut self, sources: &mut Sources, now: Nanos) -> Option<Start> {
         if self.in_flight.len() >= fetches_max().saturating_add(self.more)
+            || self.most.is_some_and(|most| self.in_flight.len() >= most)
             || self.paused_until.is_some_and(|until| until > now)
         {
             return None;

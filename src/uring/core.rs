@@ -55,6 +55,7 @@ struct Inner {
     slab: Slab,
     flushes: Rc<Flushes>,
     spare_descriptors: Semaphore,
+    descriptors_max: usize,
     completions: RefCell<Vec<Completion>>,
     turns_cut: Cell<u64>,
     answers_left: Cell<usize>,
@@ -94,6 +95,7 @@ impl Core {
             timers: Timers::default(),
             operations: Operations::default(),
             spare_descriptors: Semaphore::new(ring.spare_descriptors()),
+            descriptors_max: ring.descriptors_max(),
             ring: RefCell::new(ring),
             slab,
             flushes,
@@ -381,6 +383,11 @@ impl Core {
     /// Returns the permits for files that stay open only to save work.
     pub(crate) fn spare_descriptors(&self) -> &Semaphore {
         &self.0.spare_descriptors
+    }
+
+    /// Returns the number of files that the process may have open.
+    pub(crate) fn descriptors_max(&self) -> usize {
+        self.0.descriptors_max
     }
 
     /// Performs an operation within the call, if the ring can and the task has not run for too long.

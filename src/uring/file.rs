@@ -133,6 +133,11 @@ impl File {
         format!("{DESCRIPTORS}{}", self.0.raw())
     }
 
+    /// Returns another descriptor of the file, for blocking calls. A simulated file has none.
+    pub(crate) fn duplicate(&self) -> Result<std::fs::File, Errno> {
+        Ok(super::kernel::duplicate(self.0.raw())?)
+    }
+
     /// Returns the range if all of it is in the page cache, so that it can be sent from there.
     pub async fn cached(&self, offset: u64, bytes: usize) -> Option<Extent> {
         let resident = self.resident(offset, bytes as u64).await.ok()?;
@@ -469,7 +474,12 @@ impl Dir {
     /// # Errors
     /// The kernel's error.
     pub async fn make_dir(&self, name: &str) -> Result<Self, Errno> {
-        match done(Op::MakeDir { dir: Rc::clone(&self.0), name: component(name)? }).await {
+        self.make_dir_with_mode(name, 0o700).await
+    }
+
+    /// Creates a directory as `make_dir` does, with these permission bits less the umask.
+    pub(crate) async fn make_dir_with_mode(&self, name: &str, mode: u32) -> Result<Self, Errno> {
+        match done(Op::MakeDir { dir: Rc::clone(&self.0), name: component(name)?, mode }).await {
             Ok(()) | Err(Errno::EXISTS) => self.open_dir(name).await,
             Err(errno) => Err(errno),
         }

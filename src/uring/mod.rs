@@ -67,11 +67,11 @@ pub use host::{HostError, Pinned, block_on, pinned, run};
 pub use join::join_in_groups;
 #[cfg(feature = "backup")]
 pub(crate) use kernel::syncfs_reports_errors;
+pub(crate) use kernel::{AccessRules, Acl, Inheritance, flush_mappings, has_journal, is_on_plain_disk};
 pub use kernel::{
     FirstName, Foreground, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
-    ignore_terminal_stops, open_ring, project_of, raise_open_files, sync_together,
+    ignore_terminal_stops, open_ring, project_of, raise_open_files, sync_together, take_over_access,
 };
-pub(crate) use kernel::{flush_mappings, has_journal, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;
 pub use op::{

@@ -99,8 +99,8 @@ pub enum Op {
     Unlink { dir: Rc<Handle>, name: CName },
     /// Removes an empty directory. -> `Done`
     RemoveDir { dir: Rc<Handle>, name: CName },
-    /// Creates a directory, mode 0700. -> `Done`
-    MakeDir { dir: Rc<Handle>, name: CName },
+    /// Creates a directory with these permission bits less the umask. -> `Done`
+    MakeDir { dir: Rc<Handle>, name: CName, mode: u32 },
     /// Lists the names in a directory, sorted, without `.` and `..`. May block, and so runs on a helper thread.
     /// The names that `filter` takes are left out. -> `Names`
     List { dir: Rc<Handle>, filter: Option<Arc<dyn NameFilter>> },

@@ -32,6 +32,11 @@ pub trait Ring {
         0
     }
 
+    /// Returns the number of files that the process may have open.
+    fn descriptors_max(&self) -> usize {
+        usize::MAX
+    }
+
     /// Requests the cancellation of an operation. The operation still completes, with its result or `Errno::CANCELED`.
     fn cancel(&mut self, token: u64);
 

@@ -43,6 +43,20 @@ impl Disk {
         Some(Self { at: at.to_owned(), _image: Some(image) })
     }
 
+    /// Mounts an empty XFS, whose folders can have projects, at `at`. Returns `None` as `mount` does.
+    pub fn with_projects(at: &Path) -> Option<Self> {
+        fs::create_dir_all(at).expect("made");
+        let image = tempfile::NamedTempFile::new().expect("made");
+        image.as_file().set_len(300 << 20).expect("sparse");
+        let image = image.into_temp_path();
+        let made = succeeds(Command::new("mkfs.xfs").args(["-q", "-f"]).arg(&image));
+        if !made || !succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at)) {
+            support::skip("mkfs.xfs and mount -o loop, for a disk with projects");
+            return None;
+        }
+        Some(Self { at: at.to_owned(), _image: Some(image) })
+    }
+
     /// Mounts an empty disk in memory at `at`, with `kib` KiB and at most `names` files. Returns `None` as `mount`
     /// does.
     pub fn in_memory(at: &Path, kib: u64, names: u64) -> Option<Self> {

@@ -1,13 +1,13 @@
 //! `ringway fetch`: writes the content of one segment, or its end from an offset, to a file or to standard output.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use ringway::engine::SegmentChunks;
 use ringway::ids::Digest;
 
+use super::target::Target;
 use crate::cli::client::args::{OfShard, WriteArgs};
 use crate::cli::client::endpoint::{Endpoint, again, write_client};
 use crate::cli::process::exit::{Exit, Failure};
@@ -29,8 +29,8 @@ pub(crate) struct Fetch {
     /// Number of bytes to leave out at the beginning. Also with a unit, as in 10MiB.
     #[arg(long, value_name = "BYTES", default_value_t = 0, value_parser = Unit::Bytes.flag(0..=u64::MAX))]
     from: u64,
-    /// File to write. With `--from`, the rest is appended to it. Without this option, the content goes to standard
-    /// output.
+    /// File to create or replace, in one step when the content is complete. With `--from`, the rest is appended to it.
+    /// Without this option, the content goes to standard output.
     #[arg(long)]
     to: Option<PathBuf>,
 }
@@ -39,37 +39,10 @@ pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
     match &args.to {
         None => fetch(args, &mut io::stdout().lock()),
         Some(path) => {
-            let mut target = Target { path, appends: args.from > 0, file: None };
+            let mut target = Target::new(path, args.from > 0);
             fetch(args, &mut target)?;
-            target.file().and_then(|file| file.sync_all()).map_err(Failure::failed)
+            target.finish().map_err(Failure::failed)
         }
-    }
-}
-
-/// File for the content. It is opened at the first verified byte, so a fetch that gets none leaves it as it was.
-struct Target<'a> {
-    path: &'a Path,
-    /// Whether the content is the rest of an interrupted fetch.
-    appends: bool,
-    file: Option<File>,
-}
-
-impl Target<'_> {
-    fn file(&mut self) -> io::Result<&mut File> {
-        let mut options = OpenOptions::new();
-        options.create(true).write(true).append(self.appends).truncate(!self.appends);
-        let file = self.file.take().map_or_else(|| options.open(self.path), Ok)?;
-        Ok(self.file.insert(file))
-    }
-}
-
-impl Write for Target<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file()?.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

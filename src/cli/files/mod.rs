@@ -9,4 +9,5 @@ mod kept_cut;
 pub(super) mod repair;
 pub(super) mod segments;
 pub(super) mod sync;
+mod target;
 pub(super) mod trash;

@@ -4,7 +4,7 @@
 //! that share extents (XFS, btrfs), the copy shares them. Elsewhere a large file is hashed as it is written.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -14,6 +14,7 @@ use indicatif::ProgressBar;
 use ringway::internal::{ImportWriter, sync_together};
 use serde::{Deserialize, Serialize};
 
+use super::compared::{Compared, Original};
 use super::import::{From, Item};
 use super::plan::Plan;
 use super::root::{sync_dir, write_durably};
@@ -91,32 +92,37 @@ pub(super) fn place(
     bar: &ProgressBar,
     stop: &AtomicBool,
 ) -> Result<(), Failure> {
-    let mut wanted = Vec::new();
+    let (mut wanted, compared) = (Vec::new(), Compared::load(plan));
+    let mut originals = Vec::with_capacity(items.len());
     for item in items {
-        let to = plan.segments(item.shard).join(&item.path);
-        if !stands(item, &to).map_err(|error| Failure::from(error).at(to.display()))? {
+        let (to, original) = (plan.segments(item.shard).join(&item.path), Original::of(item));
+        let is_known = |copy: &Metadata| original.is_some_and(|original| compared.has(original, copy));
+        if !stands(item, &to, is_known).map_err(|error| Failure::from(error).at(to.display()))? {
             wanted.push((item, to));
         }
+        originals.push(original);
         check(stop)?;
     }
-    if wanted.is_empty() {
-        return Ok(());
+    if !wanted.is_empty() {
+        pending.add(wanted.iter().map(|(item, _)| Placed::of(item)))?;
+        bar.set_message("copying");
+        bar.set_length(wanted.iter().map(|(item, _)| item.bytes).sum());
+        copy_all(&wanted, &plan.nodes[0].dir.join("import"), bar, stop)?;
+        sync_folders(plan, &wanted)?;
     }
-    pending.add(wanted.iter().map(|(item, _)| Placed::of(item)))?;
-    bar.set_message("copying");
-    bar.set_length(wanted.iter().map(|(item, _)| item.bytes).sum());
-    let staging = plan.nodes[0].dir.join("import");
-    copy_all(&wanted, &staging, bar, stop)?;
-    sync_folders(plan, &wanted)
+    compared.save(items.iter().zip(originals).filter_map(|(item, original)| {
+        Some((original?, fs::symlink_metadata(plan.segments(item.shard).join(&item.path)).ok()?))
+    }));
+    Ok(())
 }
 
 fn check(stop: &AtomicBool) -> Result<(), Failure> {
     if stop.load(Ordering::Relaxed) { Err(Failure::new(Exit::Interrupted, "interrupted")) } else { Ok(()) }
 }
 
-/// Whether node 1 has the file already. Equal size and modification time are enough, because a copy keeps both. If only
-/// the times differ, the contents of an imported file are compared.
-fn stands(item: &Item, to: &Path) -> io::Result<bool> {
+/// Whether node 1 has the file already. The contents of an imported file and its copy are compared, unless `is_known`
+/// says that an earlier import has found them equal.
+fn stands(item: &Item, to: &Path, is_known: impl Fn(&Metadata) -> bool) -> io::Result<bool> {
     let facts = match fs::symlink_metadata(to) {
         Ok(facts) => facts,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -126,8 +132,8 @@ fn stands(item: &Item, to: &Path) -> io::Result<bool> {
         return Ok(false);
     }
     match &item.from {
-        _ if facts.modified()? == item.modified => Ok(true),
-        From::Sample(_) => Ok(false),
+        From::Sample(_) => Ok(facts.modified()? == item.modified),
+        From::File(..) if is_known(&facts) => Ok(true),
         From::File(dir, found) => match found.open(dir)? {
             Some(file) => same_content(file, File::open(to)?),
             None => Ok(false),

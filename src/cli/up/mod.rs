@@ -3,6 +3,7 @@
 //! - `plan` creates or reads the cluster's files, and `root` locks their directory.
 //! - `children` starts and stops the processes.
 //! - `import` and `sample` select the files, `copy` copies them into node 1, and `register` registers them.
+//! - `compared` remembers the files that a repeated import need not read.
 //! - `live` gives node 1 the directory of a running engine instead.
 //! - `watch` reads the status of all nodes, and `run` calls the steps in order.
 //!
@@ -10,6 +11,7 @@
 
 mod args;
 mod children;
+mod compared;
 mod copy;
 mod import;
 mod live;

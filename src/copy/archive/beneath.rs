@@ -6,13 +6,14 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use rustix::fs::{self, AtFlags, Mode, OFlags, ResolveFlags, Timespec, Timestamps};
+use rustix::io::Errno;
 
 use super::entry::{Entry, MODE_BITS, ROOT, SECOND, attributes_of};
 use crate::segment::PRIVATE_FOLDER;
 use crate::uring::beside;
 
-/// Name in the private folder of a link that is about to get its final name.
-const NEW_LINK: &str = "link.new";
+/// Name of a link that is about to replace another one.
+const NEW_LINK: &str = ".ringway-link.new";
 
 /// Open folder to which all paths are relative.
 pub(super) struct Beneath(File);
@@ -29,11 +30,22 @@ impl Beneath {
 
     /// Creates a link, or replaces one atomically.
     pub(super) fn put_link(&self, path: &str, target: &str) -> io::Result<()> {
-        let (private, (folder, name)) = (self.folder(PRIVATE_FOLDER)?, self.parent(path)?);
-        // An interrupted pull may have left the name. If it stays, the next call fails.
-        let _is_absent = fs::unlinkat(&private, NEW_LINK, AtFlags::empty());
-        fs::symlinkat(target, &private, NEW_LINK)?;
-        Ok(fs::renameat(private, NEW_LINK, folder, name)?)
+        let (folder, name) = self.parent(path)?;
+        match fs::symlinkat(target, &folder, name) {
+            Err(Errno::EXIST) => {}
+            made => return Ok(made?),
+        }
+        let replace_from = |first: &File| {
+            // An interrupted pull may have left the name. If it stays, the next call fails.
+            let _is_absent = fs::unlinkat(first, NEW_LINK, AtFlags::empty());
+            fs::symlinkat(target, first, NEW_LINK)?;
+            fs::renameat(first, NEW_LINK, &folder, name)
+        };
+        match replace_from(&self.folder(PRIVATE_FOLDER)?) {
+            // The folder has a project quota of its own.
+            Err(Errno::XDEV) => Ok(replace_from(&folder)?),
+            replaced => Ok(replaced?),
+        }
     }
 
     /// Removes a link or an empty folder.
@@ -42,7 +54,7 @@ impl Beneath {
         Ok(fs::unlinkat(folder, name, if entry.is_folder() { AtFlags::REMOVEDIR } else { AtFlags::empty() })?)
     }
 
-    /// Sets the permissions of a folder, if they differ. The folder keeps its setgid and sticky bits.
+    /// Sets the permissions of a folder, if they differ. The folder keeps its setgid bit.
     pub(super) fn set_folder_mode(&self, path: &str, mode: u32) -> io::Result<()> {
         let folder = self.folder(path)?;
         match folder.metadata()?.mode() {

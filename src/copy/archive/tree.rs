@@ -49,11 +49,12 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// Compares a place with the wanted entries and its complete files. The call changes nothing.
+    /// Compares a place with the wanted entries and its complete files. The call changes nothing. Folders keep the
+    /// bits of their modes that the source does not tell, `untold`.
     pub(crate) async fn compare(
         (root, store): (PathBuf, &Rc<Store>),
         record: Record,
-        wanted: Entries,
+        (mut wanted, untold): (Entries, u32),
         have: &Files,
     ) -> Result<Self, PullError> {
         let bad = |error| PullError::Dest { why: format!("{}: {error}", root.display()) };
@@ -66,9 +67,12 @@ impl Tree {
             );
             yield_now().await;
         }
-        for (path, entry) in &wanted {
+        for (path, entry) in &mut wanted {
             match disk.entry(path).filter(|found| found.target == entry.target) {
-                Some(found) => stale.extend((found != *entry).then(|| path.clone())),
+                Some(found) => {
+                    entry.attributes.mode |= found.attributes.mode & untold;
+                    stale.extend((found != *entry).then(|| path.clone()));
+                }
                 None => missing.extend([path.clone()]),
             }
             yield_now().await;

@@ -19,6 +19,18 @@ impl Registering {
     /// Returns the rules for the cuts of a shard, or `None` if the section registers single files.
     pub(super) fn cuts(&self, shard: u32, path: &Path) -> Result<Option<Section>, FileError> {
         let wrong = |why: String| FileError::Section { path: path.to_owned(), shard, why };
+        if self.exclude.iter().any(String::is_empty) {
+            return Err(wrong(
+                "an empty pattern in `exclude` would exclude every file; remove it".to_owned(),
+            ));
+        }
+        // These sections have replicated their files, so their nodes keep starting.
+        if [&self.include, &self.markers, &self.appended].into_iter().flatten().any(String::is_empty) {
+            tracing::warn!(
+                "{}",
+                wrong("an empty pattern matches every file; remove it, or write `*`".to_owned())
+            );
+        }
         let preset = self.engine.as_deref().map(|engine| {
             presets::patterns(engine).ok_or_else(|| {
                 let known = presets::names().join(", ");

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use crate::limits::STORE_OPERATIONS_MAX;
 use crate::uring::{Dir, Errno, FileKind, Stat};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::path::RelativePath;
-use crate::segment::store::{Inner, Store};
+use crate::segment::store::{Inner, Store, open_folders_max};
 
 /// Folder in which a record's file is looked up.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -78,7 +77,7 @@ impl Inner {
                 };
                 found.map(|found| members.into_iter().zip(found))
             })
-            .buffer_unordered(STORE_OPERATIONS_MAX);
+            .buffer_unordered(open_folders_max());
         while let Some(of_place) = looks.try_next().await? {
             of_place.for_each(|(at, identity)| found[at] = identity);
         }
@@ -149,7 +148,7 @@ pub(in crate::segment) struct Folders(RefCell<BTreeMap<String, Dir>>);
 impl Folders {
     fn note(&self, name: &str, folder: Dir) -> Dir {
         let mut open = self.0.borrow_mut();
-        if open.len() >= STORE_OPERATIONS_MAX {
+        if open.len() >= open_folders_max() {
             open.clear();
         }
         open.insert(name.to_owned(), folder.clone());

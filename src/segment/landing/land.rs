@@ -26,7 +26,7 @@ use crate::segment::private_names::SegmentVersion;
 use crate::segment::staging::handle::Landing;
 use crate::segment::staging::staging_file::Staging;
 use crate::segment::step::Step;
-use crate::segment::store::{Inner, Store};
+use crate::segment::store::{Inner, Store, open_folders_max};
 
 /// Segment that has landed: it is verified and durable under its final name.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,8 +71,8 @@ struct Flight {
     owner: Ownership,
     attributes: Option<Attributes>,
     folder: Option<Dir>,
-    /// Permission bits of the staged file.
-    mode: u32,
+    /// Owner, group and permission bits of the staged file.
+    access: (u32, u32, u32),
     /// Identity of the file, which is known from the truncation on.
     identity: Option<Identity>,
     replaced: Option<SegmentVersion>,
@@ -220,7 +220,7 @@ impl Inner {
         let chains = Vec::from_iter(folders.iter().map(|folder| Vec::from_iter(self.unsynced_above(folder))));
         let due = stream::iter(BTreeSet::from_iter(chains.iter().flatten().copied()));
         let syncs = due.map(async |folder| (folder, self.sync_one(folder).await));
-        let synced: BTreeMap<_, _> = syncs.buffer_unordered(STORE_OPERATIONS_MAX).collect().await;
+        let synced: BTreeMap<_, _> = syncs.buffer_unordered(open_folders_max()).collect().await;
         for ((folder, chain), group) in folders.iter().zip(&chains).zip(groups) {
             let done = chain.iter().try_for_each(|above| synced[above].clone());
             fail_all(group.into_iter(), done.inspect(|()| self.note_durable(folder)));
@@ -252,9 +252,8 @@ impl Inner {
                         Box::pin(self.pin_awaited(old, folder)).await?;
                     }
                 }
-                if flight.attributes.is_none() {
-                    self.set_mode((&flight.staging.file, flight.mode), folder, want).await;
-                }
+                let set = self.set_access(&flight.staging, flight.access, folder).await;
+                set.map_err(failed(Doing::SetAttributes, &want.path))?;
                 if !flight.staging.is_unnamed || !flight.staging.link_unnamed(folder).await? {
                     let ours = flight.record().identity;
                     self.give_name((want.version(), &ours), folder, &want.path).await?;
@@ -390,7 +389,7 @@ impl Flight {
             staging: landing.0,
             owner,
             folder: None,
-            mode: 0,
+            access: (0, 0, 0),
             identity: None,
             replaced: None,
             engine: EngineFile::None,
@@ -416,7 +415,7 @@ impl Flight {
     async fn truncate(&mut self) -> Result<(), LandError> {
         let Staging { want, file, .. } = &*self.staging;
         let stat = file.stat().await.map_err(failed(Doing::Stat, &want.path))?;
-        self.mode = stat.mode;
+        self.access = (stat.owner, stat.group, stat.mode);
         let mut found = Identity::from(stat);
         if found.bytes != want.len && !self.staging.is_exact.get() {
             file.truncate(want.len).await.map_err(failed(Doing::Truncate, &want.path))?;

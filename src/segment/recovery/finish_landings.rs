@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::stream::{self, StreamExt};
 
 use crate::ids::SegmentId;
-use crate::limits::{SEGMENT_BYTES_DIRECT_MIN, STORE_OPERATIONS_MAX};
+use crate::limits::SEGMENT_BYTES_DIRECT_MIN;
 use crate::uring::{Core, Priority};
 
 use crate::segment::disk_error::DiskError;
@@ -18,7 +18,7 @@ use crate::segment::inventory::record::{Change, Record};
 use crate::segment::path::RelativePath;
 use crate::segment::quarantine::{Gone, Why};
 use crate::segment::recovery::verify_found::Hashed;
-use crate::segment::store::{Inner, Store, Want};
+use crate::segment::store::{Inner, Store, Want, open_folders_max};
 
 impl Store {
     /// Returns the segments whose landing has failed after its intent was recorded. Such a file may have its final name
@@ -79,7 +79,7 @@ impl Inner {
         }
         let folders = Folders::default();
         let looks = stream::iter(intents.clone()).map(|intent| self.landed_by(intent, &folders));
-        let found: Vec<_> = looks.buffered(STORE_OPERATIONS_MAX).collect().await;
+        let found: Vec<_> = looks.buffered(open_folders_max()).collect().await;
         let mut landed: Vec<Record> = Vec::new();
         for record in found {
             landed.extend(record?);

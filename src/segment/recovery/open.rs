@@ -143,7 +143,7 @@ impl LockedStore {
             links_refused: Cell::new(false),
             pins_full_at: Cell::new(None),
             rename_flags_refused: Cell::new(false),
-            umask: Cell::new(None),
+            modes: OnceCell::new(),
             attributes: AttributeSource::default(),
             reserve: OnceCell::new(),
             trash,

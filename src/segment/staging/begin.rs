@@ -214,7 +214,12 @@ impl Inner {
             true => self.refuse_for_space(len),
             false => failed(Doing::Create, &want.path)(errno).into(),
         };
-        let mode = self.staged_mode(want.id);
+        if !self.inherits_in_staging(want) {
+            Box::pin(self.create_inheriting(want)).await.map_err(refused)?;
+            return Ok(Box::pin(self.open_staged(want)).await?);
+        }
+        // Other cores open the file again to write to it.
+        let mode = self.staged_mode(want.id) | 0o600;
         if self.goes_direct(len) {
             match folder.create_with_mode(&name, true, room, mode).await {
                 Err(Errno::INVALID) => self.note_direct_refused(),

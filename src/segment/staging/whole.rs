@@ -82,7 +82,7 @@ impl Store {
 }
 
 impl Inner {
-    /// Returns whether a segment is small, has the right content, and replaces nothing.
+    /// Returns whether a segment is small, has the right content, replaces nothing, and can be created in `staging/`.
     fn is_small_and_new(&self, WholeSegment { want, chunks, digest, content }: &WholeSegment) -> bool {
         want.len < SEGMENT_BYTES_DIRECT_MIN
             && (chunks.root(), chunks.len(), chunks.digest(0)) == (want.root, want.len, Some(*digest))
@@ -90,6 +90,7 @@ impl Inner {
             && self.inventory.table().at_path(&want.path).is_none()
             && self.staged.borrow().range(SegmentVersion::all_of(want.id)).next().is_none()
             && !self.occupied.borrow().contains(&want.id)
+            && self.inherits_in_staging(want)
     }
 }
 

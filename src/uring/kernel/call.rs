@@ -44,7 +44,7 @@ pub(super) enum Call {
         taken: Taken,
     },
     Unlink(i32, CName, AtFlags),
-    MakeDir(i32, CName),
+    MakeDir(i32, CName, u32),
 }
 
 /// Part of a buffer. The ring keeps the buffer with its operation until the call has completed.
@@ -99,7 +99,7 @@ impl Call {
             }
             Op::Unlink { dir, name } => Self::Unlink(dir.raw(), name.clone(), AtFlags::empty()),
             Op::RemoveDir { dir, name } => Self::Unlink(dir.raw(), name.clone(), AtFlags::REMOVEDIR),
-            Op::MakeDir { dir, name } => Self::MakeDir(dir.raw(), name.clone()),
+            Op::MakeDir { dir, name, mode } => Self::MakeDir(dir.raw(), name.clone(), *mode),
             Op::Accept { .. }
             | Op::Connect { .. }
             | Op::Receive { .. }
@@ -183,7 +183,9 @@ impl Work for Call {
                 done(fs::renameat_with(borrowed(from.0), &*from.1, borrowed(to.0), &*to.1, flags))
             }
             Self::Unlink(dir, name, flags) => done(fs::unlinkat(borrowed(dir), &*name, flags)),
-            Self::MakeDir(dir, name) => done(fs::mkdirat(borrowed(dir), &*name, Mode::RWXU)),
+            Self::MakeDir(dir, name, mode) => {
+                done(fs::mkdirat(borrowed(dir), &*name, Mode::from_raw_mode(mode)))
+            }
         }
     }
 }

@@ -1,10 +1,13 @@
 //! Descriptors that a ring closes when it is dropped, and the process's limit of them.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::io;
 
 use crate::uring::errno::Errno;
 use crate::uring::op::{Op, Outcome};
 
+use super::call::borrowed;
 use super::sys;
 
 /// Limit of open files that processes have by default. Nothing is spared from it.
@@ -25,6 +28,16 @@ pub fn raise_open_files() {
         // SAFETY: the argument lives through the call.
         unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: most, rlim_max: most }) };
     }
+}
+
+/// Returns the process's limit of open files.
+pub(super) fn most() -> usize {
+    usize::try_from(limits().rlim_cur).unwrap_or(usize::MAX)
+}
+
+/// Returns another descriptor of an open file.
+pub(in crate::uring) fn duplicate(raw: i32) -> io::Result<File> {
+    borrowed(raw).try_clone_to_owned().map(File::from)
 }
 
 /// Returns one core's part of a quarter of the descriptors that the process has above the usual limit.

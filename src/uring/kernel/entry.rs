@@ -335,7 +335,9 @@ fn names(op: &Op, kept: &mut Kept) -> squeue::Entry {
         (Op::RemoveDir { dir, name }, _) => {
             opcode::UnlinkAt::new(Fd(dir.raw()), path(name)).flags(libc::AT_REMOVEDIR).build()
         }
-        (Op::MakeDir { dir, name }, _) => opcode::MkDirAt::new(Fd(dir.raw()), path(name)).mode(0o700).build(),
+        (Op::MakeDir { dir, name, mode }, _) => {
+            opcode::MkDirAt::new(Fd(dir.raw()), path(name)).mode(*mode).build()
+        }
         (other, _) => unreachable!("{other:?} is not about names, or came without its memory"),
     }
 }

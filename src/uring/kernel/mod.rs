@@ -11,6 +11,7 @@
 //! the kernel no longer uses any of it. The probe reports missing capabilities. If no ring is possible, the error says
 //! why. See kernel-notes/ring-setup.md and kernel-notes/cancellation.md.
 
+mod access;
 mod address;
 mod allocator;
 mod at_once;
@@ -38,7 +39,10 @@ mod waits;
 mod wake;
 mod whole_file;
 
+pub use access::take_over_access;
+pub(crate) use access::{AccessRules, Acl, Inheritance};
 pub(super) use allocator::trim_heaps;
+pub(super) use descriptors::duplicate;
 pub use descriptors::raise_open_files;
 pub use error::RingError;
 pub(crate) use mapped::{flush_mappings, is_on_plain_disk};

@@ -286,6 +286,10 @@ impl Ring for KernelRing {
         super::descriptors::spare()
     }
 
+    fn descriptors_max(&self) -> usize {
+        super::descriptors::most()
+    }
+
     fn shares_flushes_from(&self) -> Option<usize> {
         Some(super::sync_all::FILES_MIN)
     }

@@ -133,6 +133,10 @@ impl Ring for ThreadRing {
         super::descriptors::spare()
     }
 
+    fn descriptors_max(&self) -> usize {
+        super::descriptors::most()
+    }
+
     fn shares_flushes_from(&self) -> Option<usize> {
         Some(super::sync_all::FILES_MIN)
     }

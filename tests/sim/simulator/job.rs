@@ -196,7 +196,7 @@ fn names(op: Op) -> Parts {
         Op::RemoveDir { dir, name } => {
             (OpKind::RemoveDir, Request::RemoveDir { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
         }
-        Op::MakeDir { dir, name } => {
+        Op::MakeDir { dir, name, mode: _ } => {
             (OpKind::MakeDir, Request::MakeDir { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
         }
         other => files(other),

@@ -33,6 +33,7 @@ mod problems;
 mod recovered_shards;
 mod recoveries;
 mod remedies;
+mod replaced_files;
 mod returns;
 mod runner;
 mod seven;

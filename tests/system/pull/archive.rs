@@ -14,7 +14,7 @@ use support::seeds::Seeds;
 use support::wait::until;
 
 use super::chance::Chance;
-use super::rig::Rig;
+use super::rig::{Rig, sh};
 use super::{LARGE, staged};
 
 /// Served directory and its copy.
@@ -83,13 +83,6 @@ impl Drop for Scene {
 
 const FIND: &str = "find . -name .ringway -prune -o";
 
-#[track_caller]
-fn sh(dir: &Path, script: &str) -> String {
-    let done = Command::new("sh").args(["-ec", script]).current_dir(dir).output().expect("a shell");
-    assert!(done.status.success(), "{script}: {}", errors(&done));
-    String::from_utf8_lossy(&done.stdout).trim().to_owned()
-}
-
 /// Returns each path of a tree with these fields of find(1).
 fn find(dir: &Path, fields: &str) -> BTreeSet<String> {
     sh(dir, &format!("{FIND} -printf '%P {fields}|'")).split('|').map(str::to_owned).collect()
@@ -137,6 +130,15 @@ fn a_plain_copy_has_files_only_and_becomes_an_archive_without_a_transfer() {
     assert_eq!(scene.pull("--archive")["bytes_fetched"], 2, "a pin is no copy");
     assert_eq!(scene.pull("--delete")["removed"], 0);
     assert_eq!(scene.paths(), "e g l");
+}
+
+/// Regression test: a folder in which everybody may write arrived without the bit that protects its files.
+#[test]
+fn the_sticky_bit_comes_and_goes_with_that_of_the_source() {
+    let scene = Scene::new("mkdir -m 1777 tmp; touch tmp/file");
+    scene.mirror("");
+    sh(&scene.rig.source, "chmod -t tmp; chmod +t . tmp/file");
+    scene.mirror("");
 }
 
 #[test]

@@ -4,7 +4,8 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use super::pulled;
-use support::binary::{content, errors, files, json, run, secret, serve, write};
+use super::rig::Rig;
+use support::binary::{content, errors, files, json, refused, run, secret, serve, write};
 
 #[test]
 fn a_pull_takes_what_is_included_leaves_the_rest_alone_and_says_before_what_it_would_do() {
@@ -63,4 +64,23 @@ fn slow_a_pull_keeps_to_its_limit() {
     let path = secret.to_str().expect("utf-8");
     let bad = run(&["pull", &at, "x", "--secret-file", path, "--limit", "fast"]);
     assert!(errors(&bad).contains("500K, 20M or 1G"), "{}", errors(&bad));
+}
+
+/// Regression test: `--exclude "$UNSET"` excluded every file, and the pull succeeded. So did a node's section.
+#[test]
+fn an_empty_pattern_is_refused() {
+    let rig = Rig::new();
+    let (_server, address) = rig.serve();
+    for flag in ["--include", "--exclude"] {
+        refused(&pulled(address, &rig.dest, &rig.secret, &[flag, "a", flag, ""]), 2, "it is empty");
+    }
+    let check = |section: &str| {
+        let node = "cluster = \"5d2fc2f1b0e44a3c9a5e6b7081c2d3e4\"\nnode = 1\nroot = \"root\"\nshards = 1\n\
+            listen = \"127.0.0.1:7400\"\nsecret_file = \"secret\"\n[members]\n1 = \"127.0.0.1:7400\"\n[register.0]\n";
+        write(rig.dir.path(), "node.toml", [node, section].concat().as_bytes());
+        run(&["config", "check", "--config", rig.dir.path().join("node.toml").to_str().expect("utf-8")])
+    };
+    refused(&check("exclude = [\"\"]"), 3, "an empty pattern");
+    let harmless = check("include = [\"\"]");
+    assert!(harmless.status.success() && errors(&harmless).contains("an empty pattern"), "{harmless:?}");
 }

@@ -1,5 +1,6 @@
 //! Tests of `ringway serve` and `ringway pull` from outside: a verified, resumable, durable copy of a directory.
 
+mod access;
 mod archive;
 mod chance;
 mod chosen;
@@ -7,11 +8,13 @@ mod cores;
 mod documented;
 mod fresh;
 mod kept;
+mod limits;
 mod mapped;
 mod ordinary;
 mod plain;
 mod returned_names;
 mod rig;
+mod switched;
 mod without_io_uring;
 
 use std::fs;

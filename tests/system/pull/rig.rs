@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 
-use support::binary::{Running, secret, serve};
+use support::binary::{Running, errors, pull, secret, serve};
 
 /// Paths in one temporary directory. The source is empty, and the destination does not exist yet.
 pub struct Rig {
@@ -30,4 +31,29 @@ impl Rig {
     pub fn serve(&self) -> (Running, SocketAddr) {
         serve(&self.source, &self.secret, &self.dir.path().join("cache"))
     }
+
+    /// Runs a pull at the end of a line of the shell, such as `umask 027; exec`.
+    pub fn pull_after(&self, line: &str, address: SocketAddr, more: &[&str]) -> Output {
+        let plain = pull(address, &self.dest, &self.secret, more);
+        let mut command = Command::new("sh");
+        command
+            .args(["-ec", &format!("{line} \"$0\" \"$@\"")])
+            .arg(plain.get_program())
+            .args(plain.get_args());
+        command.output().expect("a shell")
+    }
+}
+
+/// Runs a script in a directory, and returns its output.
+#[track_caller]
+pub fn sh(dir: &Path, script: &str) -> String {
+    let done = Command::new("sh").args(["-ec", script]).current_dir(dir).output().expect("a shell");
+    assert!(done.status.success(), "{script}: {}", errors(&done));
+    String::from_utf8_lossy(&done.stdout).trim().to_owned()
+}
+
+/// Checks that a command has succeeded.
+#[track_caller]
+pub fn succeeded(done: &Output) {
+    assert!(done.status.success(), "{}", errors(done));
 }
