@@ -28,7 +28,10 @@ impl fmt::Display for Role {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The peer belongs to another cluster.
-    #[error("the peer is of cluster {theirs}, this node of {ours}: correct the peer's address")]
+    #[error(
+        "the peer is of cluster {theirs}, this node of {ours}: unless one of them has yet to follow a recovery, \
+         correct the peer's address"
+    )]
     OtherCluster {
         /// Cluster of this node.
         ours: ClusterId,

@@ -165,6 +165,7 @@ fn create(
         cluster: cluster.cluster,
         founding: cluster.founding,
         incarnations: cluster.incarnations,
+        settings: cluster.settings,
         ..Document::default()
     };
     let slots: Vec<OnceLock<Held<'_>>> = shards.iter().map(|_| OnceLock::new()).collect();

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use time::{Date, Month, Time, UtcDateTime};
 
 use super::report::{BackupGap, GrowingFile};
+use super::settings::Settings;
 use super::unfold::Made;
 use crate::host::digests::open_regular;
 
@@ -37,6 +38,9 @@ pub(super) struct Document {
     /// Incarnations of the members' data roots. They tell foundings apart that have no id.
     #[serde(default)]
     pub(super) incarnations: Vec<String>,
+    /// Leases and pins. `None` if they are not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) settings: Option<Settings>,
     #[serde(default)]
     pub(super) missing: Vec<BackupGap>,
     #[serde(default)]

@@ -5,6 +5,7 @@
 //! - [`growing`] reads the growing files of such a version.
 //! - [`rules`] decides which backups go, and is pure. [`prune`] removes them.
 //! - [`restore`] fills a plain directory, or the shards of a [`target`]. There [`reopen`] lets files grow again.
+//! - [`settings`] are the cluster's leases and pins, which a backup records and a restore compares.
 //! - [`claims`] replaces file locks where a file system has none.
 //!
 //! All calls block, and use ordinary system calls: a directory of backups is often on a network file system.
@@ -22,6 +23,7 @@ mod restore;
 mod rules;
 #[cfg(test)]
 mod rules_tests;
+mod settings;
 mod source;
 mod target;
 mod unfold;

@@ -46,6 +46,10 @@ pub struct RestoreReport {
     pub files: usize,
     /// Size of these files.
     pub bytes: u64,
+    /// Number of these files that the cluster or the directory had already.
+    pub files_present: usize,
+    /// Leases and pins that the cluster has otherwise than the backup, each with the command that restores it.
+    pub differences: Vec<String>,
     /// Shards that only other nodes can restore.
     pub left: Vec<ShardLeft>,
     /// Shards and files of the backup that were not restored.
@@ -185,7 +189,7 @@ impl BackupNote {
 }
 
 /// Returns a text without control characters. Anybody may have edited a document, or named its file.
-fn plain(text: &str) -> String {
+pub(super) fn plain(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }
 

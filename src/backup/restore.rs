@@ -13,6 +13,7 @@ use super::directory::{Backups, Catalog, other_content};
 use super::document::{Backup, Document, Entry, ShardPart};
 use super::error::{BackupError, NodeError};
 use super::report::{BackupGap, BackupNote, GapKind, GrowingFile, RestoreReport, ShardLeft};
+use super::settings::Settings;
 use super::target::RestoreTarget;
 use super::writer::flush_path;
 use crate::backup::claims;
@@ -21,7 +22,7 @@ use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::host::digests::open_regular;
 use crate::host::new_file::create_anew;
 use crate::host::outline::Shape;
-use crate::host::placer::{FilePlacer, PlaceError, Staged};
+use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged};
 use crate::ids::{Digest, ShardId};
 use crate::manifest::RESERVED_COMPONENT;
 use crate::segment::{Attributes, is_cut_file};
@@ -110,6 +111,8 @@ fn with_folders(path: &str) -> impl Iterator<Item = &str> {
 struct Restore<'a> {
     backups: &'a Backups,
     report: RestoreReport,
+    /// Paths that the present shard had before this restore.
+    present: BTreeSet<String>,
     _lock: File,
     _claim: Option<Claim>,
 }
@@ -133,6 +136,12 @@ impl Backups {
         if let Some((shard, _)) = parts.iter().find(|(shard, _)| *shard >= target.node_config().shards) {
             let why = format!("the backup has shard {shard}, and the cluster does not");
             return Err(BackupError::unusable(&self.document_path(&restore.report.backup), why));
+        }
+        if let Some(saved) = &document.settings
+            && let Some(cluster) = target.cluster_report()?
+        {
+            let present = Settings::new(&cluster, &target.placed_shards()?);
+            restore.report.differences = saved.differences(&present, |shard| options.has_shard(shard));
         }
         parts.iter().try_for_each(|(shard, files)| restore.shard(target, ShardId(*shard), files))?;
         restore.end()
@@ -188,7 +197,7 @@ impl<'a> Restore<'a> {
             document.growing.iter().filter(|file| options.has(file.shard, &file.path)).cloned().collect();
         let stale = document.shards.iter().filter(|part| part.stale && options.has_shard(part.shard));
         report.stale = stale.map(|part| part.shard).collect();
-        Ok((Self { backups, report, _lock: lock, _claim: claim }, document))
+        Ok((Self { backups, report, present: BTreeSet::new(), _lock: lock, _claim: claim }, document))
     }
 
     fn end(self) -> Result<RestoreReport, BackupError> {
@@ -268,7 +277,9 @@ impl<'a> Restore<'a> {
         let digested =
             self.backups.digested(entry).map_err(|why| self.fail(shard, entry, GapKind::Damaged, why));
         let Ok(entry) = digested else { return Ok(None) };
-        if self.place((placer, dir), shard, path, &entry)? {
+        let placed = self.write((shard, dir, path), &entry, |of, from| placer.place_with(path, of, from))?;
+        if let Some(placed) = placed {
+            self.report.files_present += usize::from(placed == Placed::Present);
             self.count(shard, &entry);
         }
         Ok(Some(entry.sha256))
@@ -282,6 +293,7 @@ impl<'a> Restore<'a> {
         files: &[&Entry],
     ) -> Result<(), BackupError> {
         let before = (self.report.files, self.report.bytes, self.report.growing_included.len());
+        let present_before = self.report.files_present;
         let mut nodes = holders_elsewhere(target, shard)?;
         if nodes.is_none() {
             let Err(error) = self.fill_all(target, shard, files) else { return Ok(()) };
@@ -297,6 +309,8 @@ impl<'a> Restore<'a> {
         }
         (self.report.files, self.report.bytes, _) = before;
         self.report.growing_included.truncate(before.2);
+        self.report.files_present = present_before;
+        self.present = files.iter().map(|entry| entry.path.clone()).collect();
         let known = target.registered(shard).or_else(|error| error.limited().map(|_| BTreeMap::new()))?;
         let mut is_restored = true;
         for entry in files {
@@ -328,6 +342,7 @@ impl<'a> Restore<'a> {
         let hidden = files.iter().filter(|entry| is_cut_file(&entry.path));
         let hidden: BTreeMap<&str, &Entry> = hidden.map(|entry| (entry.path.as_str(), *entry)).collect();
         let known = target.registered(shard)?;
+        self.present = known.keys().cloned().chain(target.growing(shard)?).collect();
         if known.keys().any(|path| is_head(path) && !hidden.contains_key(path.as_str())) {
             return Err(refused("the shard has a cut already").into());
         }
@@ -513,6 +528,7 @@ impl<'a> Restore<'a> {
             self.report.growing_included.push(GrowingFile { shard, path: entry.path.clone() });
         }
         self.report.files += 1;
+        self.report.files_present += usize::from(self.present.contains(&entry.path));
         self.report.bytes = self.report.bytes.saturating_add(entry.bytes);
     }
 
@@ -569,7 +585,10 @@ fn choose(backups: &Backups, options: &RestoreOptions) -> Result<(Backup, Restor
         return Err(match unreadable.iter().rfind(is_meant) {
             Some(note) => BackupError::unusable(&backups.dir, note),
             None => BackupError::Request {
-                why: "there is no such backup; `ringway backup list` names them".to_owned(),
+                why: format!(
+                    "{}: there is no such backup; `ringway backup list` names them",
+                    backups.dir.display()
+                ),
             },
         });
     };

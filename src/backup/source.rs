@@ -3,13 +3,16 @@
 use std::os::unix::fs::FileExt;
 
 use super::error::NodeError;
+use super::settings::Settings;
 use crate::handles::engine::Engine;
 use crate::handles::view::View;
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::limits::CHUNK_BYTES;
 use crate::shard::{GrowingEnd, TailBytes};
 use crate::tail::TailPlace;
+use crate::types::duties::ClusterReport;
 use crate::types::lookup::SegmentFilter;
+use crate::types::placement::PlacementReport;
 use crate::types::status::NodeStatus;
 use crate::uring::block_on;
 
@@ -75,6 +78,7 @@ pub struct SourceCluster {
     pub incarnations: Vec<String>,
     /// Shards of the cluster.
     pub shards: Vec<ShardId>,
+    pub(super) settings: Option<Settings>,
 }
 
 /// Version of a shard.
@@ -122,7 +126,13 @@ impl SourceCluster {
             members.chain([status.incarnation]).filter(|one| !one.is_empty()).collect();
         incarnations.sort();
         incarnations.dedup();
-        Self { cluster: status.cluster, founding, incarnations, shards }
+        Self { cluster: status.cluster, founding, incarnations, shards, settings: None }
+    }
+
+    /// Lets the backup record the leases and the pins that these reports have.
+    #[must_use]
+    pub fn with_settings(self, cluster: &ClusterReport, placement: &PlacementReport) -> Self {
+        Self { settings: Some(Settings::new(cluster, placement)), ..self }
     }
 }
 
@@ -157,7 +167,9 @@ impl BackupSource for Engine {
     fn describe(&self) -> Result<SourceCluster, NodeError> {
         let status = self.status().wait().map_err(unreachable)?;
         let founding = self.founding().wait().map_err(unreachable)?.map(|id| id.to_string());
-        Ok(SourceCluster::new(status, founding, self.shards().map(|shard| shard.id()).collect()))
+        let (cluster, placement) = (self.cluster().wait(), self.placement().wait());
+        let source = SourceCluster::new(status, founding, self.shards().map(|shard| shard.id()).collect());
+        Ok(source.with_settings(&cluster.map_err(unreachable)?, &placement.map_err(unreachable)?))
     }
 
     fn hold(

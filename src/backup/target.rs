@@ -9,6 +9,7 @@ use crate::handles::engine::Engine;
 use crate::handles::restore::RestoredFiles;
 use crate::ids::{Digest, Nanos, ShardId};
 use crate::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::types::duties::ClusterReport;
 use crate::types::lookup::SegmentFilter;
 use crate::types::placement::PlacementReport;
 
@@ -61,6 +62,14 @@ pub trait RestoreTarget {
         Err(NodeError::Refused("the target restores no growing files".to_owned()))
     }
 
+    /// Returns the report with the cluster's leases. Without one, a restore compares no leases and pins.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
+        Ok(None)
+    }
+
     /// Does the work of `Shard::finish_restore`. Returns false if the target cannot; objects become files then.
     #[doc(hidden)]
     fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
@@ -83,6 +92,10 @@ impl RestoreTarget for Engine {
 
     fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
         self.placement().wait().map_err(unreachable)
+    }
+
+    fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
+        self.cluster().wait().map(Some).map_err(unreachable)
     }
 
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {

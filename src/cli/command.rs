@@ -18,7 +18,7 @@ use super::process::output::{Output, print, write};
 use super::process::stop::{
     end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_own_writes, survive_stray_signals,
 };
-use super::process::{log, open_files};
+use super::process::{limit, log, open_files};
 use super::run::runner;
 use super::{backup, help, up};
 
@@ -30,8 +30,8 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (level ", env!("CARGO
 #[command(name = "ringway", version = VERSION, propagate_version = true, max_term_width = 100)]
 #[command(
     after_help = "Exit codes: 0 done, 1 failed, 2 usage, 3 configuration, secret or root, 4 authentication, \
-5 disk full, 6 no leader or not reachable, 7 damage found, 8 not ready or not healthy, 9 incomplete, \
-130 interrupted."
+5 disk full, 6 no leader or no answer in time, 7 damaged log, snapshot or restored backup, \
+8 not ready or not healthy, 9 incomplete, 130 interrupted."
 )]
 pub(crate) struct Cli {
     /// Command to run.
@@ -209,16 +209,20 @@ pub(super) fn grammar() -> clap::Command {
 
 pub(crate) fn main() -> ExitCode {
     let matches = help::grouped(grammar()).get_matches();
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let prepared = prepare_process(&cli.command);
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if let (Command::Run(run), Some((_, given))) = (&mut cli.command, matches.subcommand()) {
+        run.drop_default(given);
+    }
+    let prepared = prepare_process(&cli.command).and_then(|()| Ok(limit::start(&matches)?));
     log::start(cli.verbose, cli.quiet);
     match prepared.and_then(|()| run(cli)) {
         Ok(()) => {
             log::finish(None);
             ExitCode::SUCCESS
         }
-        Err(Failure { exit, message }) => {
-            log::finish(Some(&format!("ringway: {}", open_files::explain(message))));
+        Err(failure) => {
+            let exit = failure.final_exit();
+            log::finish(Some(&format!("ringway: {}", open_files::explain(failure.message))));
             exit.into()
         }
     }

@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use support::page::{fields, lines, same, table};
 
+use super::cuts::messages::{RunBody, RunReport};
 use super::cuts::requests::{ShardCuts, WaitBody, WaitReport};
-use super::cuts::runners::{RunBody, RunReport};
 use super::metrics::{Disk, HostFacts, Sources};
 use super::overview::Overview;
 use super::recent::LogReport;

@@ -50,13 +50,14 @@ impl Deserializer<'static> for Sample {
         deserialize_u16 visit_u16 1;
         deserialize_u32 visit_u32 1;
         deserialize_u64 visit_u64 1;
+        deserialize_i32 visit_i32 1;
         deserialize_f64 visit_f64 1.5;
         deserialize_str visit_str TEXT;
         deserialize_string visit_str TEXT;
     }
 
     unknown! {
-        deserialize_any deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_f32
+        deserialize_any deserialize_i8 deserialize_i16 deserialize_i64 deserialize_f32
         deserialize_char deserialize_bytes deserialize_byte_buf deserialize_unit deserialize_identifier
         deserialize_ignored_any
     }

@@ -177,10 +177,11 @@ async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: 
         current.others.borrow_mut().insert(member, told);
         return;
     }
-    tracing::error!(
+    tracing::warn!(
         generation = told.generation,
         node = %told.node,
-        "the cluster was recovered without this node; the node stops serving and joins when it is restarted"
+        "the cluster was recovered without this node; the node stops serving and joins at its next opening, which \
+         `ringway node` does by itself"
     );
     current.left_behind.set(Some(told));
     for core in &node.parts.cores {

@@ -57,7 +57,8 @@ codes! {
         /// Both sides have no protocol version in common.
         Version = 2, "no common protocol version";
         /// The peer belongs to another cluster.
-        Cluster = 3, "the nodes belong to different clusters; compare `cluster` in their configurations";
+        Cluster = 3, "one node has yet to follow a recovery, or the nodes belong to different clusters; if this \
+                      lasts, compare `cluster` in their configurations";
         /// The peer claims to be the very node that it dialled.
         Ourselves = 4, "the node dialled itself, or a copy of its data root";
         /// The peer is authenticated, but it is not a member.

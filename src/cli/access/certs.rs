@@ -8,6 +8,7 @@ use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
@@ -26,7 +27,7 @@ use x509_parser::parse_x509_certificate;
 use super::credentials::read_public;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
-use crate::daemon::units::Unit;
+use crate::daemon::units::{DAY, Unit};
 
 const AUTHORITY: &str = "authority.pem";
 const AUTHORITY_KEY: &str = "authority.key";
@@ -54,11 +55,12 @@ pub(crate) struct Certs {
     #[arg(long, value_name = "NAME", value_parser = peer_name)]
     peer: Vec<String>,
     /// Days for which new certificates are valid. Also with a unit, as in 2w.
-    #[arg(long, default_value_t = 365, value_parser = Unit::Days.flag(1..=3650_u32))]
-    days: u32,
+    #[arg(long, default_value = "365", value_parser = Unit::Days.time_flag(Duration::from_secs(1)..=DAY * 3650))]
+    days: Duration,
     /// Renew the certificates of the directory that end within this number of days. Also with a unit, as in 2w.
-    #[arg(long, value_name = "DAYS", default_value_t = 60, value_parser = Unit::Days.flag(0..=u32::MAX))]
-    renew_within: u32,
+    #[arg(long, value_name = "DAYS", default_value = "60")]
+    #[arg(value_parser = Unit::Days.time_flag(Duration::ZERO..=DAY * u32::MAX))]
+    renew_within: Duration,
 }
 
 /// Node that gets a certificate.
@@ -97,7 +99,7 @@ pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
     let authority = authority(&args.dir)?;
     let (now, mut requested) = (now(), requested(args));
     let days = (authority.ends_at - now).max(0) / DAY_SECONDS;
-    if days < i64::from(args.renew_within) {
+    if authority.ends_at - now < args.renew_within.as_secs().cast_signed() {
         let file = args.dir.join(AUTHORITY);
         tracing::warn!(?file, "the authority has {days} days left; make its successor in another directory");
     }
@@ -107,12 +109,12 @@ pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
         renewed: Vec::new(),
         kept: Vec::new(),
     };
-    let ends_at = now + i64::from(args.days) * DAY_SECONDS;
+    let ends_at = now + args.days.as_secs().cast_signed();
     for (file, present) in present(&args.dir)? {
         let names = requested.remove(&file).unwrap_or_default();
         let is_covered = names.iter().all(|name| present.names.contains(name));
         let left = present.ends_at - now;
-        let is_sufficient = is_covered && left > i64::from(args.renew_within) * DAY_SECONDS;
+        let is_sufficient = is_covered && left > args.renew_within.as_secs().cast_signed();
         if is_sufficient && !present.is_outdated {
             report.kept.push(file);
             continue;

@@ -1,10 +1,13 @@
 //! `ringway secret new`, and reading of secrets for the other commands.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::env;
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use clap::Subcommand;
 use ringway::engine::{OpenError, admin_token};
@@ -76,7 +79,7 @@ pub(crate) fn read_with_token(path: &Path) -> Result<(String, String), Failure> 
 
 /// Reads the token for an admin endpoint from a file that has one, or that has the secret from which it is derived.
 pub(crate) fn read_token(path: &Path) -> Result<String, Failure> {
-    let text = String::from_utf8(read_private("token", path)?).unwrap_or_default();
+    let text = String::from_utf8(read_private("secret or token", path)?).unwrap_or_default();
     if text.starts_with(TOKEN_START) { Ok(text.trim().to_owned()) } else { Ok(read_with_token(path)?.1) }
 }
 
@@ -86,19 +89,35 @@ pub(crate) fn read_private(what: &str, path: &Path) -> Result<Vec<u8>, Failure> 
         |why: &dyn std::fmt::Display| Failure::new(Exit::Config, format!("{what} {}: {why}", path.display()));
     let path = home::expand(Path::new(""), path, env::var_os("HOME"))
         .ok_or_else(|| bad(&format!("it is not {}", home::NOT_EXPANDED)))?;
-    let file = File::open(&path).map_err(|error| bad(&error))?;
-    let facts = file.metadata().map_err(|error| bad(&error))?;
-    if !facts.is_file() {
-        return Err(bad(&"not a regular file"));
+    let facts = fs::metadata(&path).map_err(|error| bad(&error))?;
+    if !facts.is_file() && !facts.file_type().is_fifo() {
+        return Err(bad(&"not a regular file or a pipe"));
     }
     let mode = facts.mode() & 0o777;
     let is_credential = env::var_os("CREDENTIALS_DIRECTORY").is_some_and(|folder| path.starts_with(folder));
     if !is_private(mode, facts.uid() == 0 || is_credential) {
         return Err(bad(&format!("others may read or write it (mode {mode:04o}); chmod 600 it")));
     }
-    let mut bytes = Vec::new();
-    (&file).take(PRIVATE_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| bad(&error))?;
-    Ok(bytes)
+    read_file_or_pipe(&path, PRIVATE_BYTES_MAX).map_err(|error| bad(&error))
+}
+
+/// Reads the beginning of a file. A pipe gives its content once, so the process keeps that for every later call.
+pub(super) fn read_file_or_pipe(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    /// Content of each pipe, by its device and its inode.
+    static PIPES: Mutex<BTreeMap<(u64, u64), Vec<u8>>> = Mutex::new(BTreeMap::new());
+    let read = || {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(bytes_max).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    let facts = fs::metadata(path)?;
+    if !facts.file_type().is_fifo() {
+        return read();
+    }
+    let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
+    Ok(match pipes.entry((facts.dev(), facts.ino())) {
+        Entry::Occupied(known) => known.get().clone(),
+        Entry::Vacant(new) => new.insert(read()?).clone(),
+    })
 }
 
 /// Whether a file of this mode may hold a secret. systemd's credentials and Kubernetes' volumes give a service the file

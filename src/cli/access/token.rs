@@ -1,7 +1,7 @@
 //! `ringway token` and `ringway cluster token`: tokens for admin endpoints, and for nodes that join.
 
 use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use ringway::engine::{JoinToken, TokenRight, limited_token};
@@ -11,7 +11,7 @@ use super::credentials::now;
 use super::secret;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
-use crate::daemon::units::Unit;
+use crate::daemon::units::{DAY, Unit};
 
 /// `ringway token`.
 #[derive(Args, Debug)]
@@ -22,9 +22,9 @@ pub(crate) struct Token {
     /// Permit only to read.
     #[arg(long)]
     read_only: bool,
-    /// Days after which the token ends; without this option, it ends with the secret. Also with a unit, as in 2w.
-    #[arg(long, value_parser = Unit::Days.flag(0..=u32::MAX))]
-    days: Option<u32>,
+    /// Days after which the token ends; without this option, it ends with the secret. Also with a unit, as in 12h.
+    #[arg(long, value_parser = Unit::Days.time_flag(Duration::ZERO..=DAY * u32::MAX))]
+    days: Option<Duration>,
 }
 
 /// `ringway cluster token`.
@@ -48,7 +48,7 @@ struct Made {
 pub(crate) fn make_token(args: &Token, output: Output) -> Result<(), Failure> {
     let (_, token) = secret::read_with_token(&args.secret_file)?;
     let right = if args.read_only { TokenRight::Read } else { TokenRight::Change };
-    let ends_at = args.days.map(|days| now() + u64::from(days) * 24 * 3600);
+    let ends_at = args.days.map(|time| now() + time.as_secs());
     let made = Made { token: limited_token(&token, right, ends_at) };
     print(output, &made, |out| writeln!(out, "{}", made.token))
 }

@@ -14,7 +14,7 @@ use ringway::ids::ShardId;
 use super::source::Source;
 use super::target::Target;
 use crate::cli::client::args::WriteArgs;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::cli::process::progress_bar::bar;
@@ -220,13 +220,13 @@ fn restore(args: RestoreBackup, output: Output) -> Result<(), Failure> {
         Err(error) => return Err(failure(error)),
     };
     print(output, report, |out| {
-        let files = count(report.files as u64, "file");
-        writeln!(
-            out,
-            "restored {files} of {} from backup {}",
-            bytes(report.bytes),
-            report.backup.escape_debug()
-        )?;
+        let files = count((report.files - report.files_present) as u64, "file");
+        let (size, backup) = (bytes(report.bytes), report.backup.escape_debug());
+        match report.files_present {
+            0 => writeln!(out, "restored {files} of {size} from backup {backup}"),
+            present => writeln!(out, "restored {files} from backup {backup}; {present} there already"),
+        }?;
+        report.differences.iter().try_for_each(|line| writeln!(out, "differs from the backup: {line}"))?;
         report.growing_included.iter().try_for_each(|file| writeln!(out, "was growing: {file}"))?;
         report.failed.iter().try_for_each(|gap| writeln!(out, "not restored: {gap}"))?;
         report.missing.iter().try_for_each(|gap| writeln!(out, "not in the backup: {gap}"))?;
@@ -242,9 +242,11 @@ fn exit_of(report: &RestoreReport) -> Exit {
     let has = |kind: GapKind| report.failed.iter().any(|gap| gap.kind == kind);
     if has(GapKind::Damaged) || !report.maybe_newer.is_empty() {
         Exit::Damaged
+    } else if report.failed.iter().any(|gap| tells_of_full_disk(&gap.why)) {
+        Exit::DiskFull
     } else if has(GapKind::Unavailable) {
         Exit::Unreachable
-    } else if report.failed.is_empty() && report.left.is_empty() {
+    } else if report.failed.is_empty() {
         Exit::Incomplete
     } else {
         Exit::Failed

@@ -7,7 +7,7 @@ use ringway::engine::{
 use ringway::ids::{LogIndex, ShardId};
 
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Endpoint, RequestError, repeated, write_client};
+use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client, repeated};
 use crate::cli::files::follow::read;
 use crate::cli::process::exit::Failure;
 use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
@@ -33,7 +33,7 @@ struct HeldView<'a> {
 
 impl Source {
     pub(super) fn new(node: &WriteArgs) -> Result<Self, Failure> {
-        Ok(Self { endpoint: write_client(node)? })
+        Ok(Self { endpoint: cluster_client(node)? })
     }
 
     fn page(&self, body: &ViewBody) -> Result<ViewPage, RequestError> {
@@ -76,14 +76,18 @@ impl BackupSource for Source {
         let StatusReport { status, founding, .. } = self.endpoint.get("/v1/status")?;
         let placed = match self.endpoint.get::<PlacementReport>("/v1/placement") {
             // A node of an older version holds every shard.
-            Err(error) if error.is_unknown() => Vec::new(),
-            placed => placed?.shards,
+            Err(error) if error.is_unknown() => PlacementReport::default(),
+            placed => placed?,
         };
-        let shards = match placed.is_empty() {
+        let shards = match placed.shards.is_empty() {
             true => self.endpoint.shards()?.into_iter().map(ShardId).collect(),
-            false => placed.iter().map(|shard| ShardId(shard.shard)).collect(),
+            false => placed.shards.iter().map(|shard| ShardId(shard.shard)).collect(),
         };
-        Ok(SourceCluster::new(status, founding, shards))
+        let source = SourceCluster::new(status, founding, shards);
+        match self.endpoint.get("/v1/cluster") {
+            Err(error) if error.is_unknown() => Ok(source),
+            cluster => Ok(source.with_settings(&cluster?, &placed)),
+        }
     }
 
     fn hold(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ringway::config::NodeConfig;
-use ringway::engine::{NewSegment, NodeError, PlacementReport, RestoreTarget, TrashListing};
+use ringway::engine::{ClusterReport, NewSegment, NodeError, PlacementReport, RestoreTarget, TrashListing};
 use ringway::ids::{Digest, ShardId};
 use ringway::internal::RestoredFiles;
 use serde::de::IgnoredAny;
@@ -40,6 +40,13 @@ impl RestoreTarget for Target {
 
     fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
         Ok(repeated(|| self.endpoint.get("/v1/placement"))?)
+    }
+
+    fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
+        match repeated(|| self.endpoint.get("/v1/cluster")) {
+            Err(error) if error.is_unknown() => Ok(None),
+            report => Ok(Some(report?)),
+        }
     }
 
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {

@@ -1,25 +1,31 @@
 //! Arguments that the commands for a running node share.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use crate::daemon::units::Unit;
-use crate::daemon::{Address, AddressError};
+use super::address::AdminAddress;
+use crate::cli::process::limit;
+use crate::daemon::units::{DAY, Unit};
+
+/// Shortest time limit.
+pub(crate) const LIMIT_MIN: Duration = Duration::from_millis(1);
 
 /// Time limit of a change.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Within {
-    /// Seconds to wait for a leader and for the result. The time to read new files does not count.
-    /// Also with a unit, as in 10m.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
-    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
-    pub(crate) timeout: u32,
+    /// Time limit of the whole command, such as 10 or 500ms. The default limits only the wait for a leader and for the
+    /// result.
+    #[arg(long, value_name = "SECONDS", default_value = "30")]
+    #[arg(value_parser = Unit::Seconds.time_flag(LIMIT_MIN..=DAY))]
+    pub(crate) timeout: Duration,
 }
 
 impl Within {
+    /// Returns the time for which the node may wait from now on.
     pub(crate) fn millis(self) -> u64 {
-        u64::from(self.timeout) * 1000
+        limit::millis(self.timeout)
     }
 }
 
@@ -34,9 +40,9 @@ pub(crate) struct OfShard {
 /// A running node to ask.
 #[derive(Args, Debug)]
 pub(crate) struct EndpointArgs {
-    /// Admin address of the node to ask.
-    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
-    pub(crate) endpoint: Address,
+    /// Admin address or URL of the node to ask. A list with commas is for commands that any node can answer.
+    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, required = true, value_delimiter = ',')]
+    pub(crate) endpoint: Vec<AdminAddress>,
     /// File with the authority of the node's certificate, for an admin address with TLS.
     #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
     pub(crate) authority_file: Option<PathBuf>,
@@ -60,6 +66,9 @@ pub(crate) struct ReadArgs {
     /// File with the cluster's secret or a token, for a node that asks for it.
     #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     pub(crate) secret_file: Option<PathBuf>,
+    /// Time limit of the whole command, such as 3 or 500ms. Without it, a frozen node is given up after 8 s.
+    #[arg(long, value_name = "SECONDS", value_parser = Unit::Seconds.time_flag(LIMIT_MIN..=DAY))]
+    pub(crate) timeout: Option<Duration>,
 }
 
 /// Shard whose directory a node watches.
@@ -71,12 +80,6 @@ pub(crate) struct WatchedShard {
     pub(crate) shard: OfShard,
     #[command(flatten)]
     pub(crate) within: Within,
-}
-
-/// Reads an admin address, or the URL of its status page.
-pub(crate) fn admin_address(text: &str) -> Result<Address, AddressError> {
-    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
-    rest.map_or(text, |rest| rest.trim_end_matches('/')).parse()
 }
 
 /// Returns the word of a value, which the admin endpoint takes too.

@@ -3,26 +3,29 @@
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind};
 use rustls::crypto::ring;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use ureq::http::Response;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 use ureq::{Agent, RequestBuilder};
 
+use super::address::AdminAddress;
 use super::args::{EndpointArgs, ReadArgs, WriteArgs};
+use super::choice::{Wanted, choose};
+use super::silence::{GivenUp, watched};
 use crate::cli::access::credentials::read_public;
 use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::limit;
 use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRows, StatusReport};
 
-/// Time to wait for an answer. For a change, the change's own timeout is added, because the node reads the files first.
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time to wait for the answer of a node that is alive.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of segments in one page.
 pub(crate) const PAGE: usize = 1000;
 /// Largest answer in bytes. A page of segments is smaller, even if all its paths have the maximum length.
@@ -39,6 +42,23 @@ pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
 const ATTEMPTS: u32 = 5;
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
+/// Time for which a frozen node is not asked again. The further requests of a failing command then take no time.
+const FROZEN_TIME: Duration = Duration::from_secs(1);
+
+/// Routes with a body that change nothing.
+const QUESTIONS: [&str; 11] = [
+    "/v1/chunks",
+    "/v1/content",
+    "/v1/copies",
+    "/v1/cuts/wait",
+    "/v1/invite",
+    "/v1/scrub",
+    "/v1/sync",
+    "/v1/tail",
+    "/v1/trash/content",
+    "/v1/trash/list",
+    "/v1/view",
+];
 
 /// Answer without content.
 #[derive(Serialize, Deserialize)]
@@ -50,9 +70,16 @@ pub(crate) struct RequestError {
     /// HTTP status of the answer. `None` if there was no answer.
     status: Option<u16>,
     message: String,
+    /// Whether the command has waited for the answer as long as it may.
+    is_given_up: bool,
 }
 
 impl RequestError {
+    /// Whether the node is frozen, or the command's time limit has passed.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_given_up
+    }
+
     /// Whether the node refused the request for good, so that a repetition is refused too.
     pub(crate) fn is_conflict(&self) -> bool {
         self.status == Some(409)
@@ -87,7 +114,7 @@ impl RequestError {
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Self {
         let exit = match error.status {
-            Some(401) => Exit::Auth,
+            Some(401 | 403) => Exit::Auth,
             None | Some(503) => Exit::Unreachable,
             Some(400 | 404) => Exit::Usage,
             Some(_) => Exit::Failed,
@@ -100,7 +127,7 @@ impl From<RequestError> for NodeError {
     fn from(error: RequestError) -> Self {
         match error.status {
             None => Self::Unreachable(error.message),
-            Some(401) => Self::Unauthorized(error.message),
+            Some(401 | 403) => Self::Unauthorized(error.message),
             Some(503) => Self::Unavailable(error.message),
             Some(_) => Self::Refused(error.message),
         }
@@ -115,13 +142,48 @@ pub(crate) struct Endpoint {
     agent: Agent,
     /// Token that every request carries.
     token: Option<String>,
+    /// Time to wait for an answer to begin, and then for each further part of it.
+    timeout: Duration,
+    /// Silence after which the node counts as frozen.
+    silence: Duration,
+    /// Last time at which this client or a clone has found the node frozen.
+    frozen: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Endpoint {
-    /// Returns a client that waits for each answer up to `timeout`.
+    /// Returns a client that waits for each answer up to `timeout`, also if the node is frozen.
     pub(crate) fn new(address: SocketAddr, timeout: Duration) -> Self {
-        let agent = agent(timeout, None).expect("no authority is read");
-        Self { address: format!("http://{address}"), agent, token: None }
+        let client = Self::of_host(&address.to_string(), None, timeout).expect("no authority is read");
+        Self { silence: timeout, ..client }
+    }
+
+    /// Returns the client of an address that a person has given.
+    pub(super) fn at(
+        given: &AdminAddress,
+        authority: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let unresolved = |error| Failure::new(Exit::Unreachable, error);
+        Self::check(given, authority)?;
+        match authority {
+            None => Self::of_host(&given.address.reach().map_err(unresolved)?.to_string(), None, timeout),
+            // The certificate names the host as the operator does.
+            Some(_) => Self::of_host(given.address.given(), authority, timeout),
+        }
+    }
+
+    /// Refuses an authority that cannot be used, and a URL with TLS whose token would travel in the clear.
+    pub(super) fn check(given: &AdminAddress, authority: Option<&Path>) -> Result<(), Failure> {
+        if given.is_https && authority.is_none() {
+            return Err(Failure::new(Exit::Usage, "TLS needs --authority-file").at(given));
+        }
+        authority.map_or(Ok(()), |path| roots(path).map(drop))
+    }
+
+    fn of_host(host: &str, authority: Option<&Path>, timeout: Duration) -> Result<Self, Failure> {
+        let address = format!("{}://{host}", if authority.is_some() { "https" } else { "http" });
+        let (agent, silence) = (agent(authority)?, limit::silence());
+        Ok(Self { address, agent, token: None, timeout, silence, frozen: Arc::default() })
     }
 
     /// Returns the client of the node with this configuration.
@@ -136,13 +198,8 @@ impl Endpoint {
                 Ipv6Addr::LOCALHOST.into()
             });
         }
-        match loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls) {
-            None => Ok(Self::new(address, REQUEST_TIMEOUT)),
-            Some(tls) => {
-                let agent = agent(REQUEST_TIMEOUT, Some(&tls.authority))?;
-                Ok(Self { address: format!("https://{address}"), agent, token: None })
-            }
-        }
+        let tls = loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls);
+        Self::of_host(&address.to_string(), tls.map(|tls| tls.authority.as_path()), REQUEST_TIMEOUT)
     }
 
     /// Lets every request carry a token.
@@ -150,48 +207,110 @@ impl Endpoint {
         Self { token: Some(token.to_owned()), ..self }
     }
 
+    /// Returns a client of the same node that waits for each answer up to `timeout`.
+    pub(crate) fn within(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
     fn request<B>(&self, method: fn(&Agent, String) -> RequestBuilder<B>, path: &str) -> RequestBuilder<B> {
         let request = method(&self.agent, format!("{}{path}", self.address));
+        // A given limit replaces the command's own times.
+        let time = Some(if limit::end().is_some() { limit::silence() + BODY_TIME } else { self.timeout });
+        let config = request.config().timeout_resolve(time).timeout_connect(time).timeout_recv_response(time);
+        let request = config.timeout_per_read(time).timeout_per_write(time).build();
         match &self.token {
             Some(token) => request.header("Authorization", format!("Bearer {token}")),
             None => request,
         }
     }
 
-    fn read<T: DeserializeOwned>(
-        &self,
-        answer: Result<Response<ureq::Body>, ureq::Error>,
-    ) -> Result<T, RequestError> {
-        let unreachable = |error: ureq::Error| {
-            let refused = io::ErrorKind::ConnectionRefused;
-            let hint = if matches!(&error, ureq::Error::Io(error) if error.kind() == refused) {
-                "; does the node run?"
-            } else if error.to_string().contains("invalid peer certificate") {
-                "; the node's certificate must be valid, name this host, and come from the given authority"
-            } else if matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)) {
-                "; is this the address `admin` of its configuration? With TLS, give --authority-file"
-            } else {
-                ""
-            };
-            RequestError { status: None, message: format!("{}: {error}{hint}", self.shown()) }
+    /// Sends a request, and returns the status and the content of its answer.
+    fn exchange(&self, path: &str, body: Option<Vec<u8>>) -> Result<(u16, Vec<u8>), RequestError> {
+        let frozen = || self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_change = body.is_some() && !QUESTIONS.contains(&path);
+        let doubt = if is_change { "; a change that was sent may still happen" } else { "" };
+        let given_up = |why: String| RequestError { is_given_up: true, ..self.failed(why) };
+        let silent = || {
+            format!(
+                "no answer for {}; the node is frozen or cut off",
+                humantime::format_duration(self.silence)
+            )
         };
-        let mut answer = answer.map_err(unreachable)?;
-        let status = answer.status().as_u16();
-        let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
-        if status == 200 {
-            return body.read_json().map_err(unreachable);
+        if frozen().is_some_and(|found| found.elapsed() < FROZEN_TIME) {
+            return Err(given_up(silent()));
         }
-        let problem: ErrorBody = body.read_json().map_err(unreachable)?;
-        Err(RequestError { status: Some(status), message: problem.error })
+        let (asking, probing, path) = (self.clone(), self.clone(), path.to_owned());
+        let request = move || {
+            let mut answer = match body {
+                None => asking.request(Agent::get, &path).call(),
+                Some(body) => {
+                    asking.request(Agent::post, &path).content_type("application/json").send(&body[..])
+                }
+            }?;
+            let content = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
+            Ok((answer.status().as_u16(), content))
+        };
+        // A node that stops closes its listener first, and then answers the requests that it has.
+        let probe = move || probing.probe().map_or_else(|error| is_refused(&error), |_| true);
+        match watched(request, probe, self.silence) {
+            Ok(answer) => answer.map_err(|error| self.unreachable(&error)),
+            Err(GivenUp::Silent) => {
+                *frozen() = Some(Instant::now());
+                Err(given_up(silent() + doubt))
+            }
+            Err(GivenUp::Late) => Err(given_up(limit::passed() + doubt)),
+            Err(GivenUp::NoThread(error)) => Err(self.failed(error)),
+        }
     }
 
-    /// Returns the address for messages.
-    fn shown(&self) -> &str {
-        self.address.trim_start_matches("http://")
+    /// Returns the content of a successful answer.
+    fn content(&self, path: &str, body: Option<Vec<u8>>) -> Result<Vec<u8>, RequestError> {
+        match self.exchange(path, body)? {
+            (200, content) => Ok(content),
+            (status, content) => {
+                let ErrorBody { error } = self.document(status, &content)?;
+                Err(RequestError { status: Some(status), message: error, is_given_up: false })
+            }
+        }
+    }
+
+    fn document<T: DeserializeOwned>(&self, status: u16, content: &[u8]) -> Result<T, RequestError> {
+        let other = |error| format!("the answer (HTTP {status}) is not that of an admin endpoint: {error}");
+        serde_json::from_slice(content).map_err(|error| self.failed(other(error)))
+    }
+
+    /// Returns the status of the answer to a request that needs no token, and that the node's cores have to answer.
+    fn probe(&self) -> Result<u16, ureq::Error> {
+        let request = self.agent.get(format!("{}/readyz", self.address)).config();
+        Ok(request.timeout_global(Some(self.silence + FROZEN_TIME)).build().call()?.status().as_u16())
+    }
+
+    /// Returns whether the node is ready.
+    pub(super) fn is_ready(&self) -> Result<bool, RequestError> {
+        self.probe().map(|status| status == 200).map_err(|error| self.unreachable(&error))
+    }
+
+    fn unreachable(&self, error: &ureq::Error) -> RequestError {
+        let hint = if is_refused(error) {
+            "; does the node run?"
+        } else if error.to_string().contains("invalid peer certificate") {
+            "; the node's certificate must be valid, name this host, and come from the given authority"
+        } else if matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)) {
+            "; is this the address `admin` of its configuration? With TLS, give --authority-file"
+        } else {
+            ""
+        };
+        self.failed(format!("{error}{hint}"))
+    }
+
+    /// Returns the error of a request without an answer.
+    fn failed(&self, why: impl std::fmt::Display) -> RequestError {
+        let message = format!("{}: {why}", self.address.trim_start_matches("http://"));
+        RequestError { status: None, message, is_given_up: false }
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
-        self.read(self.request(Agent::get, path).call())
+        self.document(200, &self.content(path, None)?)
     }
 
     pub(crate) fn post<T: DeserializeOwned>(
@@ -199,7 +318,7 @@ impl Endpoint {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, RequestError> {
-        self.read(self.request(Agent::post, path).send_json(body))
+        self.document(200, &self.post_for_bytes(path, body)?)
     }
 
     /// Sends a request that the node ends by itself as soon as its work stands still.
@@ -208,33 +327,17 @@ impl Endpoint {
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, RequestError> {
-        let request = self.request(Agent::post, path).config().timeout_per_read(Some(BODY_TIME));
-        self.read(request.timeout_recv_response(Some(BODY_TIME)).build().send_json(body))
+        self.within(BODY_TIME).post(path, body)
     }
 
     /// Sends a request whose answer is no document.
     pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, RequestError> {
-        match self.request(Agent::post, path).send_json(body) {
-            Ok(mut answer) if answer.status().as_u16() == 200 => {
-                let read = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
-                read.map_err(|error| RequestError {
-                    status: None,
-                    message: format!("{}: {error}", self.shown()),
-                })
-            }
-            answer => self.read::<Done>(answer).map(|Done {}| Vec::new()),
-        }
+        self.content(path, Some(serde_json::to_vec(body).map_err(|error| self.failed(error))?))
     }
 
     /// Returns an answer that is plain text.
     pub(crate) fn text(&self, path: &str) -> Result<String, RequestError> {
-        let failed =
-            |error: ureq::Error| RequestError { status: None, message: format!("{}: {error}", self.shown()) };
-        let mut answer = self.request(Agent::get, path).call().map_err(failed)?;
-        let status = answer.status().as_u16();
-        let text =
-            answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string().map_err(failed)?;
-        if status == 200 { Ok(text) } else { Err(RequestError { status: Some(status), message: text }) }
+        Ok(String::from_utf8_lossy(&self.content(path, None)?).into_owned())
     }
 
     /// Returns the status of the node.
@@ -268,27 +371,36 @@ impl Endpoint {
     }
 }
 
+/// Returns the client of the one node that a command is about. A list is refused.
 pub(crate) fn client(args: &EndpointArgs) -> Result<Endpoint, Failure> {
     client_within(args, REQUEST_TIMEOUT)
 }
 
 pub(crate) fn client_within(args: &EndpointArgs, timeout: Duration) -> Result<Endpoint, Failure> {
-    let Some(authority) = &args.authority_file else {
-        let address = args.endpoint.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?;
-        return Ok(Endpoint::new(address, timeout));
-    };
-    // The certificate names the host as the operator does.
-    let address = format!("https://{}", args.endpoint.given());
-    Ok(Endpoint { address, agent: agent(timeout, Some(authority))?, token: None })
+    match &args.endpoint[..] {
+        [only] => Endpoint::at(only, args.authority_file.as_deref(), timeout),
+        all => {
+            let all: Vec<String> = all.iter().map(ToString::to_string).collect();
+            let why = "this command acts on the node that it asks, so give one address with --endpoint";
+            Err(Failure::new(Exit::Usage, format!("{why}, and not the list {}", all.join(","))))
+        }
+    }
 }
 
-/// Returns the client of a node that is only read.
+/// Returns the client of a node that is only read. Of a list, it takes the first node that answers.
 pub(crate) fn read_client(args: &ReadArgs) -> Result<Endpoint, Failure> {
     let token = args.secret_file.as_deref().map(read_token).transpose()?;
-    Ok(Endpoint { token, ..client(&args.endpoint)? })
+    let timeout = REQUEST_TIMEOUT + args.timeout.unwrap_or_default();
+    Ok(Endpoint { token, ..choose(&args.endpoint, Wanted::Answering, timeout)? })
 }
 
-/// Returns the client of a node that may be changed.
+/// Returns the client for a request that any node can answer. Of a list, it prefers the first node that is ready.
+pub(crate) fn cluster_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
+    let token = Some(read_token(&args.secret_file)?);
+    Ok(Endpoint { token, ..choose(&args.endpoint, Wanted::Ready, REQUEST_TIMEOUT)? })
+}
+
+/// Returns the client of the one node that a command changes. A list is refused.
 pub(crate) fn write_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
     write_client_within(args, REQUEST_TIMEOUT)
 }
@@ -298,6 +410,10 @@ pub(crate) fn write_client_within(args: &WriteArgs, timeout: Duration) -> Result
     Ok(Endpoint { token, ..client_within(&args.endpoint, timeout)? })
 }
 
+fn is_refused(error: &ureq::Error) -> bool {
+    matches!(error, ureq::Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
 fn escape(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
     text.bytes()
@@ -305,16 +421,19 @@ fn escape(text: &str) -> String {
         .collect()
 }
 
-/// Returns a client that waits up to `timeout` for each answer to begin, and then for each further part of it. With an
-/// authority, it speaks TLS.
-fn agent(timeout: Duration, authority: Option<&Path>) -> Result<Agent, Failure> {
+/// Returns the certificates of an authority's file.
+fn roots(path: &Path) -> Result<RootCerts, Failure> {
+    let found = Certificates::decode(&read_public(path)?);
+    let found = found.map_err(|why| Failure::new(Exit::Config, why).at(path.display()))?;
+    let roots: Vec<Certificate<'static>> =
+        found.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
+    Ok(RootCerts::new_with_certs(&roots))
+}
+
+/// Returns a client, which speaks TLS if it has an authority.
+fn agent(authority: Option<&Path>) -> Result<Agent, Failure> {
     // The node itself answers, so no proxy is needed. A proxy from the environment could read the token.
     let config = Agent::config_builder()
-        .timeout_resolve(Some(timeout))
-        .timeout_connect(Some(timeout))
-        .timeout_recv_response(Some(timeout))
-        .timeout_per_read(Some(timeout))
-        .timeout_per_write(Some(timeout))
         .timeout_send_body(Some(BODY_TIME))
         .timeout_recv_body(Some(BODY_TIME))
         .http_status_as_error(false)
@@ -322,10 +441,6 @@ fn agent(timeout: Duration, authority: Option<&Path>) -> Result<Agent, Failure> 
         .https_only(authority.is_some())
         .max_redirects(0);
     let Some(path) = authority else { return Ok(config.build().into()) };
-    let found = Certificates::decode(&read_public(path)?);
-    let found = found.map_err(|why| Failure::new(Exit::Config, why).at(path.display()))?;
-    let roots: Vec<Certificate<'static>> =
-        found.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
     #[expect(
         deprecated,
         reason = "`ring` lacks post-quantum algorithms, and is the provider that we build with"
@@ -333,7 +448,7 @@ fn agent(timeout: Duration, authority: Option<&Path>) -> Result<Agent, Failure> 
     let provider = Arc::new(ring::default_provider());
     let tls = TlsConfig::builder()
         .provider(TlsProvider::Rustls)
-        .root_certs(RootCerts::new_with_certs(&roots))
+        .root_certs(roots(path)?)
         .unversioned_rustls_crypto_provider(provider)
         .build();
     Ok(config.tls_config(tls).build().into())
@@ -348,7 +463,7 @@ pub(crate) fn again<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<
 pub(crate) fn repeated<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<T, RequestError> {
     let mut done = request();
     for _ in 1..ATTEMPTS {
-        if !done.as_ref().is_err_and(RequestError::is_passing) {
+        if !done.as_ref().is_err_and(|error| error.is_passing() && !error.is_given_up) {
             break;
         }
         thread::sleep(PAUSE);

@@ -1,7 +1,5 @@
 //! `ringway cluster` and its subcommands.
 
-use std::path::PathBuf;
-
 use clap::{Args, Subcommand};
 use ringway::engine::ClusterReport;
 use ringway::status::Severity;
@@ -13,12 +11,11 @@ use super::recover_shard;
 use super::removal::{Removal, remove};
 use super::show;
 use crate::cli::access::token::{ClusterToken, new_token};
-use crate::cli::client::args::{EndpointArgs, ReadArgs};
-use crate::cli::client::endpoint::write_client;
+use crate::cli::client::args::ReadArgs;
+use crate::cli::client::endpoint::{cluster_client, write_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::Output;
-use crate::daemon::Address;
 
 /// `ringway cluster`.
 #[derive(Args, Debug)]
@@ -27,15 +24,8 @@ pub(crate) struct Cluster {
     /// Change to make; without one, the cluster is shown.
     #[command(subcommand)]
     command: Option<ClusterCommand>,
-    /// Admin address of any node.
-    #[arg(long, required = true, env = "RINGWAY_ENDPOINT", hide_env_values = true)]
-    endpoint: Option<Address>,
-    /// File with the authority of the node's certificate, for an admin address with TLS.
-    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
-    authority_file: Option<PathBuf>,
-    /// File with the cluster's secret or a token, for a node that asks for it.
-    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
-    secret_file: Option<PathBuf>,
+    #[command(flatten)]
+    node: ReadArgs,
     /// Show the cluster again every second.
     #[arg(long)]
     watch: bool,
@@ -89,12 +79,9 @@ pub(crate) enum ClusterCommand {
 }
 
 pub(crate) fn run(args: Cluster, output: Output) -> Result<(), Failure> {
-    let Cluster { command, endpoint, authority_file, secret_file, watch, check, check_at } = args;
+    let Cluster { command, node, watch, check, check_at } = args;
     match command {
         None => {
-            let endpoint =
-                EndpointArgs { endpoint: endpoint.expect("the grammar asks for it"), authority_file };
-            let node = ReadArgs { endpoint, secret_file };
             if check || check_at.is_some() {
                 show::check(&node, output, check_at)
             } else {
@@ -113,17 +100,19 @@ pub(crate) fn run(args: Cluster, output: Output) -> Result<(), Failure> {
         Some(ClusterCommand::RemoveGrowing(args)) => growing::remove_growing(args, output),
         Some(ClusterCommand::Token(args)) => new_token(&args, output),
         Some(ClusterCommand::Leave(Removal { admin, accept_loss, yes })) => {
-            let own = write_client(&admin)?.status()?.node;
+            let endpoint = write_client(&admin)?;
+            let own = endpoint.status()?.node;
             confirm(&format!("Remove node {own} from the cluster?"), yes)?;
-            remove(&admin, &[own], accept_loss, output)
+            remove(&endpoint, &[own], accept_loss, output)
         }
         Some(ClusterCommand::RemoveDead(Removal { admin, accept_loss, yes })) => {
-            let report: ClusterReport = write_client(&admin)?.get("/v1/cluster")?;
+            let endpoint = cluster_client(&admin)?;
+            let report: ClusterReport = endpoint.get("/v1/cluster")?;
             let dead: Vec<u64> = report.in_state("dead").map(|member| member.node).collect();
             if !dead.is_empty() {
                 confirm(&format!("Remove the dead nodes {dead:?} from the cluster?"), yes)?;
             }
-            remove(&admin, &dead, accept_loss, output)
+            remove(&endpoint, &dead, accept_loss, output)
         }
     }
 }

@@ -10,18 +10,16 @@ use serde::Serialize;
 
 use super::obstacles::{lost_majorities, remaining_work};
 use super::removal::write_losses;
-use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Done, Endpoint, write_client, write_client_within};
+use crate::cli::client::args::{LIMIT_MIN, WriteArgs};
+use crate::cli::client::endpoint::{Done, Endpoint, write_client};
 use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::log;
 use crate::cli::process::output::{Output, count, print};
-use crate::daemon::units::Unit;
+use crate::cli::process::{limit, log};
+use crate::daemon::units::{DAY, Unit};
 use crate::daemon::{CopiesBody, DutyBody, RemovalReport, StatusReport, TransferBody};
 
 /// Time for a change of the plan to be committed.
 const COMMIT_MILLIS: u64 = 10_000;
-/// Time for everything but the copies, unless the operator gives a limit.
-const WITHIN: Duration = Duration::from_secs(30);
 /// Interval between two looks at the node.
 const LOOK: Duration = Duration::from_millis(200);
 /// Time after which the command says what it waits for.
@@ -40,11 +38,10 @@ pub(crate) struct Drain {
     /// Do not wait for majorities, or for files that too few other nodes have, and list them.
     #[arg(long)]
     accept_loss: bool,
-    /// Seconds for the whole command. Without it: 30, and no limit while files lack copies. Also with a unit, as in
-    /// 10m.
-    #[arg(long, value_name = "SECONDS")]
-    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
-    within: Option<u32>,
+    /// Time limit of the whole command, such as 60 or 10m. The default does not limit the wait for copies of files.
+    #[arg(long, value_name = "SECONDS", default_value = "30")]
+    #[arg(value_parser = Unit::Seconds.time_flag(LIMIT_MIN..=DAY))]
+    within: Duration,
 }
 
 #[derive(Serialize, Default)]
@@ -66,15 +63,28 @@ struct Draining<'a> {
     until: Instant,
     /// Last line on standard error.
     said: String,
+    /// Last reason for a wait.
+    reason: Option<String>,
     done: Drained,
 }
 
 pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
     let (began, endpoint) = (Instant::now(), write_client(&args.node)?);
     let done = Drained { node: endpoint.status()?.node, ..Drained::default() };
-    let mut draining =
-        Draining { args, endpoint, began, until: began + args.time(), said: String::new(), done };
-    if args.undo { draining.plan(false) } else { draining.drain() }?;
+    let mut draining = Draining {
+        args,
+        endpoint,
+        began,
+        until: began + args.within,
+        said: String::new(),
+        reason: None,
+        done,
+    };
+    let ended = if args.undo { draining.plan(false) } else { draining.drain() };
+    ended.map_err(|failure| match &draining.reason {
+        Some(why) if failure.exit == Exit::Unreachable && limit::is_over() => draining.refusal(why),
+        _ => failure,
+    })?;
     let done @ Drained { node, .. } = &draining.done;
     print(output, done, |out| {
         if args.undo {
@@ -90,12 +100,6 @@ pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
     })
 }
 
-impl Drain {
-    fn time(&self) -> Duration {
-        self.within.map_or(WITHIN, |seconds| Duration::from_secs(seconds.into()))
-    }
-}
-
 impl Draining<'_> {
     fn drain(&mut self) -> Result<(), Failure> {
         // An engine is not moved for a stop that cannot follow.
@@ -108,8 +112,8 @@ impl Draining<'_> {
         self.plan(true)?;
         self.hand_over()?;
         self.wait_for_copies()?;
-        if self.args.within.is_none() {
-            self.until = Instant::now() + WITHIN;
+        if limit::end().is_none() {
+            self.until = Instant::now() + self.args.within;
         }
         // Other nodes may have failed meanwhile, or have been drained.
         self.hand_over()
@@ -166,8 +170,7 @@ impl Draining<'_> {
 
     /// Waits until every closed file of the node is registered, and has a good copy elsewhere.
     fn wait_for_copies(&mut self) -> Result<(), Failure> {
-        let (endpoint, accepts) =
-            (write_client_within(&self.args.node, COPIES_ANSWER_TIME)?, self.args.accept_loss);
+        let (endpoint, accepts) = (self.endpoint.within(COPIES_ANSWER_TIME), self.args.accept_loss);
         let mut body = CopiesBody { timeout_millis: if accepts { 0 } else { 1000 }, with_closed_files: true };
         loop {
             let why = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
@@ -189,7 +192,7 @@ impl Draining<'_> {
                     }
                 },
             };
-            self.wait(&why, self.args.within.is_some())?;
+            self.wait(&why, limit::end().is_some())?;
         }
     }
 
@@ -208,25 +211,30 @@ impl Draining<'_> {
 
     /// Pauses, and says why. Fails if the wait has a limit, and that is reached.
     fn wait(&mut self, why: &str, has_limit: bool) -> Result<(), Failure> {
-        let state = match self.done.drained {
-            true => "The node stays drained until `ringway drain --undo`",
-            false => "The node is not drained",
-        };
         if has_limit && Instant::now() + LOOK >= self.until {
-            let node = self.done.node;
-            return Err(Failure::new(
-                Exit::NotReady,
-                format!("node {node} cannot be stopped yet: {why}. {state}"),
-            ));
+            return Err(self.refusal(why));
         }
+        self.reason = Some(why.to_owned());
         if self.began.elapsed() >= PATIENCE && why != self.said {
             log::say(&format!("waiting: {why}"));
             if std::mem::replace(&mut self.said, why.to_owned()).is_empty() {
-                log::say(&format!("`--accept-loss` waits for no majority and no copy. {state}."));
+                log::say(&format!("`--accept-loss` waits for no majority and no copy. {}.", self.state()));
             }
         }
         thread::sleep(LOOK);
         Ok(())
+    }
+
+    fn refusal(&self, why: &str) -> Failure {
+        let (node, state) = (self.done.node, self.state());
+        Failure::new(Exit::NotReady, format!("node {node} cannot be stopped yet: {why}. {state}"))
+    }
+
+    fn state(&self) -> &'static str {
+        match self.done.drained {
+            true => "The node stays drained until `ringway drain --undo`",
+            false => "The node is not drained",
+        }
     }
 }
 

@@ -1,12 +1,10 @@
 //! `ringway cluster plan`, `lease` and `hand-over`, and `ringway transfer-leader`: which node does which work.
 
-use std::time::Duration;
-
 use clap::{Args, ValueEnum};
 use ringway::engine::ClusterReport;
 
 use crate::cli::client::args::{WriteArgs, value_word};
-use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, write_client, write_client_within};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, cluster_client};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::units::Unit;
@@ -130,19 +128,17 @@ pub(crate) enum ModeName {
 
 pub(crate) fn transfer_leader(args: &TransferLeader, output: Output) -> Result<(), Failure> {
     let body = TransferBody { group: args.group, to: args.to };
-    let done: Done = write_client(&args.node)?.post("/v1/transfer-leader", &body)?;
+    let done: Done = cluster_client(&args.node)?.post("/v1/transfer-leader", &body)?;
     print(output, &done, |out| writeln!(out, "node {} leads group {}", args.to, args.group))
 }
 
-fn post(args: &WriteArgs, body: &DutyBody) -> Result<Done, Failure> {
-    let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
-    Ok(write_client_within(args, within)?.post("/v1/duties", body)?)
+fn post(endpoint: &Endpoint, body: &DutyBody) -> Result<Done, Failure> {
+    Ok(endpoint.post("/v1/duties", body)?)
 }
 
 /// Refuses a change of one shard's lease below level 11. A node of an older build would change the cluster's lease.
-fn check_level(args: &WriteArgs, shard: Option<u32>) -> Result<(), Failure> {
-    if shard.is_none() || write_client(args)?.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL
-    {
+fn check_level(endpoint: &Endpoint, shard: Option<u32>) -> Result<(), Failure> {
+    if shard.is_none() || endpoint.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL {
         return Ok(());
     }
     Err(Failure::failed(format!(
@@ -154,7 +150,9 @@ pub(super) fn plan(args: Plan, output: Output) -> Result<(), Failure> {
     let Plan { admin, node, duty, priority, drained, zone } = args;
     let duty = duty.map(value_word);
     let body = DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis: COMMIT_MILLIS };
-    print(output, &post(&admin, &body)?, |out| writeln!(out, "the plan for node {node} is committed"))
+    print(output, &post(&cluster_client(&admin)?, &body)?, |out| {
+        writeln!(out, "the plan for node {node} is committed")
+    })
 }
 
 pub(super) fn lease(args: &Lease, output: Output) -> Result<(), Failure> {
@@ -171,8 +169,9 @@ pub(super) fn lease(args: &Lease, output: Output) -> Result<(), Failure> {
         hand_over_millis: args.hand_over,
         timeout_millis: COMMIT_MILLIS,
     };
-    check_level(&args.admin, args.shard)?;
-    print(output, &post(&args.admin, &body)?, |out| match args.shard {
+    let endpoint = cluster_client(&args.admin)?;
+    check_level(&endpoint, args.shard)?;
+    print(output, &post(&endpoint, &body)?, |out| match args.shard {
         Some(shard) if mode == "off" => {
             writeln!(out, "shard {shard} has the cluster's rule for the {lease} lease")
         }
@@ -189,11 +188,12 @@ pub(super) fn hand_over(args: &HandOver, output: Output) -> Result<(), Failure> 
         to: args.to,
         timeout_millis: COMMIT_MILLIS,
     };
-    check_level(&args.admin, args.shard)?;
+    let endpoint = cluster_client(&args.admin)?;
+    check_level(&endpoint, args.shard)?;
     let of = args.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
-    let done = post(&args.admin, &body)?;
+    let done = post(&endpoint, &body)?;
     let holder = args.to.or_else(|| {
-        let report: ClusterReport = write_client(&args.admin).ok()?.get("/v1/cluster").ok()?;
+        let report: ClusterReport = endpoint.get("/v1/cluster").ok()?;
         let mut all = report.leases.iter().chain(&report.shard_leases);
         all.find(|one| one.lease == lease && one.shard == args.shard)?.holder
     });

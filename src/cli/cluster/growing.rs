@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::cli::client::args::{OfShard, WriteArgs};
-use crate::cli::client::endpoint::{Done, write_client};
+use crate::cli::client::endpoint::{Done, cluster_client, write_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
@@ -48,7 +48,7 @@ pub(super) fn accept_loss(args: AcceptLoss, output: Output) -> Result<(), Failur
 }
 
 pub(super) fn remove_growing(args: RemoveGrowing, output: Output) -> Result<(), Failure> {
-    let endpoint = write_client(&args.node)?;
+    let endpoint = cluster_client(&args.node)?;
     let body = TailPathBody { shard: args.shard.id, path: args.path };
     let file = format!("the growing file {:?} of shard {}", body.path, body.shard);
     confirm(&format!("Remove {file} on every node, with all of its appends?"), args.yes)?;

@@ -1,7 +1,6 @@
 //! `ringway members`: lists, adds, changes and removes the members of the cluster.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,11 +9,12 @@ use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeS
 use serde::Serialize;
 
 use super::removal::{remove_member, write_losses};
-use crate::cli::client::args::{EndpointArgs, ReadArgs, WriteArgs};
-use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, read_client, write_client};
+use crate::cli::client::args::{ReadArgs, WriteArgs};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, cluster_client, read_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::output::{Output, print};
+use crate::cli::process::limit;
+use crate::cli::process::output::{Output, count, print};
 use crate::daemon::units::Unit;
 use crate::daemon::{Address, LevelBody, LevelReport, MemberBody, MemberRole, MembersReport};
 
@@ -28,15 +28,8 @@ pub(crate) struct Members {
     /// Change to make; without one, the members are listed.
     #[command(subcommand)]
     command: Option<MembersCommand>,
-    /// Admin address of the node to ask.
-    #[arg(long, required = true, env = "RINGWAY_ENDPOINT", hide_env_values = true)]
-    endpoint: Option<Address>,
-    /// File with the authority of the node's certificate, for an admin address with TLS.
-    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
-    authority_file: Option<PathBuf>,
-    /// File with the cluster's secret or a token, for a node that asks for it.
-    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
-    secret_file: Option<PathBuf>,
+    #[command(flatten)]
+    node: ReadArgs,
 }
 
 /// Changes of the members, asked of any of them.
@@ -87,11 +80,11 @@ pub(crate) struct MemberChange {
     /// Number of the node.
     #[arg(long)]
     node: u64,
-    /// Seconds to wait until the change is complete; with 0 the command returns when it is committed.
-    /// Also with a unit, as in 10m.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    #[arg(value_parser = Unit::Seconds.flag(0..=u64::MAX))]
-    within: u64,
+    /// Time limit of the whole command, such as 90 or 10m; with 0 the command returns when the change is committed.
+    /// The default limits only the wait after the commit.
+    #[arg(long, value_name = "SECONDS", default_value = "60")]
+    #[arg(value_parser = Unit::Seconds.time_flag(Duration::ZERO..=Duration::MAX))]
+    within: Duration,
 }
 
 /// `ringway members remove`.
@@ -119,17 +112,12 @@ enum Target {
 }
 
 pub(crate) fn run(args: Members, output: Output) -> Result<(), Failure> {
-    let Members { command, endpoint, authority_file, secret_file } = args;
-    match command {
-        None => {
-            let endpoint = endpoint.expect("the grammar asks for it");
-            let endpoint = EndpointArgs { endpoint, authority_file };
-            list(&ReadArgs { endpoint, secret_file }, output)
-        }
+    match args.command {
+        None => list(&args.node, output),
         Some(MembersCommand::Add { change, address, role }) => {
             let address = address.reach().map_err(|error| Failure::new(Exit::Usage, error))?;
-            let body = MemberBody::Add { node: change.node, address, role, timeout_millis: COMMIT_MILLIS };
-            perform_and_tell(&change, &body, target(role), output)
+            let body = |timeout_millis| MemberBody::Add { node: change.node, address, role, timeout_millis };
+            perform_and_tell(&change, body, target(role), output)
         }
         Some(MembersCommand::Role { change, role }) => give(&change, role, output),
         Some(MembersCommand::Promote(change)) => give(&change, MemberRole::Voter, output),
@@ -139,8 +127,8 @@ pub(crate) fn run(args: Members, output: Output) -> Result<(), Failure> {
 }
 
 fn give(change: &MemberChange, role: MemberRole, output: Output) -> Result<(), Failure> {
-    let body = MemberBody::Role { node: change.node, role, timeout_millis: COMMIT_MILLIS };
-    perform_and_tell(change, &body, target(role), output)
+    let body = |timeout_millis| MemberBody::Role { node: change.node, role, timeout_millis };
+    perform_and_tell(change, body, target(role), output)
 }
 
 fn target(role: MemberRole) -> Target {
@@ -160,14 +148,15 @@ fn remove(args: &MemberRemoval, output: Output) -> Result<(), Failure> {
     let MemberRemoval { change, accept_loss, strict, yes } = args;
     let node = change.node;
     confirm(&format!("Remove node {node} from the cluster?"), *yes)?;
-    let before: MembersReport = write_client(&change.admin)?.get("/v1/members")?;
+    let endpoint = cluster_client(&change.admin)?;
+    let before: MembersReport = endpoint.get("/v1/members")?;
     let removed = before.members.iter().any(|member| member.node == node);
     if !removed && *strict {
         return Err(Failure::failed(format!("node {node} is not a member")));
     }
     // The answering node may not know the member yet, so the removal is requested in any case.
-    let copies = Vec::from_iter(remove_member(&change.admin, node, *accept_loss)?);
-    if let Err(failure) = wait_for_groups(change, Target::Gone) {
+    let copies = Vec::from_iter(remove_member(&endpoint, node, *accept_loss)?);
+    if let Err(failure) = wait_for_groups(&endpoint, change, Target::Gone) {
         copies.iter().try_for_each(|report| write_losses(&mut io::stderr(), report))?;
         return Err(failure);
     }
@@ -184,24 +173,33 @@ fn remove(args: &MemberRemoval, output: Output) -> Result<(), Failure> {
 /// Commits a change, waits until all groups have applied it, and prints the result.
 fn perform_and_tell(
     change: &MemberChange,
-    body: &MemberBody,
+    body: impl FnOnce(u64) -> MemberBody,
     target: Target,
     output: Output,
 ) -> Result<(), Failure> {
-    let done: Done = write_client(&change.admin)?.post("/v1/members", body)?;
-    wait_for_groups(change, target)?;
+    let endpoint = cluster_client(&change.admin)?;
+    let done: Done =
+        endpoint.post("/v1/members", &body(limit::millis(Duration::from_millis(COMMIT_MILLIS))))?;
+    wait_for_groups(&endpoint, change, target)?;
     print(output, &done, |out| told_change(out, change, target))
 }
 
 /// Waits until all groups have applied a committed change.
-fn wait_for_groups(change: &MemberChange, target: Target) -> Result<(), Failure> {
-    let endpoint = write_client(&change.admin)?;
-    let until = Instant::now() + Duration::from_secs(change.within.min(u32::MAX.into()));
-    while let Some(left) = left_to_do(&endpoint, change.node, target).filter(|_| change.within > 0) {
-        if Instant::now() >= until {
+fn wait_for_groups(endpoint: &Endpoint, change: &MemberChange, target: Target) -> Result<(), Failure> {
+    let began = Instant::now();
+    while !change.within.is_zero() {
+        let (left, is_given_up) = match endpoint.status() {
+            Ok(status) => (left_to_do(endpoint, &status, change.node, target), false),
+            Err(error) => {
+                let is_given_up = error.is_given_up();
+                (Some(Failure::from(error).message), is_given_up)
+            }
+        };
+        let Some(left) = left else { break };
+        if is_given_up || limit::is_over() || began.elapsed() >= change.within {
             let why =
-                format!("the change is committed and goes on by itself; after {} s {left}", change.within);
-            return Err(Failure::failed(why));
+                format!("the change is committed and goes on by itself, but is not complete in time: {left}");
+            return Err(Failure::new(Exit::Unreachable, why));
         }
         thread::sleep(LOOK);
     }
@@ -209,8 +207,8 @@ fn wait_for_groups(change: &MemberChange, target: Target) -> Result<(), Failure>
 }
 
 fn told_change(out: &mut dyn Write, change: &MemberChange, target: Target) -> io::Result<()> {
-    let what = match (target, change.within) {
-        (_, 0) => "the change is committed",
+    let what = match (target, change.within.is_zero()) {
+        (_, true) => "the change is committed",
         (Target::Voter, _) => "is a voter in every group",
         (Target::NonVoter, _) => "is a non-voter in every group",
         (Target::Gone, _) => "was removed from the cluster",
@@ -219,11 +217,7 @@ fn told_change(out: &mut dyn Write, change: &MemberChange, target: Target) -> io
 }
 
 /// Returns the part of the change that the answering node does not see yet. Returns `None` when the change is complete.
-fn left_to_do(endpoint: &Endpoint, node: u64, target: Target) -> Option<String> {
-    let status = match endpoint.status() {
-        Ok(status) => status,
-        Err(error) => return Some(Failure::from(error).message),
-    };
+fn left_to_do(endpoint: &Endpoint, status: &NodeStatus, node: u64, target: Target) -> Option<String> {
     // A removed node receives no more entries of the groups, so it cannot see the rest of the change.
     if matches!(target, Target::Gone) && status.node == node {
         return None;
@@ -235,7 +229,7 @@ fn left_to_do(endpoint: &Endpoint, node: u64, target: Target) -> Option<String> 
         let is_done = status.members.iter().any(has_joined);
         return (!is_done).then(|| format!("node {node} has not caught up with the cluster's group"));
     }
-    left(&status, node, target)
+    left(status, node, target)
 }
 
 fn left(status: &NodeStatus, node: u64, target: Target) -> Option<String> {
@@ -269,7 +263,7 @@ fn list(args: &ReadArgs, output: Output) -> Result<(), Failure> {
 
 fn raise_level(args: &WriteArgs, output: Output) -> Result<(), Failure> {
     let body = LevelBody { timeout_millis: COMMIT_MILLIS };
-    let raised: LevelReport = write_client(args)?.post("/v1/level", &body)?;
+    let raised: LevelReport = cluster_client(args)?.post("/v1/level", &body)?;
     print(output, &raised, |out| writeln!(out, "the cluster has level {}", raised.level))
 }
 
@@ -287,14 +281,17 @@ pub(crate) fn write_level(out: &mut dyn Write, level: &ClusterLevel) -> io::Resu
 fn write_member(out: &mut dyn Write, member: &MemberStatus, heard: &[HeardStatus]) -> io::Result<()> {
     let (voting, replicas) =
         (member.seats.iter().filter(|replica| replica.voter).count(), member.seats.len());
-    let role = if member.role.is_empty() { "first member" } else { &member.role };
+    // The cluster and each shard have a Raft group.
+    let role = match member.role.as_str() {
+        "non_voter" => "non-voter".to_owned(),
+        "promotable" => "joining; it votes once it has every segment".to_owned(),
+        _ if voting == replicas => "voter".to_owned(),
+        _ => format!("voter, but still catching up in {}", count((replicas - voting) as u64, "Raft group")),
+    };
+    let root = if member.incarnation.is_empty() { "" } else { "  data root " };
     let lost = heard.iter().find(|heard| heard.node == member.node && !heard.heard);
     let lost = lost.map(|lost| format!("  has not answered for {} s", lost.seconds)).unwrap_or_default();
-    let line = format!(
-        "{}  {}  {role}, votes in {voting} of {replicas} groups  {}{lost}",
-        member.node, member.address, member.incarnation
-    );
-    writeln!(out, "{}", line.trim_end())
+    writeln!(out, "{}  {}  {role}{root}{}{lost}", member.node, member.address, member.incarnation)
 }
 
 #[cfg(test)]

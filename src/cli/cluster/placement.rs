@@ -2,13 +2,12 @@
 
 use std::io::{self, Write};
 use std::str::FromStr;
-use std::time::Duration;
 
 use clap::Args;
 use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
 
 use crate::cli::client::args::{ReadArgs, WriteArgs};
-use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, read_client, write_client_within};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, cluster_client, read_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, list, print};
@@ -81,7 +80,7 @@ pub(super) fn replicas(args: &Replicas, output: Output) -> Result<(), Failure> {
         dry_run: args.dry_run,
         timeout_millis: COMMIT_MILLIS,
     };
-    let endpoint = write_client_within(&args.admin, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
+    let endpoint = cluster_client(&args.admin)?;
     if let Some(copies) = body.copies.filter(|copies| *copies > 0 && !args.dry_run) {
         let present = endpoint.get::<PlacementReport>("/v1/placement")?.copies;
         if present.is_none_or(|present| copies < present) {
@@ -110,7 +109,7 @@ pub(super) fn replicas(args: &Replicas, output: Output) -> Result<(), Failure> {
 /// Sets or removes an operator's pin, and shows its shard.
 pub(super) fn pin(args: &Pin, pinned: bool, output: Output) -> Result<(), Failure> {
     let body = PinBody { shard: args.shard, node: args.node, pinned, timeout_millis: COMMIT_MILLIS };
-    let endpoint = write_client_within(&args.admin, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
+    let endpoint = cluster_client(&args.admin)?;
     let report: PlacementReport = endpoint.post("/v1/pin", &body)?;
     print(output, &report, |out| {
         write_rules(out, &report)?;

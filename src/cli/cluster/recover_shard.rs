@@ -7,7 +7,7 @@ use clap::Args;
 use ringway::engine::{ShardRecovery, ShardSurvivor};
 
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::write_client_within;
+use crate::cli::client::endpoint::cluster_client;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print};
 use crate::daemon::RecoveryBody;
@@ -38,7 +38,7 @@ pub(crate) struct RecoverShard {
 pub(super) fn run(args: &RecoverShard, output: Output) -> Result<(), Failure> {
     let RecoverShard { shard, accept_loss, yes, .. } = *args;
     let body = RecoveryBody { shard, confirmed: yes, accept_loss, timeout_millis: RECOVERY_MILLIS };
-    let endpoint = write_client_within(&args.admin, Duration::from_millis(RECOVERY_MILLIS) + ANSWER_TIME)?;
+    let endpoint = cluster_client(&args.admin)?.within(Duration::from_millis(RECOVERY_MILLIS) + ANSWER_TIME);
     let report: ShardRecovery = endpoint.post("/v1/recover", &body)?;
     print(output, &report, |out| write_report(out, &report))
 }

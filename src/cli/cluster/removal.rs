@@ -8,10 +8,10 @@ use ringway::engine::CopyReport;
 use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{COMMIT_MILLIS, write_client_within};
-use crate::cli::process::exit::Failure;
-use crate::cli::process::log;
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Endpoint};
+use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
+use crate::cli::process::{limit, log};
 use crate::daemon::{MemberBody, RemovalReport};
 
 /// Time after which the node says what it waits for.
@@ -50,14 +50,15 @@ impl Waiting {
 
 /// Removes a node as soon as its copies may go. Returns no report if an older node answers.
 pub(super) fn remove_member(
-    args: &WriteArgs,
+    endpoint: &Endpoint,
     node: u64,
     accept_loss: bool,
 ) -> Result<Option<CopyReport>, Failure> {
-    let endpoint = write_client_within(args, ANSWER_TIME)?;
+    let endpoint = endpoint.within(ANSWER_TIME);
     let (mut waiting, mut expect_answer) = (Waiting::default(), false);
     loop {
-        let (timeout_millis, wait_millis) = (COMMIT_MILLIS, Some(WAIT_MILLIS));
+        let limited = |millis| limit::millis(Duration::from_millis(millis));
+        let (timeout_millis, wait_millis) = (limited(COMMIT_MILLIS), Some(limited(WAIT_MILLIS)));
         let body = MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis };
         match endpoint.post::<RemovalReport>("/v1/members", &body) {
             Err(error) if error.is_locked() => {
@@ -71,6 +72,10 @@ pub(super) fn remove_member(
                 waiting.show(Failure::from(error).message, "Nothing has changed yet.");
             }
             done => return Ok(done?.copies),
+        }
+        if limit::is_over() {
+            let why = format!("node {node} is not removed yet: {}; repeat the command", limit::passed());
+            return Err(Failure::new(Exit::Unreachable, why));
         }
     }
 }
@@ -106,14 +111,14 @@ struct Removed {
 }
 
 pub(super) fn remove(
-    args: &WriteArgs,
+    endpoint: &Endpoint,
     nodes: &[u64],
     accept_loss: bool,
     output: Output,
 ) -> Result<(), Failure> {
     let (mut done, mut failure) = (Removed { removed: Vec::new(), copies: Vec::new() }, None);
     for node in nodes {
-        match remove_member(args, *node, accept_loss) {
+        match remove_member(endpoint, *node, accept_loss) {
             Ok(report) => {
                 done.removed.push(*node);
                 done.copies.extend(report);

@@ -1,12 +1,10 @@
 //! `ringway register`, `ringway delete` and `ringway compact`: change the manifest of a shard.
 
-use std::time::Duration;
-
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::cli::client::args::{OfShard, Within, WriteArgs, value_word};
-use crate::cli::client::endpoint::{ANSWER_TIME, PAGE, REQUEST_TIMEOUT, write_client, write_client_within};
+use crate::cli::client::endpoint::{PAGE, cluster_client, write_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
@@ -100,7 +98,7 @@ pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
         strict: false,
         facts: Vec::new(),
     };
-    let report = change(&args.node, &body)?;
+    let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/change", &body)?;
     print(output, &report, |out| {
         let ChangeReport { index, landed, replicas, .. } = report;
         let files = count(args.paths.len() as u64, "file");
@@ -124,6 +122,7 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
         &format!("Delete {what} of shard {} from the manifest and the replicas?", args.shard.id),
         args.yes,
     )?;
+    let endpoint = cluster_client(&args.node)?;
     let body = ChangeBody {
         shard: args.shard.id,
         kind: "delete".to_owned(),
@@ -134,7 +133,7 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
         strict: args.strict,
         facts: Vec::new(),
     };
-    let report = change(&args.node, &body)?;
+    let report: ChangeReport = endpoint.post_patiently("/v1/change", &body)?;
     print(output, &report, |out| {
         let deleted = count((args.paths.len() - report.absent.len()) as u64, "path");
         writeln!(out, "deleted {deleted} (log entry {})", report.index)?;
@@ -144,7 +143,7 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
 
 /// Lists the segments that a deletion would remove.
 fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
-    let (endpoint, mut found) = (write_client(&args.node)?, AllSegments { segments: Vec::new() });
+    let (endpoint, mut found) = (cluster_client(&args.node)?, AllSegments { segments: Vec::new() });
     let mut after = None;
     loop {
         let page = endpoint.segments(args.shard.id, after.as_deref(), PAGE)?;
@@ -164,11 +163,6 @@ fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
     })
 }
 
-fn change(node: &WriteArgs, body: &ChangeBody) -> Result<ChangeReport, Failure> {
-    let timeout = REQUEST_TIMEOUT + Duration::from_millis(body.timeout_millis);
-    Ok(write_client_within(node, timeout)?.change(body)?)
-}
-
 #[derive(Serialize)]
 pub(super) struct AllSegments {
     pub(super) segments: Vec<SegmentRow>,
@@ -183,9 +177,7 @@ pub(crate) fn compact(args: &Compact, output: Output) -> Result<(), Failure> {
         sources: args.source.clone(),
         timeout_millis: args.within.millis(),
     };
-    let within = Duration::from_millis(args.within.millis()) + ANSWER_TIME;
-    let endpoint = write_client_within(&args.node, within)?;
-    let report: ChangeReport = endpoint.post("/v1/compact", &body)?;
+    let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/compact", &body)?;
     print(output, &report, |out| {
         let (new, old) = (args.paths.len() as u64, args.source.len() as u64);
         writeln!(out, "{} replaced by {}", count(old, "segment"), count(new, "segment"))

@@ -57,9 +57,9 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
         DeletionsCommand::Confirm { which, .. } => (which, DeletionsAction::Confirm, "deleted on every node"),
         DeletionsCommand::Discard { which, .. } => (which, DeletionsAction::Discard, "back in the directory"),
     };
-    let (shard, timeout_millis) = (of.shard.id, of.within.millis());
-    let endpoint = write_client_within(&of.node, Duration::from_millis(timeout_millis) + ANSWER_TIME)?;
+    let (shard, endpoint) = (of.shard.id, write_client_within(&of.node, of.within.timeout + ANSWER_TIME)?);
     let post = |action| -> Result<DeletionsReport, Failure> {
+        let timeout_millis = of.within.millis();
         Ok(endpoint.post("/v1/deletions", &DeletionsBody { shard, action, timeout_millis, cut: *cut })?)
     };
     // An older node would take a request about one cut for one about all deletions.

@@ -9,7 +9,7 @@ use ringway::ids::Digest;
 
 use super::target::Target;
 use crate::cli::client::args::{OfShard, WriteArgs};
-use crate::cli::client::endpoint::{Endpoint, again, write_client};
+use crate::cli::client::endpoint::{Endpoint, again, cluster_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::units::Unit;
 use crate::daemon::{ChunksBody, ChunksReport, ContentBody};
@@ -47,7 +47,7 @@ pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
 }
 
 fn fetch(args: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
-    fetch_segment(&write_client(&args.node)?, (args.shard.id, &args.path), args.from, out)
+    fetch_segment(&cluster_client(&args.node)?, (args.shard.id, &args.path), args.from, out)
 }
 
 /// Writes the content of a segment from an offset on. No byte is written before its chunk was verified.

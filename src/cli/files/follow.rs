@@ -7,13 +7,13 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use ringway::engine::{ShardTails, TailPlace, TailStatus};
 
 use crate::cli::client::args::{OfShard, WriteArgs};
-use crate::cli::client::endpoint::write_client;
+use crate::cli::client::endpoint::cluster_client;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::bytes as size;
@@ -54,12 +54,14 @@ pub(crate) struct Follow {
 struct Copy {
     /// `None` is standard output.
     file: Option<File>,
+    /// Name of the output for messages.
+    name: PathBuf,
     state: Option<PathBuf>,
     place: TailPlace,
 }
 
 pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
-    let endpoint = write_client(&args.node)?;
+    let mut endpoint = cluster_client(&args.node)?;
     let mut copy = Copy::open(args)?;
     let (mut attempts, shard) = (0, args.shard.id);
     loop {
@@ -67,14 +69,19 @@ pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
         let wait_millis = u64::try_from(WAIT.as_millis()).unwrap_or(u64::MAX);
         let body =
             TailBody { shard, path: args.path.clone(), place, reader: args.reader.clone(), wait_millis };
+        let asked = Instant::now();
         let answer = match endpoint.post_for_bytes("/v1/tail", &body) {
             Ok(answer) => answer,
             Err(error) if error.is_passing() && attempts < args.attempts => {
-                attempts += 1;
                 thread::sleep(PAUSE);
+                endpoint = cluster_client(&args.node).unwrap_or(endpoint);
+                // The wait for a frozen node counts as the attempts that fit into it.
+                let waited =
+                    u32::try_from(asked.elapsed().as_millis() / PAUSE.as_millis()).unwrap_or(u32::MAX);
+                attempts = attempts.saturating_add(if error.is_given_up() { waited } else { 1 });
                 continue;
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(Failure::from(error).at(&args.path)),
         };
         attempts = 0;
         let (head, bytes) = read(&answer).ok_or_else(|| Failure::failed("the answer is none".to_owned()))?;
@@ -107,7 +114,8 @@ impl Copy {
         let options = || OpenOptions::new().write(true).create(true).truncate(false).clone();
         let open = |path: &PathBuf| options().open(path).map_err(|error| failed(&error, path));
         let file = args.to.as_ref().map(open).transpose()?;
-        let mut copy = Self { file, state, place };
+        let name = args.to.clone().unwrap_or_else(|| "standard output".into());
+        let mut copy = Self { file, name, state, place };
         if let (Some(file), Some(path)) = (&copy.file, &args.to) {
             let found = file.metadata().map_err(|error| failed(&error, path))?.len();
             if found < place.offset {
@@ -126,7 +134,7 @@ impl Copy {
         self.keep(place)?;
         if let Some(file) = &mut self.file {
             let cut = file.set_len(place.offset).and_then(|()| file.seek(SeekFrom::End(0)));
-            cut.map_err(Failure::failed)?;
+            cut.map_err(|error| failed(&error, &self.name))?;
         }
         Ok(())
     }
@@ -139,7 +147,7 @@ impl Copy {
             Some(file) => file.write_all(bytes).and_then(|()| file.sync_data()),
             None => io::stdout().lock().write_all(bytes).and_then(|()| io::stdout().flush()),
         };
-        written.map_err(Failure::failed)?;
+        written.map_err(|error| failed(&error, &self.name))?;
         self.keep(place)
     }
 

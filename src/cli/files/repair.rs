@@ -7,12 +7,13 @@ use ringway::engine::ScrubReport;
 use serde::Serialize;
 
 use super::change::{Durability, Register, register};
-use crate::cli::client::args::{OfShard, Within, WriteArgs};
+use crate::cli::client::args::{LIMIT_MIN, OfShard, Within, WriteArgs};
 use crate::cli::client::each_shard::each_shard;
-use crate::cli::client::endpoint::{Endpoint, write_client, write_client_within};
+use crate::cli::client::endpoint::{Endpoint, write_client};
 use crate::cli::process::exit::Failure;
+use crate::cli::process::limit;
 use crate::cli::process::output::{Output, bytes, count, print};
-use crate::daemon::units::Unit;
+use crate::daemon::units::{DAY, Unit};
 use crate::daemon::{RestoreBody, RestoreReport, ScrubBody, StatusReport};
 
 /// Time to wait for an answer, in addition to the time limit of the scrub.
@@ -26,10 +27,10 @@ pub(crate) struct Scrub {
     /// Shard to read. Without it, all shards of the node; with paths, shard 0.
     #[arg(long)]
     shard: Option<u32>,
-    /// Seconds to wait. The scrub goes on after that. Also with a unit, as in 10m.
-    #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
-    #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
-    within: u32,
+    /// Time limit of the whole command, such as 90 or 10m. The scrub goes on after that.
+    #[arg(long, value_name = "SECONDS", default_value = "86400")]
+    #[arg(value_parser = Unit::Seconds.time_flag(LIMIT_MIN..=DAY * 30))]
+    within: Duration,
     /// Paths relative to the shard's directory; all segments without any.
     paths: Vec<String>,
 }
@@ -74,9 +75,8 @@ pub(crate) fn scrub(args: &Scrub, output: Output, quiet: bool) -> Result<(), Fai
         None => endpoint.shards()?,
     };
     let one = |shard: u32| {
-        let within = Duration::from_secs(args.within.into());
-        let endpoint = write_client_within(&args.node, within + ANSWER_TIME)?;
-        let timeout_millis = u64::from(args.within) * 1000;
+        let (endpoint, timeout_millis) =
+            (endpoint.within(args.within + ANSWER_TIME), limit::millis(args.within));
         let body = ScrubBody { shard, paths: args.paths.clone(), timeout_millis };
         Ok(Line { shard, report: endpoint.post("/v1/scrub", &body)? })
     };

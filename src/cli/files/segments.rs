@@ -52,7 +52,7 @@ pub(crate) fn run(args: &Segments, output: Output) -> Result<(), Failure> {
         let width =
             all.segments.iter().map(|row| row.segment.segment.len()).fold("segment".len(), usize::max);
         if !all.segments.is_empty() {
-            writeln!(out, "{:<width$}  {:>12}  {:<7}  {:<64}  path", "segment", "bytes", "file", "root")?;
+            writeln!(out, "{:<width$}  {:>12}  {:<7}  {:<64}  path", "segment", "bytes", "file", "digest")?;
         }
         all.segments.iter().map(|row| &row.segment).try_for_each(|segment| {
             let here = if segment.here { "here" } else { "missing" };

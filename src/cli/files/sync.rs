@@ -7,12 +7,13 @@ use clap::Args;
 use ringway::engine::NodeStatus;
 use serde::Serialize;
 
-use crate::cli::client::args::WriteArgs;
+use crate::cli::client::args::{LIMIT_MIN, WriteArgs};
 use crate::cli::client::each_shard::{LOOK, each_shard};
-use crate::cli::client::endpoint::{Endpoint, write_client, write_client_within};
-use crate::cli::process::exit::Failure;
+use crate::cli::client::endpoint::{Endpoint, cluster_client, write_client};
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::limit;
 use crate::cli::process::output::{Output, bytes, count, print};
-use crate::daemon::units::Unit;
+use crate::daemon::units::{DAY, Unit};
 use crate::daemon::{SyncBody, SyncReport};
 
 /// Time to wait for an answer, in addition to the time limit of the attempt.
@@ -29,10 +30,10 @@ pub(crate) struct Sync {
     /// Another member to wait for.
     #[arg(long, value_name = "NODE")]
     to: Option<u64>,
-    /// Seconds for each attempt. Also with a unit, as in 10m.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
-    within: u32,
+    /// Time limit of the whole command, such as 90 or 10m. The default limits each attempt.
+    #[arg(long, value_name = "SECONDS", default_value = "60")]
+    #[arg(value_parser = Unit::Seconds.time_flag(LIMIT_MIN..=DAY))]
+    within: Duration,
     /// Attempts for each shard.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     attempts: u32,
@@ -53,22 +54,23 @@ struct Line {
 }
 
 pub(crate) fn run(args: &Sync, output: Output, quiet: bool) -> Result<(), Failure> {
-    let endpoint = write_client(&args.node)?;
+    let endpoint = if args.to.is_some() { cluster_client(&args.node) } else { write_client(&args.node) }?;
     let shards = match args.shard {
         Some(shard) => vec![shard],
         None => endpoint.shards()?,
     };
-    let one = |shard| sync_shard(args, shard);
+    let one = |shard| sync_shard(&endpoint.within(args.within + ANSWER_TIME), args, shard);
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, args.to, &shards))?;
     let report = Report { shards: lines };
     let told = print(output, &report, |out| {
         report.shards.iter().try_for_each(|line| match (&line.done, &line.error) {
             (Some(done), _) => {
-                let way =
-                    done.snapshot.map_or_else(String::new, |index| format!(", by the snapshot of {index}"));
-                write!(out, "shard {}: has all to {}{way}", line.shard, done.due)?;
+                let way = done
+                    .snapshot
+                    .map_or_else(String::new, |index| format!(", through a snapshot of entry {index}"));
+                write!(out, "shard {}: up to date with log entry {}{way}", line.shard, done.due)?;
                 if let (Some(landed), Some(fetched)) = (done.landed, done.bytes_fetched) {
-                    write!(out, "; {} landed, {}", count(landed, "segment"), bytes(fetched))?;
+                    write!(out, "; fetched {} of {}", count(landed, "segment"), bytes(fetched))?;
                 }
                 writeln!(out)
             }
@@ -84,21 +86,21 @@ pub(crate) fn run(args: &Sync, output: Output, quiet: bool) -> Result<(), Failur
         return Ok(());
     }
     let (failed, all) = (count(failed as u64, "shard"), report.shards.len());
-    Err(Failure::failed(format!("{failed} of {all} not up to date; what is verified stays, ask again")))
+    let why =
+        format!("{failed} of {all} not up to date in time; the fetched files stay, so repeat the command");
+    Err(Failure::new(Exit::Unreachable, why))
 }
 
 /// Brings one shard up to date, with repeated attempts. Only temporary failures are tried again.
-fn sync_shard(args: &Sync, shard: u32) -> Result<Line, Failure> {
-    let within = Duration::from_secs(args.within.into());
-    let endpoint = write_client_within(&args.node, within + ANSWER_TIME)?;
-    let body = SyncBody { shard, to: args.to, timeout_millis: u64::from(args.within) * 1000 };
+fn sync_shard(endpoint: &Endpoint, args: &Sync, shard: u32) -> Result<Line, Failure> {
     let mut attempts = 0;
     loop {
         attempts += 1;
+        let body = SyncBody { shard, to: args.to, timeout_millis: limit::millis(args.within) };
         match endpoint.post::<SyncReport>("/v1/sync", &body) {
             Ok(done) => return Ok(Line { shard, attempts, done: Some(done), error: None }),
             Err(error) if !error.is_passing() => return Err(error.into()),
-            Err(error) if attempts >= args.attempts => {
+            Err(error) if attempts >= args.attempts || error.is_given_up() || limit::is_over() => {
                 let Failure { message, .. } = error.into();
                 return Ok(Line { shard, attempts, done: None, error: Some(message) });
             }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ringway::engine::{
@@ -12,14 +13,14 @@ use ringway::engine::{
 };
 use ringway::ids::{Digest, SegmentId, ShardId};
 use serde::Serialize;
-use time::{Date, Month, Time, UtcDateTime};
 
+use super::moment;
 use crate::cli::client::args::WriteArgs;
-use crate::cli::client::endpoint::{Endpoint, again, write_client, write_client_within};
+use crate::cli::client::endpoint::{Endpoint, again, cluster_client, write_client_within};
 use crate::cli::process::confirm::confirm;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
 use crate::cli::process::output::{Output, bytes, count, print};
-use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody, units};
+use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 
 /// Time to wait for a node that restores or empties. It answers when it has done all.
 const WORK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -47,8 +48,9 @@ pub(crate) struct Selected {
     /// Shard of the files. Without it, all shards; with paths or a segment, shard 0.
     #[arg(long)]
     shard: Option<u32>,
-    /// Only files removed since then: an age such as 90s, 15m, 2h or 1d, or a time such as 2026-12-24T18:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = since)]
+    /// Only files removed since then: an age such as 15m or 1d, or a time such as "2026-12-24 18:00" or
+    /// 2026-12-24T18:00:00Z. A time without a zone is local.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
     since: Option<u64>,
     /// Only the version with this id, as `list` shows it.
     #[arg(long, value_name = "ID")]
@@ -116,6 +118,8 @@ struct Emptied {
 /// Trashes of a cluster, as a node's admin endpoint shows them.
 struct Remote {
     endpoint: Endpoint,
+    /// Exit code of a failed request for a page, which the trait's errors lack.
+    exit: OnceLock<Exit>,
 }
 
 pub(crate) fn run(command: TrashCommand, output: Output) -> Result<(), Failure> {
@@ -128,7 +132,11 @@ pub(crate) fn run(command: TrashCommand, output: Output) -> Result<(), Failure> 
 
 impl Remote {
     fn new(node: &WriteArgs) -> Result<Self, Failure> {
-        Ok(Self { endpoint: write_client(node)? })
+        Ok(Self { endpoint: cluster_client(node)?, exit: OnceLock::new() })
+    }
+
+    fn failure(&self, error: &TrashError) -> Failure {
+        Failure::new(self.exit.get().copied().unwrap_or(Exit::Failed), error)
     }
 
     /// Returns the shards of a command, and the selection of its files.
@@ -146,7 +154,6 @@ impl Remote {
         (selection.since, selection.segment) = (args.since, args.segment.map(|id| id.to_string()));
         let is_named = !args.paths.is_empty() || args.segment.is_some();
         let only = args.shard.or(is_named.then_some(0));
-        // This request also gives a refused token or shard its exit code, which the trait's errors lack.
         let body = TrashListBody { shard: only.unwrap_or(0), after: None, skipped: Vec::new() };
         let first: TrashListing = self.endpoint.post("/v1/trash/list", &body)?;
         let shards = only.map_or_else(|| (0..first.shards).collect(), |shard| vec![shard]);
@@ -176,7 +183,10 @@ impl TrashSource for Remote {
         let body =
             TrashListBody { shard: shard.0, after: after.map(str::to_owned), skipped: skipped.to_vec() };
         let page = again(|| self.endpoint.post("/v1/trash/list", &body));
-        page.map_err(|failure| TrashError::failed(failure.message))
+        page.map_err(|failure| {
+            let _first_counts = self.exit.set(failure.exit);
+            TrashError::failed(failure.message)
+        })
     }
 
     fn read_trashed(
@@ -202,7 +212,7 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
     let (shards, selection) = remote.select(args)?;
     let mut listed = Listed { files: Vec::new(), unasked: Vec::new() };
     for shard in shards {
-        let listing = remote.trashed(ShardId(shard), &selection).map_err(Failure::failed)?;
+        let listing = remote.trashed(ShardId(shard), &selection).map_err(|error| remote.failure(&error))?;
         listed.files.extend(listing.files);
         listed.unasked.extend(listing.unasked);
     }
@@ -221,7 +231,7 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
             let nodes: Vec<String> = file.nodes.iter().map(ToString::to_string).collect();
             let none = if file.pending { "pending" } else { "dropped" };
             let nodes = if nodes.is_empty() { none.to_owned() } else { nodes.join(",") };
-            let (at, size, name) = (utc_text(file.removed_at), bytes(file.bytes), shown(&file.name()));
+            let (at, size, name) = (moment::text(file.removed_at), bytes(file.bytes), shown(&file.name()));
             writeln!(
                 out,
                 "{at}  {:8}  {:>5}  {:>12}  {size:>10}  {nodes:8}  {name}",
@@ -230,7 +240,14 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
         }
         let kept = || listed.files.iter().filter(|file| !file.nodes.is_empty());
         let size = bytes(kept().map(|file| file.bytes).sum());
-        writeln!(out, "{} of {size} in the trash", count(kept().count() as u64, "file"))?;
+        write!(out, "{} of {size} in the trash", count(kept().count() as u64, "file"))?;
+        let absent = || listed.files.iter().filter(|file| file.nodes.is_empty());
+        for (is_pending, what) in [(true, "on the way there"), (false, "dropped from every trash")] {
+            if let more @ 1.. = absent().filter(|file| file.pending == is_pending).count() {
+                write!(out, "; {more} more {what}")?;
+            }
+        }
+        writeln!(out)?;
         write_unasked(out, listed.unasked.iter())
     })
 }
@@ -239,13 +256,15 @@ fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
     let remote = Remote::new(&args.files.node)?;
     let (shards, mut selection) = remote.select(&args.files)?;
     selection.overwrite = args.overwrite;
-    let patient = write_client_within(&args.files.node, WORK_TIMEOUT)?;
+    let patient = remote.endpoint.within(WORK_TIMEOUT);
     let (mut all, mut exit) = (Restored { restored: 0, present: 0, failed: 0, shards: Vec::new() }, None);
     for shard in shards {
         let done = match &args.to {
             Some(dir) => {
                 let dir = dir.join(format!("shard-{shard:04}"));
-                remote.restore_trashed_to(ShardId(shard), &selection, &dir).map_err(Failure::failed)
+                remote
+                    .restore_trashed_to(ShardId(shard), &selection, &dir)
+                    .map_err(|error| remote.failure(&error))
             }
             None => {
                 let body = TrashRestoreBody { shard, selection: selection.clone() };
@@ -260,6 +279,11 @@ fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
         all.shards.push(ShardRestored { shard, done, error });
     }
     print(output, &all, |out| write_restored(out, &all))?;
+    let mut reasons =
+        all.shards.iter().flat_map(|one| one.done.failures.iter().map(|file| &file.why).chain(&one.error));
+    if let Some(why) = reasons.find(|why| tells_of_full_disk(why)) {
+        return Err(Failure::new(Exit::DiskFull, shown(why)));
+    }
     match (all.restored + all.present > 0, exit) {
         (true, None) if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &selection)) => {
             Err(Failure::new(Exit::Incomplete, "the trashes that were not read may have more files"))
@@ -323,51 +347,4 @@ fn shown(text: &str) -> String {
     let escaped =
         |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
     text.chars().map(escaped).collect()
-}
-
-/// Parses an age or a time in UTC. Returns seconds since 1970.
-fn since(text: &str) -> Result<u64, &'static str> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let since = age(text).map(|age| now.saturating_sub(age)).or_else(|| utc(text));
-    since.ok_or("give an age such as 90s, 15m, 2h or 1d, or a time in UTC such as 2026-12-24T18:00:00Z")
-}
-
-fn age(text: &str) -> Option<u64> {
-    units::duration(text).map(|age| age.as_secs())
-}
-
-fn utc(text: &str) -> Option<u64> {
-    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
-    let (year, date) = date.split_once('-')?;
-    let numbers = date.split('-').chain(time.split(':')).map(|part| part.parse().ok());
-    let [month, day, hour, minute, second] = numbers.collect::<Option<Vec<u8>>>()?.try_into().ok()?;
-    let date = Date::from_calendar_date(year.parse().ok()?, Month::try_from(month).ok()?, day).ok()?;
-    UtcDateTime::new(date, Time::from_hms(hour, minute, second).ok()?).unix_timestamp().try_into().ok()
-}
-
-/// Returns a time as `--since` takes it.
-fn utc_text(seconds: u64) -> String {
-    let at = i64::try_from(seconds).ok().and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
-    let at = at.unwrap_or(UtcDateTime::MAX);
-    let (month, (hour, minute, second)) = (u8::from(at.month()), at.as_hms());
-    format!("{:04}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}Z", at.year(), at.day())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_printed_time_reads_back_and_one_without_a_unit_or_zone_is_refused() {
-        assert_eq!(utc_text(1_798_135_200), "2026-12-24T18:00:00Z");
-        for seconds in (0..1000).map(|step| step * 7_654_321) {
-            assert_eq!(utc(&utc_text(seconds)), Some(seconds));
-        }
-        assert_eq!(["90s", "15m", "2h", "1d"].map(age), [90, 900, 7200, 86_400].map(Some));
-        for text in
-            ["", "5", "h", "-1h", "10M", "999999999999999999d", "2026-12-24T18:00:00", "2026-02-30T00:00:00Z"]
-        {
-            assert!(since(text).is_err(), "{text}");
-        }
-    }
 }

@@ -18,7 +18,7 @@ use crate::cli::access::secret;
 use crate::cli::cluster::placement;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
-use crate::cli::process::output::{Output, count, print};
+use crate::cli::process::output::{Output, count, print, shell_word};
 use crate::daemon::{self, Address};
 
 /// `ringway config`.
@@ -78,6 +78,13 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         (1..)
             .zip(&admin_ports)
             .try_for_each(|(node, port)| writeln!(out, "node {node}: admin on 127.0.0.1:{port}"))?;
+        if args.member.iter().all(|member| host_and_port(member).0 == "localhost") {
+            let dir = shell_word(&args.dir);
+            return writeln!(
+                out,
+                "Start each node with `ringway node --config {dir}/node-N.toml --bootstrap-node 1`."
+            );
+        }
         writeln!(
             out,
             "Copy node-N.toml to host N as /etc/ringway/node.toml, and the secret beside it. Then start `ringway \

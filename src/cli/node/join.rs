@@ -18,13 +18,14 @@ use super::applicant::{Applicant, soon};
 use super::lifecycle::{self, Node};
 use super::start;
 use crate::cli::access::credentials;
+use crate::cli::client::address::AdminAddress;
 use crate::cli::client::args::EndpointArgs;
 use crate::cli::client::endpoint::client_within;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, shell_word};
 use crate::cli::process::stop::stop_signal;
 use crate::daemon::new_file::replace_durably;
-use crate::daemon::{Address, InviteBody, InviteReport, Loaded};
+use crate::daemon::{InviteBody, InviteReport, Loaded};
 
 /// Time to wait for the answer of a seed.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -36,9 +37,9 @@ const PREVIOUS_SECRET: &str = "previous-secret";
 /// `ringway join`.
 #[derive(Args, Debug)]
 pub(crate) struct Join {
-    /// Admin address of a member of the cluster. Can be repeated.
-    #[arg(long, required = true)]
-    seed: Vec<Address>,
+    /// Admin address or URL of a member of the cluster. Can be repeated, or be a list with commas.
+    #[arg(long, required = true, value_delimiter = ',')]
+    seed: Vec<AdminAddress>,
     /// File with the authority of the members' certificates, for admin addresses with TLS.
     #[arg(long)]
     authority_file: Option<PathBuf>,
@@ -57,7 +58,8 @@ pub(crate) struct Join {
     /// Address of the node's own admin endpoint.
     #[arg(long)]
     admin: Option<SocketAddr>,
-    /// Number of the new node. Without it, the node gets the next free one.
+    /// Number of the new node. Without it, the node gets the number of the member with its address, or else the next
+    /// free one.
     #[arg(long)]
     node: Option<u64>,
     /// Directory with `authority.pem` and the node's certificate, as `ringway certs` makes it. The node then requires
@@ -75,7 +77,12 @@ pub(crate) fn run(args: &Join, output: Output) -> Result<(), Failure> {
         if is_new {
             configure(args, &config)?;
         }
-        let Some(loaded) = start::load(&config, &stop)? else { return Ok(()) };
+        let loaded = start::load(&config, &stop);
+        // The next attempt would take this file in place of its corrected flags.
+        if is_new && loaded.is_err() {
+            fs::remove_file(&config).map_err(at(&config))?;
+        }
+        let Some(loaded) = loaded? else { return Ok(()) };
         warn_of_unused(args, &loaded, &config);
         let mut applicant = Some(Applicant {
             seeds: seeds(args),
@@ -130,9 +137,10 @@ fn warn_of_unused(args: &Join, loaded: &Loaded, config: &Path) {
 fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     let (seeds, undecided) = (seeds(args), args.root.join(UNDECIDED));
     let is_again = undecided.exists();
-    let text = fs::read_to_string(&args.token_file).map_err(at(&args.token_file));
-    let given =
-        text.and_then(|text| JoinToken::parse(&text).map_err(|error| Failure::new(Exit::Config, error)));
+    let given = credentials::read_public(&args.token_file).and_then(|bytes| {
+        let token = JoinToken::parse(&String::from_utf8_lossy(&bytes));
+        token.map_err(|error| Failure::new(Exit::Config, error).at(args.token_file.display()))
+    });
     // A node that asks again has the secret, and its token may have expired meanwhile.
     let own = |name| JoinToken::new(&fs::read_to_string(args.root.join(name)).ok()?, soon()).ok();
     let mut tokens: Vec<_> =
@@ -143,6 +151,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
         Err(_) => {}
     }
     let (invitation, previous) = invited(&seeds, &tokens)?;
+    let former = former_number(args, &invitation)?;
     fs::create_dir_all(&args.root).map_err(at(&args.root))?;
     write(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
     if let Some(previous) = &previous {
@@ -154,14 +163,28 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(at(path))?;
             path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all()).map_err(at(path))?;
         }
-    } else if state.is_empty() && args.node.is_none() {
+    } else if state.is_empty() && args.node.or(former).is_none() {
         write(&undecided, "")?;
     }
-    let address = args.address.unwrap_or(args.listen);
-    let known = invitation.members.iter().find(|(_, known)| is_again && **known == address);
-    let number = args.node.unwrap_or(known.map_or(invitation.node.0, |(node, _)| node.0));
+    let number = args.node.or(former).unwrap_or(invitation.node.0);
     let guards_reads = seeds.iter().any(guards_reads);
     write(config, &config_text(args, (&invitation, number), previous.is_some(), guards_reads)?)
+}
+
+/// Returns the number of the member with this node's address. The node is that member, which may have lost its disk.
+fn former_number(args: &Join, invitation: &Invitation) -> Result<Option<u64>, Failure> {
+    let address = args.address.unwrap_or(args.listen);
+    let former = invitation.members.iter().find(|(_, known)| **known == address).map(|(node, _)| node.0);
+    match former.zip(args.node) {
+        Some((former, given)) if former != given => {
+            let why = format!(
+                "node {former} has the address {address}; leave --node out to return as that node, or first run \
+                 `ringway members remove --node {former}`"
+            );
+            Err(Failure::new(Exit::Usage, why))
+        }
+        Some(_) | None => Ok(former),
+    }
 }
 
 /// Returns the files and folders that a node has made in a root under its number. Segments, quarantine and trash are
@@ -183,8 +206,8 @@ fn node_state(root: &Path) -> io::Result<Vec<PathBuf>> {
 
 /// Returns the admin endpoints of the seeds.
 fn seeds(args: &Join) -> Vec<EndpointArgs> {
-    let seed = |endpoint: &Address| EndpointArgs {
-        endpoint: endpoint.clone(),
+    let seed = |endpoint: &AdminAddress| EndpointArgs {
+        endpoint: vec![endpoint.clone()],
         authority_file: args.authority_file.clone(),
     };
     args.seed.iter().map(seed).collect()

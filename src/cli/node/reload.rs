@@ -11,12 +11,13 @@ use ringway::status::Severity;
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::access::renewal::Renewal;
 use crate::cli::access::secret::read_token;
-use crate::cli::client::args::{EndpointArgs, admin_address};
-use crate::cli::client::endpoint::{Done, Endpoint, client};
+use crate::cli::client::address::AdminAddress;
+use crate::cli::client::args::EndpointArgs;
+use crate::cli::client::endpoint::{Done, Endpoint, RequestError, client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::{self, Address, AdminAccess, Changeable, Loaded, ReloadReport, Values};
+use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, Values};
 
 /// `ringway reload`.
 #[derive(Args, Debug)]
@@ -24,10 +25,10 @@ pub(crate) struct Reload {
     /// Configuration of a node on this host. Its admin address and its secret replace the other options.
     #[arg(long)]
     config: Option<PathBuf>,
-    /// Admin address of the node to ask. Required without `--config`.
-    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
+    /// Admin address or URL of the node to ask. Required without `--config`.
+    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_delimiter = ',')]
     #[arg(required_unless_present = "config")]
-    endpoint: Option<Address>,
+    endpoint: Vec<AdminAddress>,
     /// File with the authority of the node's certificate, for an admin address with TLS.
     #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
     authority_file: Option<PathBuf>,
@@ -185,11 +186,10 @@ pub(crate) fn run(args: &Reload, output: Output) -> Result<(), Failure> {
     let report = match &args.config {
         Some(config) => reload_node_of(config)?,
         None => {
-            let given = args.endpoint.clone().zip(args.secret_file.as_ref());
-            let (endpoint, secret_file) = given.expect("clap requires both without --config");
-            let token = read_token(secret_file)?;
-            let node = EndpointArgs { endpoint, authority_file: args.authority_file.clone() };
-            client(&node)?.with_token(&token).post("/v1/reload", &Done {})?
+            let token = read_token(args.secret_file.as_ref().expect("clap requires it without --config"))?;
+            let node =
+                EndpointArgs { endpoint: args.endpoint.clone(), authority_file: args.authority_file.clone() };
+            client(&node)?.with_token(&token).post("/v1/reload", &Done {}).map_err(failure)?
         }
     };
     print(output, &report, |out| {
@@ -210,7 +210,14 @@ fn reload_node_of(config: &Path) -> Result<ReloadReport, Failure> {
     let request = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
     match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
         // The node learns a new secret only by this reload.
-        (Err(error), Some(previous)) if error.is_unauthorized() => Ok(request(read_token(previous)?)?),
-        (answer, _) => Ok(answer?),
+        (Err(error), Some(previous)) if error.is_unauthorized() => {
+            request(read_token(previous)?).map_err(failure)
+        }
+        (answer, _) => answer.map_err(failure),
     }
+}
+
+/// Returns the failure of a reload. A node refuses one if it cannot use its configuration.
+fn failure(error: RequestError) -> Failure {
+    if error.is_conflict() { Failure { exit: Exit::Config, ..error.into() } } else { error.into() }
 }

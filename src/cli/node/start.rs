@@ -53,10 +53,8 @@ pub(super) fn host(given: Option<Host>, loaded: &Loaded) -> Result<Host, Failure
     let host = given.unwrap_or(loaded.host);
     host.check().map_err(|error| Failure::new(Exit::Usage, error))?;
     if host != Host::Pinned && loaded.node.cores.pin {
-        return Err(Failure::new(
-            Exit::Usage,
-            "cores.pin binds threads of the host `pinned`, and no other's",
-        ));
+        let exit = if given.is_some() { Exit::Usage } else { Exit::Config };
+        return Err(Failure::new(exit, "cores.pin binds threads of the host `pinned`, and no other's"));
     }
     Ok(host)
 }

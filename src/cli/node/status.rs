@@ -11,7 +11,7 @@ use ringway::engine::{
 use ringway::status::Severity;
 
 use crate::cli::access::secret::read_token;
-use crate::cli::client::args::{EndpointArgs, ReadArgs, admin_address};
+use crate::cli::client::args::ReadArgs;
 use crate::cli::client::endpoint::{Endpoint, read_client};
 use crate::cli::cluster::members::write_level;
 use crate::cli::cluster::show::{label, severity};
@@ -20,24 +20,17 @@ use crate::cli::files::follow::write_growing;
 use crate::cli::files::trash::write_trash;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
-use crate::daemon::{self, Address, StatusReport};
+use crate::daemon::{self, StatusReport};
 
 /// `ringway status`.
 #[derive(Args, Debug)]
+#[command(mut_arg("endpoint", |endpoint| endpoint.required(false).required_unless_present("config")))]
 pub(crate) struct Status {
     /// Configuration of a node on this host. Its admin address and its secret replace the other options.
     #[arg(long)]
     config: Option<PathBuf>,
-    /// Admin address of the node to ask. Required without `--config`.
-    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
-    #[arg(required_unless_present = "config")]
-    endpoint: Option<Address>,
-    /// File with the authority of the node's certificate, for an admin address with TLS.
-    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
-    authority_file: Option<PathBuf>,
-    /// File with the cluster's secret or a token, for a node that asks for it.
-    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
-    secret_file: Option<PathBuf>,
+    #[command(flatten)]
+    node: ReadArgs,
     /// Exit with 8 if the node is not ready.
     #[arg(long)]
     check: bool,
@@ -48,14 +41,9 @@ pub(crate) struct Status {
 
 /// Prints the status of a node, with the details of its cores and connections if `all` is set.
 pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failure> {
-    let report: StatusReport = match (&args.config, args.endpoint.clone()) {
-        (Some(config), _) => status_of(config)?,
-        (None, endpoint) => {
-            let (endpoint, authority_file) =
-                (endpoint.expect("clap requires it"), args.authority_file.clone());
-            let endpoint = EndpointArgs { endpoint, authority_file };
-            read_client(&ReadArgs { endpoint, secret_file: args.secret_file.clone() })?.get("/v1/status")?
-        }
+    let report: StatusReport = match &args.config {
+        Some(config) => status_of(config)?,
+        None => read_client(&args.node)?.get("/v1/status")?,
     };
     print(output, &report, |out| write_status(out, &report, all))?;
     let counts = |severity: Severity| args.check_at.is_some_and(|least| severity >= least);

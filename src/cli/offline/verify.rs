@@ -96,7 +96,8 @@ fn node_roots(root: &Path) -> Result<Vec<PathBuf>, Failure> {
     if is_root(root) {
         return Ok(vec![root.to_owned()]);
     }
-    let roots = folders(root)?.into_iter().filter(|folder| is_root(folder));
+    let listed = folders(root).map_err(|failure| Failure { exit: Exit::Config, ..failure })?;
+    let roots = listed.into_iter().filter(|folder| is_root(folder));
     let roots: Vec<_> = roots.collect();
     if roots.is_empty() {
         let hint = if root.join(".ringway").is_dir() {

@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use super::exit::{Exit, Failure};
+use super::limit;
 
 /// Asks whether to go on, unless the answer was given with `--yes`.
 pub(crate) fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
@@ -12,7 +13,7 @@ pub(crate) fn confirm(question: &str, yes: bool) -> Result<(), Failure> {
     eprint!("{question} [y/N] ");
     io::stderr().flush()?;
     let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
+    limit::uncounted(|| io::stdin().lock().read_line(&mut answer))?;
     match answer.trim() {
         "y" | "Y" | "yes" => Ok(()),
         _ => Err(Failure::new(Exit::Interrupted, "nothing was changed")),

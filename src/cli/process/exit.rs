@@ -1,9 +1,9 @@
 //! Result of a failed command: its exit code and its line on standard error.
 
-use std::fmt;
 use std::process::ExitCode;
+use std::{fmt, io};
 
-use ringway::engine::RootError;
+use ringway::engine::{ChangeError, RootError};
 
 /// Exit codes, which are stable under semantic versioning. clap also ends with 2 for wrong usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -19,7 +19,7 @@ pub(crate) enum Exit {
     Auth = 4,
     /// The disk is full.
     DiskFull = 5,
-    /// No node answered, or no leader was reached.
+    /// No node answered in time, or no leader was reached.
     Unreachable = 6,
     /// A log or a snapshot on disk does not match its checksum.
     Damaged = 7,
@@ -71,12 +71,24 @@ impl Failure {
     pub(crate) fn at(self, what: impl fmt::Display) -> Self {
         Self { exit: self.exit, message: format!("{what}: {}", self.message) }
     }
+
+    /// Returns the code with which the process ends. A full disk has its own, whichever step has met it.
+    pub(crate) fn final_exit(&self) -> Exit {
+        let is_general = matches!(self.exit, Exit::Failed | Exit::Unreachable);
+        if is_general && tells_of_full_disk(&self.message) { Exit::DiskFull } else { self.exit }
+    }
 }
 
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Self {
-        let full =
-            matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded);
+/// Whether a reason is a full disk. The answers of nodes and many errors of the library have it as a text only.
+pub(crate) fn tells_of_full_disk(why: &str) -> bool {
+    let kernel = [libc::ENOSPC, libc::EDQUOT].map(|code| io::Error::from_raw_os_error(code).to_string());
+    let reserve = ChangeError::DiskFull { why: String::new() }.to_string();
+    kernel.iter().chain([&reserve]).any(|words| why.contains(words))
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        let full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         Self::new(if full { Exit::DiskFull } else { Exit::Failed }, error)
     }
 }
@@ -90,6 +102,14 @@ impl From<Exit> for ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_full_disk_has_its_code_also_as_the_text_of_a_node() {
+        let reserve = ChangeError::DiskFull { why: "node 1 has no room".to_owned() };
+        assert_eq!(Failure::new(Exit::Unreachable, reserve).final_exit(), Exit::DiskFull);
+        let of = |code| Failure::failed(io::Error::from_raw_os_error(code)).at("file").final_exit();
+        assert_eq!([libc::EDQUOT, libc::EIO].map(of), [Exit::DiskFull, Exit::Failed]);
+    }
 
     #[test]
     fn every_code_keeps_its_meaning() {

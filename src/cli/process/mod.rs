@@ -2,6 +2,7 @@
 
 pub(super) mod confirm;
 pub(super) mod exit;
+pub(super) mod limit;
 pub(super) mod log;
 mod log_levels;
 mod log_queue;

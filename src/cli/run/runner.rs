@@ -9,7 +9,8 @@ use std::process::{self, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
 use ringway::internal::{Foreground, ProcessGroup};
 use signal_hook::consts::{SIGCONT, SIGINT, SIGKILL, SIGTERM};
 
@@ -45,9 +46,9 @@ struct EngineArgs {
     /// Signal that stops the engine, such as INT. Without it: the signal of the node's preset, or TERM.
     #[arg(long, value_name = "SIGNAL", value_parser = signals::parse)]
     stop_signal: Option<i32>,
-    /// Seconds between that signal and SIGKILL. Without it: the time of the node's preset, or 10. Also with a unit, as
-    /// in 10m.
-    #[arg(long, value_name = "SECONDS")]
+    /// Seconds between that signal and SIGKILL. The node's preset may have a longer default. Also with a unit, as in
+    /// 10m.
+    #[arg(long, value_name = "SECONDS", default_value = "10")]
     #[arg(value_parser = Unit::Seconds.flag(0..=3600_u32))]
     stop_timeout: Option<u32>,
     /// Engine with its arguments, after `--`. It has to stay in the foreground.
@@ -101,6 +102,15 @@ pub(crate) fn run(Run { of, engine: args }: Run, quiet: bool) -> Result<(), Fail
 
 fn replace_token(of: &WatchedShard) -> String {
     format!("put a valid token into {}, which this command reads again", token_file(of))
+}
+
+impl Run {
+    /// Lets the node's preset choose the time that the command line does not give.
+    pub(crate) fn drop_default(&mut self, given: &ArgMatches) {
+        self.engine
+            .stop_timeout
+            .take_if(|_| given.value_source("stop_timeout") == Some(ValueSource::DefaultValue));
+    }
 }
 
 impl EngineArgs {

@@ -88,7 +88,7 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     if watch::is_watched(args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
     }
-    let refused = |error| refusal(&error, &paths);
+    let refused = |error| refusal_in(&shard, &error, &paths);
     let mut absent = Vec::new();
     if args.kind == "delete" {
         let names = paths.iter().map(|path| (*path).to_owned()).collect();
@@ -118,6 +118,15 @@ pub(super) fn restored(engine: &Engine, files: &RestoredFiles) -> Result<Empty, 
     let shard = engine.shard(ShardId(files.shard)).map_err(|error| (409, error.to_string()))?;
     let paths = Vec::from_iter(files.objects.iter().map(|object| object.path.as_str()));
     shard.finish_restore(files).map(|()| Empty {}).map_err(|error| refusal(&error, &paths))
+}
+
+/// Returns the refusal of a batch with these paths. One about a path says where the node has looked.
+pub(super) fn refusal_in(shard: &Shard, error: &ChangeError, paths: &[&str]) -> Refusal {
+    let (code, why) = refusal(error, paths);
+    if !matches!(error, ChangeError::File { .. } | ChangeError::Path { .. }) {
+        return (code, why);
+    }
+    (code, format!("{why}; name files relative to {} on the node", shard.directory().display()))
 }
 
 /// Returns the refusal of a batch with these paths.

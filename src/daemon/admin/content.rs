@@ -8,6 +8,7 @@ use ringway::engine::{Engine, LocateError, Problem, ProblemKind, SegmentChunks, 
 use ringway::ids::{SegmentId, ShardId};
 use serde::{Deserialize, Serialize};
 
+use super::health::at_paths;
 use super::views::Views;
 use crate::daemon::http::Refusal;
 
@@ -53,9 +54,9 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
         return Err((503, lost.to_string()));
     }
     // A segment that is damaged or on its way is fetched first.
-    let segment =
-        shard.open_within(args.path.as_str(), BRING_TIME).wait().map_err(|error| refused(&error))?;
-    let chunks = shard.chunks(segment.id).wait().map_err(|error| refused(&error))?;
+    let named = |error| at_paths(refused(&error), args.shard, std::slice::from_ref(&args.path));
+    let segment = shard.open_within(args.path.as_str(), BRING_TIME).wait().map_err(named)?;
+    let chunks = shard.chunks(segment.id).wait().map_err(named)?;
     Ok(ChunksReport {
         segment: chunks.id().to_string(),
         bytes: chunks.bytes(),

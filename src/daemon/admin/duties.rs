@@ -1,13 +1,13 @@
 //! Requests about duties, leases and compaction at the admin endpoint.
 
 use ringway::engine::{
-    ChangeError, ChangeOptions, ClusterReport, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule,
-    NewSegment, PlanChange, block_on,
+    ChangeOptions, ClusterReport, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment,
+    PlanChange, block_on,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::change::ChangeReport;
+use super::change::{ChangeReport, refusal_in};
 use crate::daemon::http::Refusal;
 use crate::daemon::watch;
 
@@ -169,10 +169,7 @@ pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport
     let timeout = Nanos::from_millis(args.timeout_millis);
     let options = ChangeOptions { timeout, ..ChangeOptions::default() };
     let done = shard.compact(&args.job, outputs, args.sources, options).wait();
-    let done = done.map_err(|error| {
-        let is_later = error.is_retryable() || error == ChangeError::Stopped;
-        (if is_later { 503 } else { 409 }, error.to_string())
-    })?;
+    let done = done.map_err(|error| refusal_in(&shard, &error, &[]))?;
     Ok(ChangeReport {
         index: done.index.0,
         segments: done.segments.iter().map(ToString::to_string).collect(),

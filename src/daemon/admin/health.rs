@@ -74,14 +74,15 @@ pub(super) fn scrub(engine: &Engine, args: ScrubBody) -> Result<ScrubReport, Ref
     let timeout = Nanos::from_millis(args.timeout_millis);
     let done = match args.paths.is_empty() {
         true => shard.scrub(timeout),
-        false => shard.scrub_paths(args.paths, timeout),
+        false => shard.scrub_paths(args.paths.clone(), timeout),
     };
-    done.wait().map_err(refused)
+    done.wait().map_err(|error| at_paths(refused(error), args.shard, &args.paths))
 }
 
 pub(super) fn restore(engine: &Engine, args: RestoreBody) -> Result<RestoreReport, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
-    let restored = shard.restore_file(args.path).wait().map_err(refused)?;
+    let restored = shard.restore_file(args.path.clone()).wait();
+    let restored = restored.map_err(|error| at_paths(refused(error), args.shard, &[args.path]))?;
     Ok(RestoreReport { restored })
 }
 
@@ -95,6 +96,15 @@ pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
         health => Some(health.map_err(|error| (503, error.to_string()))),
     });
     answered.collect()
+}
+
+/// Adds to a refusal the paths that the request was about.
+pub(super) fn at_paths((code, why): Refusal, shard: u32, paths: &[String]) -> Refusal {
+    match paths {
+        [] => (code, why),
+        [path] => (code, format!("{path:?} of shard {shard}: {why}")),
+        _ => (code, format!("one of {paths:?} of shard {shard}: {why}")),
+    }
 }
 
 fn refused(error: LocateError) -> Refusal {

@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use ringway::engine::{self, CopyReport, Engine, LevelError, MemberError, RemovalOptions};
+use ringway::engine::{
+    self, CopyReport, Engine, LevelError, MemberError, RemovalOptions, TransferLeaderError,
+};
 use ringway::ids::{GroupId, Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -153,5 +155,14 @@ pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal
 pub(super) fn transfer_leader(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let args: TransferBody = parse(body)?;
     let done = engine.transfer_leader(GroupId(args.group), NodeId(args.to)).wait();
-    done.map(|()| json(Empty {})).map_err(|error| (409, error.to_string()))
+    done.map(|()| json(Empty {})).map_err(|error| {
+        let is_later = matches!(
+            error,
+            TransferLeaderError::NotLeader { leader: None }
+                | TransferLeaderError::TimedOut
+                | TransferLeaderError::Stopped
+                | TransferLeaderError::Busy
+        );
+        (if is_later { 503 } else { 409 }, error.to_string())
+    })
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ringway::config::ConfigError;
 use serde::{Deserialize, Serialize};
@@ -102,8 +103,8 @@ pub(crate) struct Registering {
     pub(crate) markers: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) appended: Vec<String>,
-    #[serde(default, deserialize_with = "units::seconds")]
-    pub(crate) quiet_seconds: Option<u64>,
+    #[serde(default, with = "units::fine_seconds")]
+    pub(crate) quiet_seconds: Option<Duration>,
     pub(crate) hold_deletions: Option<bool>,
     #[serde(default)]
     pub(crate) include: Vec<String>,
@@ -148,11 +149,14 @@ pub(crate) struct Transfer {
     pub(crate) shard_receive_bytes_per_second: Option<u64>,
     #[serde(default, deserialize_with = "units::rate")]
     pub(crate) shard_serve_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::percent")]
     pub(crate) live_share: Option<u8>,
+    #[serde(default, deserialize_with = "units::percent")]
     pub(crate) catch_up_share: Option<u8>,
+    #[serde(default, deserialize_with = "units::percent")]
     pub(crate) scrub_share: Option<u8>,
-    #[serde(default, deserialize_with = "units::days")]
-    pub(crate) scrub_days: Option<u16>,
+    #[serde(default, with = "units::fine_days")]
+    pub(crate) scrub_days: Option<Duration>,
 }
 
 #[derive(Deserialize, Serialize, Debug, Default)]
@@ -187,7 +191,9 @@ pub(crate) struct HealthPart {
 pub(crate) struct TrashPart {
     #[serde(default, deserialize_with = "units::seconds")]
     pub(super) keep_seconds: Option<u64>,
+    #[serde(default, deserialize_with = "units::percent")]
     pub(super) max_percent: Option<u8>,
+    #[serde(default, deserialize_with = "units::percent")]
     pub(super) free_percent: Option<u8>,
     #[serde(default, deserialize_with = "units::bytes")]
     pub(super) max_bytes: Option<u64>,

@@ -24,8 +24,8 @@ use crate::daemon::host::Host;
 use crate::daemon::watch::Watched;
 use crate::daemon::{home, text};
 
-/// Period in days in which every segment is read again, unless configured.
-const SCRUB_DAYS: u16 = 14;
+/// Period in which every segment is read again, unless configured.
+const SCRUB_PERIOD: Duration = Duration::from_hours(14 * 24);
 
 /// Longest time for which a trash may keep a file: ten years.
 const KEEP_SECONDS_MAX: u64 = 3650 * 24 * 3600;
@@ -157,8 +157,7 @@ fn is_one_place(one: SocketAddr, other: SocketAddr) -> bool {
 
 impl Transfer {
     fn scrub_period(&self) -> Option<Duration> {
-        let days = self.scrub_days.unwrap_or(SCRUB_DAYS);
-        (days > 0).then(|| Duration::from_secs(u64::from(days) * 24 * 3600))
+        Some(self.scrub_days.unwrap_or(SCRUB_PERIOD)).filter(|period| !period.is_zero())
     }
 
     fn into_config(

@@ -11,7 +11,7 @@ use crate::daemon::cuts::presets;
 use crate::daemon::watch::Watched;
 
 /// Time without a write after which a file is registered, unless configured.
-const QUIET_SECONDS: u64 = 10;
+const QUIET_TIME: Duration = Duration::from_secs(10);
 /// Shortest time for which a cut is kept after a large loss. A trash that keeps its files longer extends it.
 const KEPT_TIME_MIN: Nanos = Nanos::from_secs(24 * 3600);
 
@@ -63,7 +63,7 @@ impl Registering {
         });
         Ok(Watched {
             shard,
-            quiet: Duration::from_secs(self.quiet_seconds.unwrap_or(QUIET_SECONDS)),
+            quiet: self.quiet_seconds.unwrap_or(QUIET_TIME),
             rules: rules.map_err(|error| wrong(&error.pattern, "a pattern such as *.sst"))?,
             holds_deletions: self.hold_deletions.unwrap_or(true),
         })

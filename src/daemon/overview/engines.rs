@@ -19,7 +19,7 @@ pub(crate) struct EngineRow {
     seconds: Option<u64>,
     /// Nodes on which `ringway run` waits.
     standbys: Vec<u64>,
-    /// The same for people.
+    /// Line that says all this to a person.
     pub(crate) text: String,
 }
 

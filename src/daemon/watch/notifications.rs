@@ -70,7 +70,13 @@ impl Notifications {
             self.mount_table = Some(MountTable::open()?);
         }
         if self.inotify.is_none() {
-            self.inotify = Some(inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?);
+            self.inotify = Some(match inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK) {
+                // The kernel has one error for both limits, so a file that opens tells them apart.
+                Err(Errno::MFILE) if File::open("/proc/self").is_ok() => {
+                    return Err(io::Error::other("fs.inotify.max_user_instances is too low"));
+                }
+                opened => opened?,
+            });
         }
         Ok(())
     }

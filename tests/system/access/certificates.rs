@@ -144,9 +144,9 @@ fn slow_a_node_reports_a_flawed_certificate_and_never_changes_to_one() {
     issued.told("reload");
     until("the flaw is over", || !has("certificate_refused"));
     issued.shell("mv leaked.crt ca.crt");
-    refused(&issued.run("reload"), 1, "own.crt: the issuer");
+    refused(&issued.run("reload"), 3, "own.crt: the issuer");
     issued.shell("mv foreign.crt own.crt; mv kept.crt ca.crt");
-    refused(&issued.run("reload"), 1, "own.crt: the issuer");
+    refused(&issued.run("reload"), 3, "own.crt: the issuer");
     until("the renewal is refused", || has("the old one stays"));
     assert!(!has("certificate_refused"));
 }
@@ -187,7 +187,7 @@ fn a_coming_expiry_and_keys_that_wait_for_a_restart_are_notes_of_the_verdict() {
             && text.contains("cores.count")
     });
     issued.shell("echo nonsense >>node.toml");
-    refused(&issued.run("reload"), 1, "node.toml");
+    refused(&issued.run("reload"), 3, "node.toml");
     assert_eq!(issued.run("cluster --check").status.code(), Some(8));
 }
 

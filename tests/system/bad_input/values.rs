@@ -56,7 +56,8 @@ fn a_value_that_is_ambiguous_too_fine_or_too_large_is_refused_with_examples() {
     for time in ["'10M'", "'500ms'", "'1h30'", "'-1s'", "0.5", "'18446744073709551615s 1000ms'"] {
         refused(&check(&format!("trash.keep_seconds = {time}")), 3, "whole seconds, such as");
     }
-    refused(&check("transfer.scrub_days = '10000w'"), 3, "70000 days are too many");
+    refused(&check("transfer.scrub_days = '10000w'"), 3, "to 65535 days");
+    refused(&check("trash.max_percent = '91%'"), 3, "\"91\" is not from 1 to 90");
     refused(&check("raft.heartbeat_millis = '1000y'"), 3, "twice the heartbeat");
     refused(&run(&["cluster", "token", "--valid", "31d"]), 2, "from 1 to 2592000 seconds");
 }
@@ -66,8 +67,10 @@ fn every_size_and_time_of_the_reference_is_read_with_its_unit() {
     let check = checker();
     let units = [
         ("_millis", "<MILLIS>", "whole milliseconds"),
-        ("_seconds", "<SECONDS>", "whole seconds"),
-        ("_days", "<DAYS>", "whole days"),
+        ("_seconds", "<SECONDS>", "seconds, such as"),
+        ("_days", "<DAYS>", "days, such as"),
+        ("_percent", "<PERCENT>", "whole per cent"),
+        ("_share", "<SHARE>", "whole per cent"),
         ("_bytes", "<BYTES>", "a size in bytes"),
         ("_per_second", "<RATE>", "a rate in bytes"),
     ];
@@ -89,7 +92,7 @@ fn a_key_without_effect_is_a_warning_and_one_with_effect_is_none() {
     let limit = "transfer.serve_bytes_per_second = '10 MB'";
     for (line, idle, effective) in [
         ("admin_read_token = true", "", "admin = '127.0.0.1:2'"),
-        ("transfer.live_share = 50", "", limit),
+        ("transfer.live_share = '50%'", "", limit),
         ("transfer.shard_serve_bytes_per_second = '10MiB'", limit, ""),
         ("trash.max_bytes = '1.5G'", "trash.keep_seconds = '0s'", "trash.keep_seconds = '1h 30m'"),
     ] {

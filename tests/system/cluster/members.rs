@@ -55,7 +55,7 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     let told = change(1, &["sync", "--to", "4"]);
     assert!(told.status.success(), "{}", errors(&told));
     let lines = String::from_utf8_lossy(&told.stdout);
-    assert!(lines.lines().count() == 2 && lines.contains("shard 1: has all to"), "{lines}");
+    assert!(lines.lines().count() == 2 && lines.contains("shard 1: up to date with log entry"), "{lines}");
     let nobody = change(1, &["sync", "--to", "9", "--shard", "0"]);
     assert_eq!(nobody.status.code(), Some(2), "{}", errors(&nobody));
     assert!(errors(&nobody).contains("node 9 is no member"), "{}", errors(&nobody));

@@ -1,6 +1,7 @@
 //! Tests of `ringway up` and of the commands for a running cluster, from outside: the nodes are processes, their roots
 //! are on a disk.
 
+mod answers;
 mod asked;
 mod attributes;
 mod backups;
@@ -39,6 +40,7 @@ mod runner;
 mod seven;
 mod severities;
 mod shard_leases;
+mod silence;
 mod space;
 mod stand_in;
 mod stored_cuts;

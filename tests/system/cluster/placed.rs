@@ -271,7 +271,7 @@ fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
         run(&["backup", "restore", dir, "--config", config.to_str().expect("utf-8"), "-o", "json"])
     };
     let done: Vec<_> = new.numbers().map(restore).collect();
-    assert_eq!(done[0].status.code(), Some(1), "shards are left: {}", errors(&done[0]));
+    assert_eq!(done[0].status.code(), Some(9), "shards are left: {}", errors(&done[0]));
     assert!(json(&done[0])["left"].as_array().is_some_and(|left| !left.is_empty()));
     assert_eq!(done[2].status.code(), Some(0), "all are restored: {}", errors(&done[2]));
     for shard in placed.keys() {

@@ -25,7 +25,7 @@ fn unwritable_output_is_a_failure_and_a_closed_pipe_is_none() {
         [&["digest", text(&file)][..], &["digest", "-o", "json", text(&file)], &["completions", "bash"]]
     {
         let full = OpenOptions::new().write(true).open("/dev/full").expect("it is there");
-        refused(&finish_unread(ringway().args(args).stdout(full)), 1, "standard output");
+        refused(&finish_unread(ringway().args(args).stdout(full)), 5, "standard output");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         drop(reader);
         // A child of another test holds the reading end until it executes its program.
