@@ -12,6 +12,7 @@ use ringway::engine::{
 };
 use ringway::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
 use ringway::internal::OfferedDirectory::{self, Empty, HasFiles, Replica, Unknown};
+use ringway::internal::cuts::CutControl;
 use ringway::internal::{HandOverDelay, WriterOffer};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
@@ -238,6 +239,30 @@ fn slow_the_lease_of_a_directory_follows_files_and_runners() {
         scene.offer(&[1], Unknown, true);
         scene.stays(secs(9))?;
         scene.gets(3, secs(3))
+    });
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_writer_that_stops_gives_way_only_to_a_standby_and_only_an_automatic_lease() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::running(seed, 3, &[1, 2, 3])?;
+        let gives_way = |scene: &mut Scene, node| {
+            scene.stays(secs(1))?;
+            let engine = scene.cluster.host(NodeId(node)).engine().expect("it runs").clone();
+            let control = CutControl::new(scene.shard(node).expect("it runs"));
+            assert_eq!(scene.ask(|_| control.give_way(&engine, secs(5)))?, Ok(()));
+            Ok(scene.state().holder(LeaseId::writer(SHARD)).map(|node| node.0))
+        };
+        scene.offer(&[1, 2, 3], Replica, false);
+        assert_eq!(gives_way(&mut scene, 2)?, Some(2), "no engine could follow");
+        scene.offer(&[2, 3], Replica, true);
+        assert_eq!(gives_way(&mut scene, 1)?, Some(2), "only the holder gives way");
+        assert_eq!(gives_way(&mut scene, 2)?, Some(3));
+        let rule = LeaseRule { mode: LeaseMode::Manual, ..LeaseRule::default() };
+        assert_eq!(scene.ask(|engine| engine.set_shard_lease(SHARD, WRITER, rule, secs(5)))?, Ok(()));
+        assert_eq!(gives_way(&mut scene, 3)?, Some(3), "an operator moves a manual lease");
+        Ok(())
     });
 }
 

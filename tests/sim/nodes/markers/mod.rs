@@ -4,6 +4,7 @@
 //! - `engine` writes the directory. `history` has the states of all engines, and opens a directory as a reader does.
 //! - `site` is the keeper's host. Between two calls of the keeper it runs the engine, the faults and the reader.
 //! - `model` starts and stops keepers and engines, and checks what a failover keeps. `ending` checks the end of a run.
+//! - `stops` has planned stops and crash loops, for a third of the seeds.
 //! - `scene` is a small test of the model. The campaign has it as the item `Markers`.
 
 mod ending;
@@ -13,6 +14,7 @@ mod history;
 mod model;
 mod scene;
 mod site;
+mod stops;
 
 pub use ending::{Driver, confirm, finish, make_equal};
 pub use model::Markers;

@@ -22,6 +22,7 @@ use super::engine::Engine;
 use super::files::Files;
 use super::history::{History, Layout, State};
 use super::site::{Role, SimHost, Site};
+use super::stops::{Stop, Stops};
 
 /// Time for which a cut is kept after a large loss.
 const KEPT_TIME: Nanos = Nanos::from_secs(1200);
@@ -45,6 +46,7 @@ pub struct Markers {
     pub(super) confirmation: Option<Reply<CutAnswer>>,
     power_cuts: BTreeMap<NodeId, u32>,
     holds_deletions: bool,
+    pub(super) stops: Stops,
     rng: Rng,
 }
 
@@ -61,6 +63,7 @@ pub(super) struct Process {
     /// Epoch of the lease in which the engine has stopped for a hand-over.
     hands_over: Option<u64>,
     wait: Option<Wait>,
+    stop: Option<Stop>,
 }
 
 struct Wait {
@@ -109,6 +112,7 @@ impl Markers {
             confirmation: None,
             power_cuts: BTreeMap::new(),
             holds_deletions: rng.coin(),
+            stops: Stops::new(seed),
             rng,
         })
     }
@@ -131,6 +135,9 @@ impl Markers {
                 Some(How::Kill) => cluster.sim.kill(node),
                 Some(How::PowerCut) => cluster.sim.power_cut(node),
                 None if runs => {
+                    let own = (cluster.host(node).engine().expect("the process runs"), &process.control);
+                    process.stop =
+                        self.stops.step(process.stop, own, site.engine.is_some(), works.then_some(now));
                     self.supervise(cluster, site, &mut process)?;
                     self.wait(cluster, site, &mut process)?;
                 }
@@ -197,12 +204,15 @@ impl Markers {
             engine: 0,
             hands_over: None,
             wait: None,
+            stop: None,
         }))
     }
 
     /// Starts, runs and stops the engine of a node. An engine goes on for some steps after its permission has ended.
     fn supervise(&mut self, cluster: &Cluster, site: &mut Site, process: &mut Process) -> Result<(), Found> {
-        let (node, permit, status) = (site.files.node, process.control.permit(), process.control.status());
+        let (node, status) = (site.files.node, process.control.status());
+        let permit =
+            process.control.permit().filter(|_| !process.stop.as_ref().is_some_and(Stop::is_planned));
         if let Role::Written(from) | Role::SetBack(from) = site.role
             && status.landed.is_some_and(|cut| cut.node != node && Some(cut.number) != from)
             && !site.has_plan()
@@ -254,7 +264,10 @@ impl Markers {
             let opened = history.open(&site.files.host().disk, &site.files.directory);
             opened.map(|(version, _)| version.needs.clone()).unwrap_or_default()
         };
-        if process.wait.is_none() && site.engine.is_some() && site.may_commit && self.rng.below(40) == 0 {
+        let is_last = matches!(process.stop, Some(Stop::Waiting(_))) && process.control.permit().is_some();
+        if process.wait.is_none()
+            && (is_last || (site.engine.is_some() && site.may_commit && self.rng.below(40) == 0))
+        {
             let (state, reply) = (site.read()?, process.control.ask(CutRequest::Wait));
             process.wait = Some(Wait { reply, engine: process.engine, state, files: needs(site) });
         }

@@ -93,10 +93,10 @@ fn slow_replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirm
         scene.cluster.nodes().into_iter().for_each(|node| scene.cluster.sim.clear_faults(node));
         scene.go_on(secs(3), false)?;
         finish(&mut scene)?;
-        let Markers { engines, confirmed, history, .. } = &scene.markers;
-        let (history, counts) = (history.borrow(), (engines.len(), confirmed.len()));
+        let Markers { engines, confirmed, history, stops, .. } = &scene.markers;
+        let (history, counts) = (history.borrow(), (engines.len(), confirmed.len(), stops.completed));
         eprintln!(
-            "seed {seed}, {:?}: {} markers, {counts:?} engines and waits",
+            "seed {seed}, {:?}: {} markers, {counts:?} engines, waits and planned stops",
             history.layout,
             history.versions.len()
         );
