@@ -129,11 +129,17 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Returns whether the node has sent or read files since an earlier look, which is at least a second old.
+    /// Returns whether the node has sent files since an earlier look.
     #[must_use]
-    pub fn has_moved_since(&self, earlier: &Self) -> bool {
-        let is_on_disk = self.poll_edges == earlier.poll_edges && self.poll_edges % 2 == 1;
-        is_on_disk || self.is_digesting || self.bytes_served != earlier.bytes_served
+    pub fn has_sent_since(&self, earlier: &Self) -> bool {
+        self.bytes_served != earlier.bytes_served
+    }
+
+    /// Returns whether the node has been at work on its disk since an earlier look, which is at least a second old. A
+    /// disk that hangs looks the same.
+    #[must_use]
+    pub fn is_on_disk_since(&self, earlier: &Self) -> bool {
+        self.is_digesting || (self.poll_edges == earlier.poll_edges && self.poll_edges % 2 == 1)
     }
 }
 

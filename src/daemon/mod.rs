@@ -22,7 +22,7 @@ pub(crate) mod recent;
 #[cfg(test)]
 mod reference_tests;
 #[cfg(test)]
-mod sample;
+pub(crate) mod sample;
 pub(crate) mod text;
 pub(crate) mod units;
 pub(crate) mod watch;

@@ -10,6 +10,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::rc::Rc;
 
@@ -73,21 +74,25 @@ impl Modes {
     }
 
     /// Returns what a folder passes on. A missing folder is going to pass on the same as the folder above it.
-    fn inheritance(&self, root: &str, folder: &str) -> Rc<Inheritance> {
+    fn inheritance(&self, root: &str, folder: &str) -> io::Result<Rc<Inheritance>> {
         let mut known = self.folders.borrow_mut();
         if let Some(found) = known.get(folder) {
-            return Rc::clone(found);
+            return Ok(Rc::clone(found));
         }
         if known.len() >= PAGE_ENTRIES_MAX {
             known.clear();
         }
         let look = |at: &str| match known.get(at) {
-            Some(found) => Some(Rc::clone(found)),
-            None => Inheritance::of(&Path::new(root).join(at)).ok().map(Rc::new),
+            Some(found) => Some(Ok(Rc::clone(found))),
+            None => match Inheritance::of(&Path::new(root).join(at)) {
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+                found => Some(found.map(Rc::new)),
+            },
         };
-        let (at, found) = upwards(folder).find_map(|at| Some((at, look(at)?))).unwrap_or_default();
+        let nearest = upwards(folder).find_map(|at| Some(look(at)?.map(|found| (at, found))));
+        let (at, found) = nearest.transpose()?.unwrap_or_default();
         known.extend([at, folder].map(|path| (path.to_owned(), Rc::clone(&found))));
-        found
+        Ok(found)
     }
 }
 
@@ -101,7 +106,9 @@ impl Inner {
     /// Returns whether a file that is created in `staging/` inherits the same as in its final folder.
     pub(super) fn inherits_in_staging(&self, want: &Want) -> bool {
         let root = &self.options.segments_root;
-        self.modes.get().is_none_or(|modes| modes.inheritance(root, want.path.folder()) == modes.staging)
+        self.modes.get().is_none_or(|modes| {
+            modes.inheritance(root, want.path.folder()).is_ok_and(|found| found == modes.staging)
+        })
     }
 
     /// Creates an empty staging file in its final folder, or the nearest existing one, and moves it to `staging/`.
@@ -140,7 +147,7 @@ impl Inner {
         let (name, is_occupied) = (want.path.name(), self.occupied.borrow().contains(&want.id));
         let older = if is_occupied { folder.stat_name(name).await.ok() } else { None };
         let older = older.filter(|older| older.kind == FileKind::Regular);
-        let inherited = modes.inheritance(&self.options.segments_root, want.path.folder());
+        let inherited = modes.inheritance(&self.options.segments_root, want.path.folder())?;
         let given = self.attributes_of(want.id).map(|attributes| attributes.mode_of_copy());
         let (owner, group) = match older {
             Some(older) => (older.owner, older.group),

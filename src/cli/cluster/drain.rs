@@ -103,14 +103,19 @@ pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
 impl Draining<'_> {
     fn drain(&mut self) -> Result<(), Failure> {
         // An engine is not moved for a stop that cannot follow.
-        while let (status, cluster) = self.look()?
-            && let Some(why) = self.unaccepted(lost_majorities(&status.status, &cluster))
-        {
+        loop {
+            let (status, cluster) = self.look()?;
             self.done.drained = is_drained(&cluster);
+            let Some(why) = self.unaccepted(lost_majorities(&status.status, &cluster)) else { break };
             self.wait(&why, true)?;
         }
+        // A registration may need the node's lease.
+        let tells_of_files = self.register_closed_files()?;
         self.plan(true)?;
         self.hand_over()?;
+        if tells_of_files {
+            self.register_closed_files()?;
+        }
         self.wait_for_copies()?;
         if limit::end().is_none() {
             self.until = Instant::now() + self.args.within;
@@ -168,22 +173,39 @@ impl Draining<'_> {
         }
     }
 
-    /// Waits until every closed file of the node is registered, and has a good copy elsewhere.
+    /// Waits until the watchers have registered every closed file. Returns false if the node cannot tell that.
+    fn register_closed_files(&mut self) -> Result<bool, Failure> {
+        let (endpoint, body) =
+            (self.endpoint.within(COPIES_ANSWER_TIME), CopiesBody { timeout_millis: 0, closed_files: true });
+        loop {
+            match endpoint.post::<RemovalReport>("/v1/copies", &body) {
+                Ok(RemovalReport { copies: None }) => return Ok(true),
+                Err(error) if error.is_hindered() => {
+                    match self.unaccepted(Some(Failure::from(error).message)) {
+                        Some(why) => self.wait(&why, true)?,
+                        None => return Ok(true),
+                    }
+                }
+                Err(error) if !error.is_unknown() => return Err(error.into()),
+                Ok(_) | Err(_) => break,
+            }
+        }
+        log::say(
+            "warning: the node's version cannot tell whether a watched directory has files that are not registered",
+        );
+        Ok(false)
+    }
+
+    /// Waits until every file of the node has a good copy elsewhere.
     fn wait_for_copies(&mut self) -> Result<(), Failure> {
         let (endpoint, accepts) = (self.endpoint.within(COPIES_ANSWER_TIME), self.args.accept_loss);
-        let mut body = CopiesBody { timeout_millis: if accepts { 0 } else { 1000 }, with_closed_files: true };
+        let body = CopiesBody { timeout_millis: if accepts { 0 } else { 1000 }, closed_files: false };
         loop {
             let why = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
                 Err(error) if error.is_unknown() => {
                     log::say("warning: the node's version cannot tell whether other nodes have its files");
                     return Ok(());
                 }
-                Err(error) if error.is_hindered() && accepts => {
-                    self.done.accepted.push(Failure::from(error).message);
-                    body.with_closed_files = false;
-                    continue;
-                }
-                Err(error) if error.is_hindered() => Failure::from(error).message,
                 done => match done?.copies {
                     Some(report) if !report.is_safe() && !accepts => report.to_string(),
                     report => {

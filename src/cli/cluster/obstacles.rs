@@ -19,8 +19,11 @@ pub(super) fn lost_majorities(status: &NodeStatus, cluster: &ClusterReport) -> O
     for group in
         status.groups.iter().filter(|one| one.voters.len() >= VOTERS_MIN && one.voters.contains(&status.node))
     {
+        // The stop of a full node takes no room for new files away.
+        let needs_space =
+            !cluster.members.iter().any(|one| one.node == status.node && is_full(one, group.group));
         let why_absent = |node: &u64| match cluster.members.iter().find(|member| member.node == *node) {
-            Some(member) => Some((*node, absence(member, group.group, cluster.level)?)),
+            Some(member) => Some((*node, absence(member, group.group, cluster.level, needs_space)?)),
             None => Some((*node, "is no member")),
         };
         let others =
@@ -68,17 +71,27 @@ pub(super) fn remaining_work(report: &StatusReport, cluster: &ClusterReport) -> 
 }
 
 /// Returns why a voter does not count for the majority of a group. Members tell of themselves from level 5 on.
-fn absence(member: &ClusterMember, group: u32, level: u32) -> Option<&'static str> {
+fn absence(member: &ClusterMember, group: u32, level: u32, needs_space: bool) -> Option<&'static str> {
     let is_silent = if level < 5 { member.state == "unhealthy" } else { member.version.is_none() };
     let concerns = |shard: Option<u32>| shard.is_none_or(|shard| shard + 1 == group);
     if is_silent || matches!(member.state.as_str(), "unhealthy" | "dead") {
         Some("does not answer")
     } else if member.is_drained {
         Some("is drained")
+    } else if member.state == "leaving" {
+        Some("is being removed")
+    } else if needs_space && is_full(member, group) {
+        Some("has a full disk")
     } else {
         let is_stuck = member.problems.iter().any(|one| NO_VOTE.contains(&one.kind) && concerns(one.shard));
         is_stuck.then_some("has trouble with its log")
     }
+}
+
+/// Returns whether a member takes no new files of a shard's group.
+fn is_full(member: &ClusterMember, group: u32) -> bool {
+    let concerns = |shard: Option<u32>| group > 0 && shard.is_none_or(|shard| shard + 1 == group);
+    member.problems.iter().any(|one| one.kind == ProblemKind::DiskFull && concerns(one.shard))
 }
 
 /// Returns what the hand-over of a lease waits for.
@@ -99,4 +112,34 @@ fn named(groups: &[u32]) -> String {
     let shards = (!shards.is_empty()).then(|| format!("{word} {}", numbers(shards)));
     Vec::from_iter(groups.contains(&0).then(|| "the cluster".to_owned()).into_iter().chain(shards))
         .join(" and ")
+}
+
+#[cfg(test)]
+mod tests {
+    use ringway::engine::Problem;
+
+    use super::*;
+    use crate::daemon::sample::sample;
+
+    /// Returns the refusal for node 1 of three voters of shard 0, after a change of the members.
+    fn refusal(change: impl FnOnce(&mut [ClusterMember])) -> Option<String> {
+        let (mut status, mut cluster) = (sample::<NodeStatus>(true), sample::<ClusterReport>(true));
+        (status.node, status.groups[0].group, status.groups[0].voters) = (1, 1, vec![1, 2, 3]);
+        (cluster.level, cluster.members) = (14, vec![sample(true); 3]);
+        for (node, member) in (1..).zip(&mut cluster.members) {
+            (member.node, member.is_drained, member.problems) = (node, false, Vec::new());
+        }
+        change(&mut cluster.members);
+        lost_majorities(&status, &cluster)
+    }
+
+    #[test]
+    fn a_voter_that_leaves_or_has_no_room_makes_no_majority() {
+        let because = |why| Some(format!("shard 0 would lose the majority, because node 3 {why}"));
+        let full = || vec![Problem::new(ProblemKind::DiskFull, "", "")];
+        assert_eq!(refusal(|_| {}), None);
+        assert_eq!(refusal(|all| all[2].state = "leaving".to_owned()), because("is being removed"));
+        assert_eq!(refusal(|all| all[2].problems = full()), because("has a full disk"));
+        assert_eq!(refusal(|all| all.iter_mut().for_each(|one| one.problems = full())), None);
+    }
 }

@@ -112,12 +112,12 @@ impl Draft {
     }
 
     fn replace(&mut self) -> io::Result<()> {
+        if let Some(former) = &self.former {
+            take_over_access(&self.file, former)?;
+        }
         if !self.is_named {
             linkat(CWD, descriptor_path(&self.file), CWD, &self.temporary, AtFlags::SYMLINK_FOLLOW)?;
             self.is_named = true;
-        }
-        if let Some(former) = &self.former {
-            take_over_access(&self.file, former)?;
         }
         self.file.sync_all()?;
         match (fs::rename(&self.temporary, &self.path), &mut self.former) {

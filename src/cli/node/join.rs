@@ -5,7 +5,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{self, Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
@@ -183,7 +183,19 @@ fn former_number(args: &Join, invitation: &Invitation) -> Result<Option<u64>, Fa
             );
             Err(Failure::new(Exit::Usage, why))
         }
-        Some(_) | None => Ok(former),
+        Some(_) => Ok(former),
+        None => {
+            let Some(former) = former else { return Ok(None) };
+            if TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok() {
+                let why = format!(
+                    "node {former} has the address {address}, and a program listens there; give this node another \
+                     address, or `--node {former}` if it is that node"
+                );
+                return Err(Failure::new(Exit::Usage, why));
+            }
+            tracing::warn!(root = %args.root.display(), "node {former} has the address {address}; this root becomes that node");
+            Ok(Some(former))
+        }
     }
 }
 

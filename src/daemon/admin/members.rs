@@ -15,9 +15,10 @@ use crate::daemon::watch;
 #[derive(Serialize, Deserialize, Debug)]
 pub(crate) struct CopiesBody {
     pub(crate) timeout_millis: u64,
-    /// Whether the node first registers the closed files of its watched directories, and answers 424 while it cannot.
+    /// Whether the node registers the closed files of its watched directories instead. It answers without `copies`,
+    /// or with 424 while it cannot.
     #[serde(default)]
-    pub(crate) with_closed_files: bool,
+    pub(crate) closed_files: bool,
 }
 
 /// Answer to the removal of a node, and to `CopiesBody`.
@@ -30,8 +31,9 @@ pub(crate) struct RemovalReport {
 
 pub(super) fn wait_for_copies(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let args: CopiesBody = parse(body)?;
-    if args.with_closed_files {
+    if args.closed_files {
         watch::register_closed_files(watch::LEAVING_TIME).map_err(|why| (424, why))?;
+        return Ok(json(RemovalReport { copies: None }));
     }
     answer(engine.wait_for_copies(Nanos::from_millis(args.timeout_millis)).wait())
 }

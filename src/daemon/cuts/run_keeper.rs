@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
-use ringway::engine::{Engine, Reply, RouteError};
+use ringway::engine::{Engine, Problem, ProblemKind, Reply, RouteError};
 use ringway::ids::{Nanos, NodeId};
 
 use super::all;
@@ -33,6 +33,15 @@ struct State {
     runs: Runs,
     is_changed: bool,
     is_stopped: bool,
+}
+
+/// Answer of a member to the last exchange.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answer {
+    None,
+    /// The member is an earlier build, or is embedded.
+    WithoutRuns,
+    Runs,
 }
 
 /// Way to the other members: a function that sends records, and one that reads those of the answer.
@@ -107,9 +116,11 @@ fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>)
         if !records.is_empty() {
             answers = tell(engine, exchange, &records, ANSWER_TIME).unwrap_or(answers);
         }
+        let heard = answers.iter().map(|(node, answer)| (*node, *answer != Answer::None)).collect();
+        let problems = lock().runs.problems(&heard, now());
+        reporter.set(without_unknown(engine, problems, &answers));
         let (directories, state) = (all(), lock());
-        reporter.set(state.runs.problems(&answers, now()));
-        for (shard, is_failing) in state.runs.failing(now()) {
+        for (shard, is_failing) in state.runs.resting(now()) {
             directories.get(&shard).inspect(|directory| directory.control.set_failing(is_failing));
         }
         let is_expected = records.iter().any(|run| run.state != RunState::Finished);
@@ -119,13 +130,46 @@ fn keep(engine: &Engine, exchange: &Exchange, path: &Path, mut stored: Vec<Run>)
     }
 }
 
-/// Exchanges records with the other members. Returns for each one whether it has answered.
-fn tell(engine: &Engine, exchange: &Exchange, records: &[Run], within: Nanos) -> Option<BTreeMap<u64, bool>> {
+/// Exchanges records, of which there is at least one, with the other members.
+fn tell(
+    engine: &Engine,
+    exchange: &Exchange,
+    records: &[Run],
+    within: Nanos,
+) -> Option<BTreeMap<u64, Answer>> {
     let send = |node| (node, (exchange.send)(engine, NodeId(node), records, within));
     let replies = Vec::from_iter(engine.heard().wait().ok()?.iter().map(|member| send(member.node)));
-    let answers =
-        replies.into_iter().map(|(node, reply)| (node, (exchange.read)(reply.wait()).map(merge).is_some()));
-    Some(answers.collect())
+    let take = |theirs: Option<Vec<Run>>| match theirs {
+        None => Answer::None,
+        Some(theirs) if theirs.is_empty() => Answer::WithoutRuns,
+        Some(theirs) => {
+            merge(theirs);
+            Answer::Runs
+        }
+    };
+    Some(replies.into_iter().map(|(node, reply)| (node, take((exchange.read)(reply.wait())))).collect())
+}
+
+/// Leaves out the missing engines of shards whose writer does not tell of its runs.
+fn without_unknown(
+    engine: &Engine,
+    mut problems: Vec<Problem>,
+    answers: &BTreeMap<u64, Answer>,
+) -> Vec<Problem> {
+    let is_missing = |problem: &Problem| problem.kind == ProblemKind::EngineMissing;
+    if problems.iter().any(is_missing)
+        && answers.values().any(|answer| *answer == Answer::WithoutRuns)
+        && let Ok(cluster) = engine.cluster().wait()
+    {
+        let is_mute = |node| answers.get(&node) == Some(&Answer::WithoutRuns);
+        let leases = cluster
+            .shard_leases
+            .iter()
+            .filter(|one| one.lease == "writer" && one.holder.is_some_and(is_mute));
+        let unknown = Vec::from_iter(leases.map(|lease| lease.shard));
+        problems.retain(|problem| !is_missing(problem) || !unknown.contains(&problem.shard));
+    }
+    problems
 }
 
 /// Returns the stored records. Without them, the node learns them from the other members.

@@ -102,8 +102,12 @@ pub(super) struct Runs {
 
 impl Local {
     fn is_failing(&self, now: Now) -> bool {
-        let Failures { count, last_at, .. } = self.failures;
-        count >= FAILURES_MIN && (self.running.is_some() || now.steady < last_at + REST)
+        self.rests(now) || (self.failures.count >= FAILURES_MIN && self.running.is_some())
+    }
+
+    /// Returns whether the node asks for no lease. The try after a rest keeps the lease for as long as it runs.
+    fn rests(&self, now: Now) -> bool {
+        self.failures.count >= FAILURES_MIN && now.steady < self.failures.last_at + REST
     }
 }
 
@@ -125,7 +129,11 @@ impl Runs {
 
     /// Notes that an engine has started on this node.
     pub(super) fn begin(&mut self, shard: u32, epoch: u64, now: Now) {
-        self.on(shard).running = Some((epoch, now));
+        let local = self.on(shard);
+        local.running = Some((epoch, now));
+        if now.steady > local.failures.last_at + ROW_GAP {
+            local.failures = Failures::default();
+        }
         self.review(now);
     }
 
@@ -135,7 +143,7 @@ impl Runs {
         let Local { running, failures, .. } = self.on(shard);
         let Some((epoch, began)) = running.take() else { return };
         let why: String = why.chars().take(WHY_MAX).collect();
-        if state == RunState::Finished || began.steady > failures.last_at + ROW_GAP {
+        if state == RunState::Finished {
             *failures = Failures::default();
         }
         let length = now.steady.saturating_sub(began.steady);
@@ -209,9 +217,9 @@ impl Runs {
         self.last.values().cloned().collect()
     }
 
-    /// Returns the shards with sections, each with whether its engine fails again and again on this node.
-    pub(super) fn failing(&self, now: Now) -> Vec<(u32, bool)> {
-        self.local.iter().map(|(shard, local)| (*shard, local.is_failing(now))).collect()
+    /// Returns the shards with sections, each with whether this node leaves the lease to a standby.
+    pub(super) fn resting(&self, now: Now) -> Vec<(u32, bool)> {
+        self.local.iter().map(|(shard, local)| (*shard, local.rests(now))).collect()
     }
 
     pub(super) fn figures(&self) -> Vec<EngineFigures> {

@@ -35,13 +35,30 @@ fn a_row_of_failures_ends_by_a_longer_run_and_a_node_without_the_lease_gets_anot
         (kinds(&mut runs, 121), kinds(&mut runs, 122)),
         (vec![EngineMissing, EngineFailing], vec![EngineMissing])
     );
+    assert_eq!(runs.resting(at(121)), [(0, true)]);
     runs.begin(0, 3, at(130));
+    assert_eq!(
+        runs.resting(at(150)),
+        [(0, false)],
+        "two repaired engines would take the lease from each other"
+    );
     assert_eq!((kinds(&mut runs, 169), kinds(&mut runs, 170)), (vec![EngineMissing, EngineFailing], vec![]));
     for began in [1000, 2000, 3000] {
         runs.end(0, RunState::Failed, "exit status: 1", at(began));
         runs.begin(0, 3, at(began));
         assert_eq!(kinds(&mut runs, began), [], "rare failures are no row");
     }
+}
+
+#[test]
+fn a_start_long_after_a_row_of_failures_is_no_problem() {
+    let mut runs = node(1);
+    for began in [1, 2, 3] {
+        runs.begin(0, 1, at(began));
+        runs.end(0, RunState::Failed, "exit status: 1", at(began));
+    }
+    runs.begin(0, 3, at(86_400));
+    assert_eq!(kinds(&mut runs, 86_400), []);
 }
 
 #[test]

@@ -1,13 +1,12 @@
 //! Planned stop of a node: the engines end, a majority gets the last cuts, and standbys get the leases.
 
-use std::collections::BTreeMap;
 use std::task::Poll;
-use std::thread;
+use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use ringway::engine::{Engine, block_on};
 use ringway::ids::Nanos;
-use ringway::internal::cuts::CutRequest;
+use ringway::internal::cuts::{CutControl, CutRequest};
 
 use super::requests::poll_now;
 use super::runners::{has_engine, turn_away};
@@ -18,12 +17,12 @@ const NOTICE_TIME: Duration = Duration::from_secs(2);
 /// Time without progress after which a node stops without its last cut, and the interval of the looks for progress.
 const STANDSTILL: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest work on the disk before the first byte is sent, or between two. The disk may hang.
+const DISK_TIME: Duration = Duration::from_secs(600);
 /// Time for a standby to get the lease. It gets the lease of a silent node in any case.
 const HAND_OVER_TIME: Nanos = Nanos::from_secs(5);
 /// Interval at which a stopping node looks at the engines and the cuts.
 const LOOK: Duration = Duration::from_millis(20);
-
-type Written = BTreeMap<u32, Directory>;
 
 /// Stops the engines, and waits for a last cut of each directory that this node writes, for as long as bytes move.
 /// `goes_on` is told the time for which the wait may still last.
@@ -40,65 +39,77 @@ pub(crate) fn finish(engine: &Engine, goes_on: fn(Duration)) -> Result<(), Strin
         directory.has_section && (status.is_writer || has_commits || has_engine(directory))
     });
     let engine_time = runners.stop_time() + NOTICE_TIME;
-    goes_on(engine_time);
-    let mut running = wait_for_engines(&written, engine_time);
-    // A runner that was told to stop too keeps the lock until it has the cut.
-    if !running.is_empty() && wait_for_cuts(&written, goes_on).is_empty() {
-        running = wait_for_engines(&written, NOTICE_TIME);
-    }
-    let failures = [running, wait_for_cuts(&written, goes_on)].concat();
-    if !failures.is_empty() {
-        return Err(format!("the last commits may be on this node only: {}", failures.join("; ")));
-    }
-    for handed in Vec::from_iter(written.values().map(|one| one.control.give_way(engine, HAND_OVER_TIME))) {
-        if let Err(error) = handed.wait() {
-            tracing::info!("the next writer gets the lease when this node is silent: {error}");
+    // No shard waits for another one's engine, because its lease would go to a standby meanwhile.
+    let failures = thread::scope(|scope| {
+        let start = |directory| scope.spawn(move || finish_one(engine, directory, engine_time));
+        let threads = Vec::from_iter(written.values().map(start));
+        while !threads.iter().all(ScopedJoinHandle::is_finished) {
+            goes_on(STANDSTILL);
+            let began = Instant::now();
+            while began.elapsed() < PROGRESS_INTERVAL && !threads.iter().all(ScopedJoinHandle::is_finished) {
+                thread::sleep(LOOK);
+            }
         }
+        let ended = threads.into_iter().map(|thread| thread.join().expect("the wait does not panic"));
+        Vec::from_iter(
+            written
+                .keys()
+                .zip(ended)
+                .filter_map(|(shard, end)| Some(format!("shard {shard}: {}", end.err()?))),
+        )
+    });
+    if failures.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("the last commits may be on this node only: {}", failures.join("; ")))
+    }
+}
+
+fn finish_one(engine: &Engine, directory: &Directory, engine_time: Duration) -> Result<(), String> {
+    // A runner that was told to stop too keeps the lock until it has the cut.
+    if !has_ended(directory, engine_time) {
+        wait_for_cut(&directory.control)?;
+        if !has_ended(directory, NOTICE_TIME) {
+            return Err("the engine has not ended".to_owned());
+        }
+    }
+    wait_for_cut(&directory.control)?;
+    if let Err(error) = directory.control.give_way(engine, HAND_OVER_TIME).wait() {
+        tracing::info!("the next writer gets the lease when this node is silent: {error}");
     }
     Ok(())
 }
 
-/// Waits until the engines have ended. Names those that have not.
-fn wait_for_engines(written: &Written, within: Duration) -> Vec<String> {
+fn has_ended(directory: &Directory, within: Duration) -> bool {
     let began = Instant::now();
-    while written.values().any(has_engine) && began.elapsed() < within {
+    while has_engine(directory) && began.elapsed() < within {
         thread::sleep(LOOK);
     }
-    let running = written.iter().filter(|(_, directory)| has_engine(directory));
-    running.map(|(shard, _)| format!("shard {shard}: the engine has not ended")).collect()
+    !has_engine(directory)
 }
 
-/// Waits until a majority has every commit. Names the shards for which it has not, with the reasons.
-fn wait_for_cuts(written: &Written, goes_on: fn(Duration)) -> Vec<String> {
-    let wait = |(shard, directory): (&u32, &Directory)| {
-        let control = directory.control.clone();
-        (*shard, control.ask(CutRequest::Wait), block_on(control.progress()), Instant::now(), control)
-    };
-    let (mut waits, mut failures) = (Vec::from_iter(written.iter().map(wait)), Vec::new());
-    let mut looked_at = Instant::now();
-    while !waits.is_empty() {
+/// Waits until a majority has every commit.
+fn wait_for_cut(control: &CutControl) -> Result<(), String> {
+    let (mut reply, mut seen) = (control.ask(CutRequest::Wait), block_on(control.progress()));
+    let [mut looked_at, mut worked_at, mut sent_at] = [Instant::now(); 3];
+    loop {
         thread::sleep(LOOK);
-        if looked_at.elapsed() >= PROGRESS_INTERVAL {
-            for (_, _, seen, moved_at, control) in &mut waits {
-                let before = std::mem::replace(seen, block_on(control.progress()));
-                if seen.has_moved_since(&before) {
-                    *moved_at = Instant::now();
-                }
-            }
-            looked_at = Instant::now();
-            goes_on(STANDSTILL);
+        if let Poll::Ready(answer) = poll_now(&mut reply) {
+            return answer.map(drop).map_err(|(_, why)| why);
+        } else if looked_at.elapsed() < PROGRESS_INTERVAL {
+            continue;
         }
-        waits.retain_mut(|(shard, reply, _, moved_at, _)| {
-            let why = match poll_now(reply) {
-                Poll::Pending if moved_at.elapsed() < STANDSTILL => return true,
-                Poll::Pending => {
-                    Some(format!("the last cut has made no progress for {} s", STANDSTILL.as_secs()))
-                }
-                Poll::Ready(answer) => answer.err().map(|(_, why)| why),
-            };
-            failures.extend(why.map(|why| format!("shard {shard}: {why}")));
-            false
-        });
+        let before = std::mem::replace(&mut seen, block_on(control.progress()));
+        looked_at = Instant::now();
+        if seen.has_sent_since(&before) {
+            (worked_at, sent_at) = (looked_at, looked_at);
+        } else if seen.is_on_disk_since(&before) {
+            worked_at = looked_at;
+        }
+        if worked_at.elapsed() >= STANDSTILL {
+            return Err(format!("the last cut has made no progress for {} s", STANDSTILL.as_secs()));
+        } else if sent_at.elapsed() >= DISK_TIME {
+            return Err(format!("the last cut has waited for the disk for {} s", DISK_TIME.as_secs()));
+        }
     }
-    failures
 }

@@ -52,6 +52,14 @@ pub(super) fn engines(known: &Known<'_>, shards: &[ShardRow]) -> Vec<EngineRow> 
     told.into_iter().map(row).collect()
 }
 
+/// Returns whether a node that answers runs the engine of a shard, and that does not fail again and again.
+pub(super) fn runs_well(known: &Known<'_>, shard: Option<u32>) -> bool {
+    let mut engines = known.figures.values().flat_map(|figures| &figures.engines);
+    engines.any(|one| {
+        Some(one.shard) == shard && one.runs && one.last.as_ref().is_some_and(|run| !run.is_failing)
+    })
+}
+
 /// Returns the state of a run, as a word and for people.
 fn described(run: &Run, answers: bool, age: &str) -> (&'static str, String) {
     let node = run.node;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::causes::{Cause, causes};
 use super::clocks;
+use super::engines::runs_well;
 use super::findings::{Finding, Located, merged};
 use super::gather::is_judged_down;
 use super::grid::{CopyState, Known, ShardRow};
@@ -131,7 +132,9 @@ fn summary(known: &Known<'_>, shards: &[ShardRow]) -> String {
 impl Judge<'_> {
     /// Takes a problem that a node reports.
     fn report(&mut self, node: u64, problem: &Problem, shards: &[ShardRow]) {
-        if is_part_of_move(node, problem, shards) {
+        // A node that is cut off from the engine's node misses the engine.
+        let is_refuted = problem.kind == ProblemKind::EngineMissing && runs_well(self.known, problem.shard);
+        if is_refuted || is_part_of_move(node, problem, shards) {
             return;
         }
         if problem.severity == Severity::Notice && REMINDERS.contains(&problem.kind) {

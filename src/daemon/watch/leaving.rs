@@ -20,7 +20,7 @@ pub(super) struct Leaving(Mutex<State>);
 #[derive(Default, Clone)]
 struct State {
     asked: Option<Instant>,
-    /// Beginning of the last check, and a closed file that it has left unregistered.
+    /// Beginning of the last check, and what it has left unregistered.
     answer: Option<(Instant, Option<String>)>,
 }
 
@@ -48,9 +48,9 @@ pub(crate) fn register_closed_files(within: Duration) -> Result<(), String> {
             match answer.map(|(_, unregistered)| unregistered) {
                 Some(None) => break,
                 _ if began.elapsed() < within => thread::sleep(LOOK),
-                Some(Some(path)) => {
+                Some(Some(what)) => {
                     return Err(format!(
-                        "the file {path:?} of shard {shard} is not registered; `ringway status` says why"
+                        "{what} of shard {shard} is not registered; stop the engine that writes there, or see `ringway status`"
                     ));
                 }
                 None => return Err(format!("the node still registers the files of shard {shard}")),

@@ -220,7 +220,10 @@ impl Watcher {
         if self.is_settled && !is_changed && open.is_ok() && self.shard.generation().0 == self.generation {
             return None;
         }
-        let (mut problems, mut unregistered) = (Vec::new(), None);
+        // The shard of a node that is being removed moves away after its files were registered.
+        let is_elsewhere = matches!(open, Err(ShardError::Elsewhere(_)));
+        let (mut problems, mut unregistered) =
+            (Vec::new(), (!is_elsewhere).then(|| "the directory".to_owned()));
         self.is_settled = false;
         self.publish_hold();
         if let Err(ShardError::Elsewhere(holders)) = open {
@@ -240,8 +243,10 @@ impl Watcher {
             let compared = self.compare(&scan);
             let is_closed =
                 |(path, found): &(&String, &Facts)| self.is_new(path, **found) && !self.scanner.is_open(path);
-            unregistered =
-                is_leaving.then(|| scan.files.iter().find(is_closed).map(|(path, _)| path.clone())).flatten();
+            unregistered = is_leaving
+                .then(|| scan.files.iter().find(is_closed))
+                .flatten()
+                .map(|(path, _)| format!("the file {path:?}"));
             let is_compared = compared.is_ok();
             self.is_settled = is_compared && !self.is_waiting(&scan);
             problems.extend(compared.err().map(|error| change_failed(&error, &self.engine, self.shard.id())));

@@ -111,12 +111,12 @@ impl AccessRules {
     /// Gives the rules to a file of this process that other users cannot reach yet. Only root can set another owner. If
     /// the group cannot be set, the file's group gets no more rights than other users have.
     pub(crate) fn give_to(&self, file: &File) -> io::Result<()> {
+        let has_group =
+            unless_refused(fchown(file, None, Some(self.group)))? || file.metadata()?.gid() == self.group;
         match &self.acl {
             Some(acl) => fsetxattr(file, ACCESS, &acl.0, XattrFlags::empty())?,
             None => unless_refused(fremovexattr(file, ACCESS).map_err(io::Error::from)).map(drop)?,
         }
-        let has_group =
-            unless_refused(fchown(file, None, Some(self.group)))? || file.metadata()?.gid() == self.group;
         let mode = if has_group { self.mode } else { self.mode & (0o707 | ((self.mode & 7) << 3)) };
         unless_refused(file.set_permissions(Permissions::from_mode(mode)))?;
         unless_refused(fchown(file, Some(self.owner), None)).map(drop)

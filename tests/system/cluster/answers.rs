@@ -147,7 +147,10 @@ fn slow_a_node_that_came_by_join_returns_under_its_number_after_a_lost_disk() {
         });
         running
     };
-    drop(join(&serde_json::Value::Null));
+    let first = join(&serde_json::Value::Null);
+    let copied = line.replace("node-3", "mistyped");
+    refused(&ask(&fleet, &copied), 2, "and a program listens there");
+    drop(first);
     ports::until_free(at[2]);
     fs::remove_dir_all(fleet.root.join("node-3")).expect("removed");
     refused(&ask(&fleet, &format!("{line} --node 7")), 2, "ringway members remove --node 3");

@@ -68,9 +68,14 @@ fn slow_a_drain_fails_while_a_closed_file_is_not_registered() {
     fleet.wait("node 2 writes", |fleet| fleet.run(1, &hand_over("2")).status.success());
     write(&fleet.segments(1), "closed", b"closed");
     refused(&fleet.run(1, &["drain", "--within", "20"]), 8, "\"closed\" of shard 0 is not registered");
-    fleet.wait("node 1 takes work", |fleet| fleet.run(1, &["drain", "--undo"]).status.success());
     fleet.wait("node 1 writes", |fleet| fleet.run(1, &hand_over("1")).status.success());
-    fleet.wait("node 1 is drained", |fleet| fleet.run(1, &["drain"]).status.success());
+    // The drain gave the lease away first, and the watcher could register nothing.
+    fleet.stop(1);
+    fleet.start(1);
+    write(&fleet.segments(1), "later", b"later");
+    fleet.wait("node 1 is drained", |fleet| fleet.run(1, &["drain", "--within", "30"]).status.success());
     fleet.kill(1);
-    assert!([2, 3].iter().any(|node| text(&fleet.segments(*node), "closed") == "closed"));
+    for name in ["closed", "later"] {
+        assert!([2, 3].iter().any(|node| text(&fleet.segments(*node), name) == name));
+    }
 }

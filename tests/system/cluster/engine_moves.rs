@@ -119,6 +119,32 @@ fn slow_a_node_stops_when_a_majority_has_its_last_cut_and_otherwise_fails() {
     assert!(fleet.log(2).contains("the last commits may be on this node only: shard 0"), "{}", fleet.log(2));
 }
 
+/// The stop waited for the slower engine first. The other shard's standby had written by then, which refused the wait.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_stops_hands_each_engine_over_as_soon_as_it_has_ended() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = Fleet::new(root, &loopback(3));
+    for node in fleet.numbers() {
+        let text = fs::read_to_string(config(root, node)).expect("there").replace("shards = 1", "shards = 2");
+        let section = |shard| format!("[register.{shard}]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n");
+        fs::write(config(root, node), text + &section(0) + &section(1)).expect("written");
+    }
+    fleet.found();
+    // This engine ends only when the other one runs on node 2.
+    let slow =
+        r#"trap '' TERM; echo up > $ROOT/slow; until grep -q ' 2 $' $ROOT/commits; do sleep 0.1; done"#;
+    let slow = run_as(ringway(), root, 1, &["--shard", "1", "--stop-timeout", "600", "--", "sh", "-c", slow]);
+    let (_slow, _quick) = (super::runner::start_as(slow, root), start(root, 1, "60", COUNTER));
+    fleet.wait("both engines run", |_| {
+        text(root, "slow") == "up\n" && text(root, "commits").contains(" 1 \n")
+    });
+    let _standby = start(root, 2, "60", COUNTER);
+    fleet.wait("it waits", |fleet| overview(fleet, 1)["engines"][0]["standbys"] == serde_json::json!([2]));
+    automatic(&fleet);
+    assert_eq!(fleet.end(1).code(), Some(0), "{}", fleet.log(1));
+}
+
 /// A restart of the node beside PostgreSQL gave the lease to an idle node, and every `archive_command` failed.
 #[test]
 #[ignore = "CI tier"]
