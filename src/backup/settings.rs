@@ -14,6 +14,8 @@ pub(super) struct Settings {
     /// Rules of the leases that are on.
     leases: Vec<Lease>,
     pins: BTreeSet<Pin>,
+    #[serde(skip)]
+    members: BTreeSet<u64>,
 }
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -40,7 +42,12 @@ impl Settings {
             let pins = placed.pins.iter().filter(|pin| pin.by == "operator");
             pins.map(|pin| Pin { shard: placed.shard, node: pin.node })
         });
-        Self { leases: rules.filter(|one| one.mode != "off").map(Lease::new).collect(), pins: pins.collect() }
+        let members = cluster.members.iter().map(|member| member.node).collect();
+        Self {
+            members,
+            leases: rules.filter(|one| one.mode != "off").map(Lease::new).collect(),
+            pins: pins.collect(),
+        }
     }
 
     /// Returns a line for each setting in which the `present` cluster differs, with the command that restores it.
@@ -70,6 +77,10 @@ impl Settings {
         }
         for pin in self.pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
             let Pin { shard, node } = pin;
+            if !present.members.contains(node) {
+                lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"));
+                continue;
+            }
             let (was, now, command) =
                 if self.pins.contains(pin) { ("was", "is not", "pin") } else { ("was not", "is", "unpin") };
             lines.push(format!(

@@ -53,7 +53,8 @@ fn warnings(node: &CoreNode) -> Vec<Problem> {
     let is_due = |group: GroupId| since.get(&group).is_some_and(|since| now.since(*since) >= LOST_AFTER);
     let cluster = node.control.iter().filter(|_| is_due(GroupId::CLUSTER));
     let mut problems: Vec<_> = cluster.map(|control| leaderless(node, &control.group, &unproven)).collect();
-    let shards = node.shards.values().filter(|shard| is_due(shard.id().group()));
+    let shards =
+        node.shards.values().filter(|shard| is_due(shard.id().group()) && !node.gives_up(shard.id()));
     problems.extend(shards.map(|shard| leaderless(node, shard.group(), &unproven)));
     if !problems.is_empty() && is_no_member(node) {
         let what = "this node was removed from the cluster, or is not added yet";

@@ -67,7 +67,7 @@ pub(crate) fn core(node: &CoreNode) -> CoreReport {
         let mut status = shard_status(&shard);
         let not_ready = not_ready(&shard, &status);
         status.ready = not_ready.is_empty();
-        report.not_ready.extend(not_ready);
+        report.not_ready.extend(not_ready.into_iter().filter(|_| !node.gives_up(shard.id())));
         report.shards.push(status);
     }
     report

@@ -15,6 +15,7 @@ use crate::cli::client::endpoint::{Done, Endpoint, write_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
 use crate::cli::process::{limit, log};
+use crate::daemon::overview::Overview;
 use crate::daemon::units::{DAY, Unit};
 use crate::daemon::{CopiesBody, DutyBody, RemovalReport, StatusReport, TransferBody};
 
@@ -111,6 +112,7 @@ impl Draining<'_> {
         }
         // A registration may need the node's lease.
         let tells_of_files = self.register_closed_files()?;
+        self.warn_of_engines()?;
         self.plan(true)?;
         self.hand_over()?;
         if tells_of_files {
@@ -122,6 +124,22 @@ impl Draining<'_> {
         }
         // Other nodes may have failed meanwhile, or have been drained.
         self.hand_over()
+    }
+
+    /// Names the engines of this node that no standby can take over.
+    fn warn_of_engines(&self) -> Result<(), Failure> {
+        let report: StatusReport = self.endpoint.get("/v1/status")?;
+        let runs = |shard| report.cuts.iter().any(|cuts| cuts.shard == shard && cuts.engine_runs);
+        if report.cuts.iter().any(|cuts| cuts.engine_runs) {
+            let Overview { engines, .. } = self.endpoint.get("/v1/overview")?;
+            for engine in engines.iter().filter(|one| runs(one.shard) && one.standbys.is_empty()) {
+                log::say(&format!(
+                    "warning: no standby waits for the engine of shard {}, so it stops until `ringway drain --undo`",
+                    engine.shard
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Notes in the cluster whether the node is drained. A cluster that does not know such plans has no leases either.

@@ -109,7 +109,10 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
     };
     let outcome = engine::pull_secured(request, access, &stop, tell);
     bar.finish_and_clear();
-    let outcome = outcome.map_err(|error| Failure::new(exit_of(&error), error))?;
+    let outcome = outcome.map_err(|error| match exit_of(&error) {
+        Exit::DiskFull => Failure::new(Exit::DiskFull, error).at(args.dest.display()),
+        exit => Failure::new(exit, error),
+    })?;
     print(output, &outcome, |out| tell_people(&outcome, out))
 }
 

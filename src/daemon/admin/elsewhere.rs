@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
-use ringway::engine::{Engine, EngineRequest, NoAnswer, RouteError};
+use ringway::engine::{ClusterReport, Engine, EngineRequest, NoAnswer, Problem, ProblemKind, RouteError};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::views::Views;
+use super::views::{ViewBody, Views};
 use super::{content, health, placement, tails};
 use crate::daemon::cuts::run_keeper::{self, Exchange};
 use crate::daemon::http::{Answer, ErrorBody, Refusal, json, parse, unescape};
@@ -27,6 +27,14 @@ const SERVED_MAX: usize = 32;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Words with which every version refuses a request if its program takes none. Only the text crosses the network.
 const NOT_SERVED: &str = "serves no requests";
+/// Problems with which a holder may lack files that the others have.
+const LACKING: [ProblemKind; 5] = [
+    ProblemKind::DiskFull,
+    ProblemKind::ShardBehind,
+    ProblemKind::FileUnavailable,
+    ProblemKind::FileBlocked,
+    ProblemKind::FileDamaged,
+];
 /// Type of answers with content.
 const BYTES: &str = "application/octet-stream";
 
@@ -58,11 +66,15 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
     };
     let Some(shard) = shard_of(target, &body) else { return Err(refused) };
     let Some((mut nodes, (code, absence))) = placement::elsewhere(engine, shard) else { return Err(refused) };
+    let opens_view = target == "/v1/view" && parse(&body).is_ok_and(|args: ViewBody| args.view.is_none());
     let request = PassedOn { target: target.to_owned(), body };
     let request = serde_json::to_vec(&request).map_err(|error| (400, error.to_string()))?;
     // The reason of a node that answers says more than the silence of another one.
     let (mut refusal, mut silence) = (None, (code, absence.clone()));
     views.prefer_answering(shard, &mut nodes);
+    if opens_view && let Ok(cluster) = engine.cluster().wait() {
+        prefer_complete(&cluster, shard, &mut nodes);
+    }
     for node in nodes {
         match engine.read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
             Ok(bytes) => match answer_of(target, bytes) {
@@ -80,6 +92,14 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
         }
     }
     Err(refusal.unwrap_or(silence))
+}
+
+/// Puts the holders last that may lack files, as one with a full disk does. A view has only the files of its node.
+fn prefer_complete(cluster: &ClusterReport, shard: ShardId, nodes: &mut [u64]) {
+    let hinders = |one: &Problem| one.shard == Some(shard.0) && LACKING.contains(&one.kind);
+    nodes.sort_by_key(|node| {
+        cluster.member(NodeId(*node)).is_some_and(|member| member.problems.iter().any(hinders))
+    });
 }
 
 /// Restores a growing file. If other nodes hold the shard, one of them tells whether it is restored already.
@@ -257,6 +277,20 @@ mod tests {
         let refused = answer_of("/v1/view", encoded(Err((404, "the view has ended".to_owned()))));
         assert_eq!(refused.err(), Some((404, "the view has ended".to_owned())));
         assert_eq!(answer_of("/v1/view", vec![1]).err().map(|refused| refused.0), Some(503));
+    }
+
+    /// A backup through a node without the shard was incomplete, because the first holder was full.
+    #[test]
+    fn a_view_is_opened_on_a_holder_without_trouble() {
+        let mut cluster: ClusterReport = crate::daemon::sample::sample(true);
+        cluster.members[0].node = 1;
+        cluster.members[0].problems = vec![Problem::new(ProblemKind::DiskFull, "", "").in_shard(ShardId(0))];
+        let order = |shard| {
+            let mut nodes = [1, 3, 2];
+            prefer_complete(&cluster, ShardId(shard), &mut nodes);
+            nodes
+        };
+        assert_eq!((order(0), order(1)), ([3, 2, 1], [1, 3, 2]));
     }
 
     #[test]

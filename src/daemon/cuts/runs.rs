@@ -285,8 +285,8 @@ impl Run {
             RunState::Interrupted => format!("it was stopped on node {node} ({why}), and none has followed"),
         };
         let remedy = format!(
-            "see the output of `ringway run`, and start it again, or on a standby; if the shard needs no engine any \
-             more, run `ringway run --shard {shard} -- true`"
+            "see the output of `ringway run`, and start it again on a node that is not drained; if the shard needs no \
+             engine any more, run `ringway run --shard {shard} -- true` on a node with its section"
         );
         let problem = Problem::new(ProblemKind::EngineMissing, format!("no engine runs: {what}"), remedy);
         Some(problem.in_shard(ShardId(*shard)).of_node(NodeId(*node)))

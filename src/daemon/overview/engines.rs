@@ -18,7 +18,7 @@ pub(crate) struct EngineRow {
     node: Option<u64>,
     seconds: Option<u64>,
     /// Nodes on which `ringway run` waits.
-    standbys: Vec<u64>,
+    pub(crate) standbys: Vec<u64>,
     /// Line that says all this to a person.
     pub(crate) text: String,
 }

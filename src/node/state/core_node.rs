@@ -14,7 +14,7 @@ use super::generation::CurrentGeneration;
 use super::open_shards::OpenShards;
 use super::placement::Moved;
 use super::test_hooks::Hooks;
-use crate::ids::{GroupId, Nanos, NodeId};
+use crate::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::limits::REGISTRAR_STOP_TIMEOUT;
 use crate::problems::ProblemReporter;
 use crate::root::identity::Identity;
@@ -67,6 +67,11 @@ pub(crate) struct Stopping {
 }
 
 impl CoreNode {
+    /// Returns whether a shard moves away. No leader talks to this node then, while the other copies are verified.
+    pub(crate) fn gives_up(&self, shard: ShardId) -> bool {
+        self.admission.placement().is_some_and(|now| now.moves_away(self.parts.config.node, shard))
+    }
+
     /// Starts a task of the control plane. It does nothing on a core other than the first.
     pub(crate) fn spawn_control(
         self: &Rc<Self>,

@@ -122,12 +122,16 @@ impl Placement {
         self.replicas.get(&shard)?.get(&node).copied()
     }
 
+    /// Returns whether a node has to leave a shard's group, or has left it and waits for the other copies.
+    pub(crate) fn moves_away(&self, node: NodeId, shard: ShardId) -> bool {
+        self.replica(node, shard).is_some_and(|replica| replica.state == ReplicaState::Leaving)
+    }
+
     /// Returns whether a node takes no changes of a shard, because it gives its copy up or should have none. It still
     /// answers reads.
     pub(crate) fn refuses_changes(&self, node: NodeId, shard: ShardId) -> bool {
-        let leaves = self.replica(node, shard).is_some_and(|replica| replica.state == ReplicaState::Leaving);
         let is_removed = self.leaving.contains_key(&node) || self.departing.get(&node) == Some(&false);
-        leaves || is_removed || !self.runs(node, shard)
+        self.moves_away(node, shard) || is_removed || !self.runs(node, shard)
     }
 
     /// Returns the nodes that have a complete copy of a shard.

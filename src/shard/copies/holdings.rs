@@ -30,6 +30,8 @@ pub(super) const ROUND_TRIP: Nanos = Nanos::from_secs(2);
 const VERIFIED_WITHIN: Nanos = Nanos::from_millis(1500);
 /// Time without a question after which the files are verified anew. A removal waits for the slowest of its shards.
 const VERIFIED_FOR: Nanos = Nanos::from_secs(24 * 3600);
+/// That time for a node that has left the group. The questions of a move come then, at least every few seconds.
+const VERIFIED_FOR_FORMER: Nanos = Nanos::from_secs(120);
 /// Time-out of an answer about an empty shard.
 const ANSWER: Nanos = Nanos::from_secs(4);
 /// Additional time for each file of the manifest.
@@ -181,7 +183,8 @@ impl Shard {
         let unread = || Vec::from_iter(self.0.health.unread.borrow().keys().copied());
         let count = {
             let mut all = self.0.copies.verifying.borrow_mut();
-            all.retain(|node, (_, asked)| members.contains(node) && now.since(*asked) < VERIFIED_FOR);
+            let lasts = |node| if members.contains(&node) { VERIFIED_FOR } else { VERIFIED_FOR_FORMER };
+            all.retain(|node, (_, asked)| now.since(*asked) < lasts(*node));
             let (count, asked) = all.entry(leaving).or_insert_with(|| (self.scrub(None), now));
             if self.health().answered >= *count && !unread().is_empty() {
                 *count = self.scrub(Some(unread()));

@@ -284,6 +284,34 @@ fn slow_the_copies_that_stay_are_verified_and_repaired_before_one_goes() {
     found_by("last_copy", Broken::RotCounted, 1, leave_rot);
 }
 
+/// Each question of a move began the verification anew, because the node had left the group. So a shard that takes
+/// longer to read than an answer waits never moved. Meanwhile the node was not ready, and missed a leader.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_move_verifies_the_copies_once_however_long_that_takes() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::found(seed, 3, true)?;
+        scene.register(NodeId(1), PATH, Durability::Landed(3))?.expect("committed");
+        for node in scene.cluster.nodes() {
+            scene.limit(node, Rates { serve: SLOW, receive: SLOW, ..Rates::default() })?;
+        }
+        let (keeper, began) = (scene.targets(1)?[0], scene.cluster.sim.now());
+        scene.place(keeper, rules(1))?;
+        while scene.keepers.len() > 1 {
+            assert!(scene.cluster.sim.now().since(began) < secs(60), "the move does not end");
+            scene.until(secs(1), |_| false)?;
+            for node in scene.cluster.nodes() {
+                let status = scene.answer(scene.engine(node).status())?.expect("it runs");
+                let problems = scene.engine(node).problems();
+                assert!(problems.iter().all(|one| one.kind != ProblemKind::NoLeader), "{problems:?}");
+                assert!(status.ready || node == keeper, "{:?}", status.not_ready);
+            }
+        }
+        assert!(scene.cluster.sim.now().since(began) > secs(10), "the verification is slow");
+        Ok(())
+    });
+}
+
 #[test]
 #[ignore = "CI tier"]
 fn slow_below_level_9_announcements_keep_a_node_with_the_only_copy() {

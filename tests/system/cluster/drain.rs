@@ -45,6 +45,10 @@ fn slow_a_drain_names_the_engine_that_it_waits_for() {
     let mut runner = start(root, 1, "600", "trap '' TERM; echo up > $ROOT/got; sleep 600");
     until("the engine runs", || text(root, "got") == "up\n");
     let words = "waits for the engine to stop. The node stays drained";
+    fleet.wait("the lack of a standby is named", |fleet| {
+        errors(&fleet.run(1, &["drain", "--within", "3"]))
+            .contains("no standby waits for the engine of shard 0")
+    });
     fleet.wait("the engine is named", |fleet| {
         errors(&fleet.run(1, &["drain", "--within", "3"])).contains(words)
     });
