@@ -164,14 +164,7 @@ impl Restore<'_> {
         self.placer.flush().map_err(TrashError::failed)?;
         if !changes.is_empty() && self.register(&changes)?.is_err() {
             // One refused file refuses its batch.
-            for one in changes.chunks(1) {
-                if let Err(error) = self.register(one)? {
-                    self.done.fail(
-                        one[0].0.name(),
-                        format!("it is in the directory, and not registered: {error}"),
-                    );
-                }
-            }
+            changes.chunks(1).try_for_each(|one| self.register_alone(one))?;
         }
         let (objects, _until_put): (Vec<_>, Vec<_>) = staged.into_iter().unzip();
         self.put(&objects)?;
@@ -182,6 +175,22 @@ impl Restore<'_> {
             registered,
         })?;
         self.wait_for_returned(returned);
+        Ok(())
+    }
+
+    /// Registers one file. It may have been the copy of the deleted segment, which the node has removed since.
+    fn register_alone(&mut self, one: &[(&TrashedFile, Change)]) -> Result<(), TrashError> {
+        let (engine, file) = (self.engine, one[0].0);
+        if !self.placer.has_file(&file.path) {
+            if let Err(why) = place(&mut self.placer, file, false, &|node| open(engine, file, node)) {
+                self.done.fail(file.name(), why);
+                return Ok(());
+            }
+            self.placer.flush().map_err(TrashError::failed)?;
+        }
+        if let Err(error) = self.register(one)? {
+            self.done.fail(file.name(), format!("it is in the directory, and not registered: {error}"));
+        }
         Ok(())
     }
 
