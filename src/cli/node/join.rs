@@ -193,7 +193,8 @@ fn former_number(args: &Join, invitation: &Invitation) -> Result<Option<u64>, Fa
                 );
                 return Err(Failure::new(Exit::Usage, why));
             }
-            tracing::warn!(root = %args.root.display(), "node {former} has the address {address}; this root becomes that node");
+            let root = args.root.display();
+            tracing::warn!(%root, "node {former} has the address {address}; this root becomes that node");
             Ok(Some(former))
         }
     }

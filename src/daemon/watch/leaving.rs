@@ -50,7 +50,7 @@ pub(crate) fn register_closed_files(within: Duration) -> Result<(), String> {
                 _ if began.elapsed() < within => thread::sleep(LOOK),
                 Some(Some(what)) => {
                     return Err(format!(
-                        "{what} of shard {shard} is not registered; stop the engine that writes there, or see `ringway status`"
+                        "{what} of shard {shard} is not registered; stop its engine, or see `ringway status`"
                     ));
                 }
                 None => return Err(format!("the node still registers the files of shard {shard}")),

@@ -30,7 +30,7 @@ pub(super) const ROUND_TRIP: Nanos = Nanos::from_secs(2);
 const VERIFIED_WITHIN: Nanos = Nanos::from_millis(1500);
 /// Time without a question after which the files are verified anew. A removal waits for the slowest of its shards.
 const VERIFIED_FOR: Nanos = Nanos::from_secs(24 * 3600);
-/// That time for a node that has left the group. The questions of a move come then, at least every few seconds.
+/// Time of that kind for a node that has left the group. The questions of a move come then, every few seconds.
 const VERIFIED_FOR_FORMER: Nanos = Nanos::from_secs(120);
 /// Time-out of an answer about an empty shard.
 const ANSWER: Nanos = Nanos::from_secs(4);

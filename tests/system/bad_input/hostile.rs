@@ -132,7 +132,7 @@ fn a_listed_path_that_leads_out_of_the_destination_is_refused_and_nothing_is_wri
         let liar = Liar::start(&secret, path, 5);
         let output = finish(&mut pull(liar.address, &dest, &secret, &[]));
         refused(&output, 1, "the source lists the path");
-        assert!(!dest.join(".ringway").exists() && files(&dest).is_empty(), "{:?}", files(&dest));
+        assert!(!dest.exists(), "{:?}", files(&dest));
     }
     let liar = Liar::start(&secret, b"huge", u64::MAX);
     let dest = dir.path().join("below/huge");
@@ -181,7 +181,7 @@ fn every_kind_of_impossible_list_is_a_listing_error() {
             Err(PullError::List { why }) => assert!(why.contains(words), "{words:?} is not in: {why}"),
             other => panic!("{words:?}: {other:?}"),
         }
-        assert!(files(&dest).is_empty(), "{words}: {:?}", files(&dest));
+        assert!(!dest.exists(), "{words}: {:?}", files(&dest));
     }
 }
 

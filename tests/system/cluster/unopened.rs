@@ -44,7 +44,8 @@ fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard
     write(&segments(&fleet, 3, 0), "meanwhile", b"y");
     fleet.start(3);
     fleet.wait("the watcher tells", |fleet| has_problem(fleet, "not_registered", "cannot open the shard"));
-    assert!(has_problem(&fleet, "shard_unopened", "rejoin --config FILE --shard 0") && !fleet.is_ready(3));
+    let remedy = format!("rejoin --config {} --shard 0", config(3).display());
+    assert!(has_problem(&fleet, "shard_unopened", &remedy) && !fleet.is_ready(3));
 
     let refused: [&[&str]; 7] = [
         &["register", "meanwhile"],
