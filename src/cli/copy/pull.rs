@@ -109,9 +109,9 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
     };
     let outcome = engine::pull_secured(request, access, &stop, tell);
     bar.finish_and_clear();
-    let outcome = outcome.map_err(|error| match exit_of(&error) {
-        Exit::DiskFull => Failure::new(Exit::DiskFull, error).at(args.dest.display()),
-        exit => Failure::new(exit, error),
+    let outcome = outcome.map_err(|error| {
+        let failure = Failure::new(exit_of(&error), error);
+        if failure.exit == Exit::DiskFull { failure.at(args.dest.display()) } else { failure }
     })?;
     print(output, &outcome, |out| tell_people(&outcome, out))
 }

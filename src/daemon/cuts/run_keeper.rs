@@ -44,10 +44,13 @@ enum Answer {
     Runs,
 }
 
+type Sent = Reply<Vec<u8>, RouteError>;
+type Received = Result<Vec<u8>, RouteError>;
+
 /// Way to the other members: a function that sends records, and one that reads those of the answer.
 pub(crate) struct Exchange {
-    pub(crate) send: fn(&Engine, NodeId, &[Run], Nanos) -> Reply<Vec<u8>, RouteError>,
-    pub(crate) read: fn(Result<Vec<u8>, RouteError>) -> Option<Vec<Run>>,
+    pub(crate) send: fn(&Engine, NodeId, &[Run], Nanos) -> Sent,
+    pub(crate) read: fn(Received) -> Option<Vec<Run>>,
 }
 
 /// Thread of the keeper. Dropping the value stops it, after it has stored and sent the last change.
