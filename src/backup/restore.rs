@@ -137,6 +137,17 @@ impl Backups {
             let why = format!("the backup has shard {shard}, and the cluster does not");
             return Err(BackupError::unusable(&self.document_path(&restore.report.backup), why));
         }
+        if let Some(saved) = document.settings.as_ref().map(|settings| &settings.bucket_shards)
+            && parts.iter().any(|(shard, _)| saved.contains(shard))
+            && let fixed = target.fix_bucket_shards(saved)?
+            && fixed != *saved
+        {
+            let why = format!(
+                "the backup has its buckets in the shards {saved:?}, and the cluster in {fixed:?}; found a cluster with \
+                 `s3.shards = {saved:?}`, or restore to a directory"
+            );
+            return Err(BackupError::unusable(&self.document_path(&restore.report.backup), why));
+        }
         if let Some(saved) = &document.settings
             && let Some(cluster) = target.cluster_report()?
         {

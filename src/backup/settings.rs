@@ -14,6 +14,9 @@ pub(super) struct Settings {
     /// Rules of the leases that are on.
     leases: Vec<Lease>,
     pins: BTreeSet<Pin>,
+    /// Shards among which the hash of a bucket's name has chosen.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) bucket_shards: Vec<u32>,
     #[serde(skip)]
     members: BTreeSet<u64>,
 }
@@ -45,6 +48,7 @@ impl Settings {
         let members = cluster.members.iter().map(|member| member.node).collect();
         Self {
             members,
+            bucket_shards: cluster.bucket_shards.clone(),
             leases: rules.filter(|one| one.mode != "off").map(Lease::new).collect(),
             pins: pins.collect(),
         }

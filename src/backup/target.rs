@@ -70,6 +70,14 @@ pub trait RestoreTarget {
         Ok(None)
     }
 
+    /// Fixes the shards for buckets, as `EngineAdmin::fix_bucket_shards` does. Returns those of the cluster.
+    ///
+    /// # Errors
+    /// The node does not answer, or refuses these shards.
+    fn fix_bucket_shards(&self, _shards: &[u32]) -> Result<Vec<u32>, NodeError> {
+        Err(NodeError::Refused("the target restores no buckets".to_owned()))
+    }
+
     /// Does the work of `Shard::finish_restore`. Returns false if the target cannot; objects become files then.
     #[doc(hidden)]
     fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
@@ -96,6 +104,16 @@ impl RestoreTarget for Engine {
 
     fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
         self.cluster().wait().map(Some).map_err(unreachable)
+    }
+
+    fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
+        let fixed = self
+            .admin()
+            .fix_bucket_shards(Some(shards.iter().copied().map(ShardId).collect()), Nanos::from_secs(15));
+        let fixed = fixed.wait().map_err(|why| {
+            if why.is_retryable() { unavailable(why) } else { NodeError::Refused(why.to_string()) }
+        })?;
+        Ok(fixed.into_iter().map(|shard| shard.0).collect())
     }
 
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {

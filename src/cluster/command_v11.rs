@@ -28,6 +28,8 @@ pub enum CommandV11 {
         /// Shards of which the node can make cuts.
         shards: Vec<ShardId>,
     },
+    /// Fixes the shards for buckets. Exists from level 15 on, and is refused as undecodable before.
+    BucketShards(Vec<ShardId>),
 }
 
 impl CommandV11 {
@@ -60,6 +62,7 @@ impl ClusterState {
             Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
             Ok(CommandV11::Pins(command)) => self.change_pins(command),
             Ok(CommandV11::Sections { node, shards }) => self.set_sections(node, &shards),
+            Ok(CommandV11::BucketShards(shards)) => self.fix_bucket_shards(shards),
             Err(_) => Err(Refusal::Undecodable),
         })
     }

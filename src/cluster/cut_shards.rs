@@ -73,6 +73,9 @@ impl ClusterState {
         }
         self.node(node).ok_or(Refusal::Unfit { node, reason: Unfit::Unknown })?;
         shards.iter().try_for_each(|shard| self.check_shard(*shard))?;
+        if shards.iter().any(|shard| self.bucket_shards.binary_search(shard).is_ok()) {
+            return Err(Refusal::EngineInBuckets);
+        }
         let others = self.cuts.values().flat_map(|cut| &cut.nodes).filter(|other| **other != node);
         if others.count() + shards.len() > SECTIONS_MAX {
             return Err(Refusal::PinsFull);

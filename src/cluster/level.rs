@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(14);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(14);
+    pub const READ: Self = Self(15);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -69,6 +69,8 @@ impl Level {
     pub const OBJECTS: Self = Self(13);
     /// Level from which on a shard keeps the last cut before a large loss, and the trash has folders and links.
     pub const KEPT_CUTS: Self = Self(14);
+    /// Level from which on the cluster knows the shards for buckets.
+    pub const BUCKETS: Self = Self(15);
 }
 
 impl Default for Level {

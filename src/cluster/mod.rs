@@ -10,6 +10,7 @@
 //! says which formats the members may use. `last_copy` says which files need a copy that is to go.
 //! `cut_shards` has the shards that replicate cuts of a directory, and `cut_writer` chooses their writers.
 
+mod bucket_shards;
 mod command;
 mod command_v11;
 mod conditions;

@@ -164,6 +164,9 @@ pub enum Refusal {
     /// The shards have too many pins. Exists from level 11 on.
     #[error("all shards together have at most 16384 pins")]
     PinsFull,
+    /// A shard would have both buckets and an engine's directory. Exists from level 15 on.
+    #[error("buckets need shards of their own, for which no node has a section `[register.N]`")]
+    EngineInBuckets,
 }
 
 /// Reason why the record of a node is refused.

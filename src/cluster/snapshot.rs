@@ -40,6 +40,8 @@ const SNAPSHOT_VERSION_5: u16 = 5;
 const SNAPSHOT_VERSION_6: u16 = 6;
 /// Format version of a snapshot with sections, which exist from level 12 on.
 const SNAPSHOT_VERSION_7: u16 = 7;
+/// Format version of a snapshot with shards for buckets, which exist from level 15 on.
+const SNAPSHOT_VERSION_8: u16 = 8;
 
 /// Reason why a snapshot is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -124,6 +126,13 @@ pub(super) struct StateRecordV7 {
     cuts: CutsRecord,
 }
 
+/// State with shards for buckets.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct StateRecordV8 {
+    rest: StateRecordV7,
+    bucket_shards: Vec<ShardId>,
+}
+
 type CutsRecord = Vec<(ShardId, CutShard)>;
 
 /// State of single shards.
@@ -161,7 +170,11 @@ impl ClusterState {
             let (duties, placements) = (self.duties.record(), self.placements.record());
             let rest = StateRecordV4 { state: record, level, duties, placements };
             let record = StateRecordV6 { rest, founding: self.founding, shards: self.shards_record() };
-            if self.cuts.is_empty() {
+            if !self.bucket_shards.is_empty() {
+                let rest = StateRecordV7 { rest: record, cuts: self.cuts.clone().into_iter().collect() };
+                let record = StateRecordV8 { rest, bucket_shards: self.bucket_shards.clone() };
+                (SNAPSHOT_VERSION_8, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
+            } else if self.cuts.is_empty() {
                 (SNAPSHOT_VERSION_6, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
             } else {
                 let record = StateRecordV7 { rest: record, cuts: self.cuts.clone().into_iter().collect() };
@@ -199,7 +212,7 @@ impl ClusterState {
     pub fn install(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let open = |version| open_archive(bytes, ArchiveKind::Cluster, version, SNAPSHOT_ARCHIVE_BYTES_MAX);
         let opened = match open(SNAPSHOT_VERSION) {
-            Err(ArchiveError::Version { found: found @ SNAPSHOT_VERSION_3..=SNAPSHOT_VERSION_7, .. }) => {
+            Err(ArchiveError::Version { found: found @ SNAPSHOT_VERSION_3..=SNAPSHOT_VERSION_8, .. }) => {
                 open(found)
             }
             Err(ArchiveError::Version { .. }) => open(SNAPSHOT_VERSION_2),
@@ -221,9 +234,11 @@ impl ClusterState {
         let state = Self { duties: Duties::restore(duties, &state).map_err(broken)?, ..state };
         let Some(placements) = placements else { return Ok(state) };
         let state = Self { placements: Placements::restore(placements, &state).map_err(broken)?, ..state };
-        let Some((shards, cuts)) = shards else { return Ok(state) };
+        let Some((shards, cuts, buckets)) = shards else { return Ok(state) };
         check(state.level >= Level::SHARDS, "the format follows from the level")?;
-        state.with_shards(shards, cuts).map_err(broken)
+        let mut state = state.with_shards(shards, cuts).map_err(broken)?;
+        state.restore_bucket_shards(buckets).map_err(broken)?;
+        Ok(state)
     }
 
     fn shards_record(&self) -> ShardsRecord {
@@ -247,14 +262,14 @@ struct Parts {
     duties: Option<DutiesRecord>,
     placements: Option<PlacementsRecord>,
     founding: Option<ClusterId>,
-    shards: Option<(ShardsRecord, CutsRecord)>,
+    shards: Option<(ShardsRecord, CutsRecord, Vec<ShardId>)>,
 }
 
 impl Parts {
     fn of_v4(
         record: StateRecordV4,
         founding: Option<ClusterId>,
-        shards: Option<(ShardsRecord, CutsRecord)>,
+        shards: Option<(ShardsRecord, CutsRecord, Vec<ShardId>)>,
     ) -> Self {
         let StateRecordV4 { state, level, duties, placements } = record;
         Self { state, level, duties: Some(duties), placements: Some(placements), founding, shards }
@@ -268,16 +283,22 @@ impl Parts {
                 let state = rkyv::deserialize::<_, rancor::Error>(archived)?;
                 Self { state, level: Level::FIRST.0, duties, placements, founding, shards }
             }
+            SNAPSHOT_VERSION_8 => {
+                let archived = rkyv::access::<ArchivedStateRecordV8, rancor::Error>(payload)?;
+                let StateRecordV8 { rest: StateRecordV7 { rest, cuts }, bucket_shards } =
+                    rkyv::deserialize::<_, rancor::Error>(archived)?;
+                Self::of_v4(rest.rest, rest.founding, Some((rest.shards, cuts, bucket_shards)))
+            }
             SNAPSHOT_VERSION_7 => {
                 let archived = rkyv::access::<ArchivedStateRecordV7, rancor::Error>(payload)?;
                 let StateRecordV7 { rest, cuts } = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self::of_v4(rest.rest, rest.founding, Some((rest.shards, cuts)))
+                Self::of_v4(rest.rest, rest.founding, Some((rest.shards, cuts, Vec::new())))
             }
             SNAPSHOT_VERSION_6 => {
                 let archived = rkyv::access::<ArchivedStateRecordV6, rancor::Error>(payload)?;
                 let StateRecordV6 { rest, founding, shards } =
                     rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self::of_v4(rest, founding, Some((shards, Vec::new())))
+                Self::of_v4(rest, founding, Some((shards, Vec::new(), Vec::new())))
             }
             SNAPSHOT_VERSION_5 => {
                 let archived = rkyv::access::<ArchivedStateRecordV5, rancor::Error>(payload)?;

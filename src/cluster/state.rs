@@ -33,6 +33,7 @@ pub struct ClusterState {
     pub(super) generations: ShardGenerations,
     pub(super) pins: Vec<ShardPin>,
     pub(super) cuts: BTreeMap<ShardId, CutShard>,
+    pub(super) bucket_shards: Vec<ShardId>,
 }
 
 /// Properties that the bootstrap fixed for good.

@@ -6,7 +6,7 @@ use super::router::RouteError;
 use super::shard::Shard;
 use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule, WriterOffer};
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::control::duties::change::change_duties;
+use crate::node::control::duties::change::{change_duties, fix_bucket_shards};
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
 use crate::node::state::request::{Request, ask, ask_control, ask_shard, read_control};
@@ -168,6 +168,26 @@ impl EngineAdmin<'_> {
     pub fn next_read(self) -> Reply<EngineRequest> {
         ask(self.engine.first_core(), |replier| {
             Request::control_task(async move |control| control.duties.reads.take(replier))
+        })
+    }
+
+    /// Returns the shards among which the hash of a bucket's name chooses. The first call in a cluster fixes them for
+    /// good: to these, or to all without an engine's directory. Needs level 15 of the cluster.
+    pub fn fix_bucket_shards(
+        self,
+        shards: Option<Vec<ShardId>>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<Vec<ShardId>, DutyError> {
+        let (shards, timeout) = (shards.unwrap_or_default(), timeout.into());
+        ask_control(self.engine.first_core(), async move |control| {
+            Box::pin(fix_bucket_shards(control, shards, timeout)).await
+        })
+    }
+
+    /// Returns whether this node is drained or is being removed, as far as it knows.
+    pub fn is_drained(self) -> Reply<bool> {
+        ask_control(self.engine.first_core(), async move |control| {
+            Ok(control.group.machine().borrow().duties().plan(control.group.node()).0.is_drained)
         })
     }
 

@@ -127,6 +127,12 @@ impl Upload {
         })
     }
 
+    /// Returns the private file, in which each part has its reserved place. Only read it.
+    #[must_use]
+    pub fn as_file(&self) -> &std::fs::File {
+        self.0.file.as_ref().expect("only the drop takes the file").as_file()
+    }
+
     fn begin_write(&self, range: &Range<u64>) -> Result<Arc<()>, ChangeError> {
         let state = self.open_state()?;
         if range.end > state.reserved_bytes || state.written.overlaps(range) {

@@ -59,7 +59,12 @@ impl Batch {
 
     /// Gives `to` the content and the labels of `from`, under a new id. The nodes use the bytes that they have.
     pub fn copy(self, from: impl Into<String>, to: impl Into<String>) -> Self {
-        self.step(Step::Copy { from: from.into(), to: NewSegment::at(to) })
+        self.step(Step::Copy { from: from.into(), to: NewSegment::at(to), has_labels: true })
+    }
+
+    /// Copies as [`copy`](Self::copy) does, without the labels of `from`.
+    pub fn copy_content(self, from: impl Into<String>, to: impl Into<String>) -> Self {
+        self.step(Step::Copy { from: from.into(), to: NewSegment::at(to), has_labels: false })
     }
 
     /// Copies as [`copy`](Self::copy) does, and deletes `from` unless it is `to`.

@@ -54,14 +54,17 @@ impl Plan {
                         hidden.push((at, entry));
                     }
                 },
-                Step::Copy { from, to } | Step::Rename { from, to } => {
+                Step::Copy { from, to, .. } | Step::Rename { from, to } => {
                     let found = match last_changes.get(from.as_str()) {
                         Some(change) => plan.result_of(*change),
                         None => find(from, state),
                     };
-                    let (old, content, source) = found
+                    let (mut old, content, source) = found
                         .map_err(|why| CommitError::Refused { step: at, why })?
                         .ok_or_else(|| CommitError::NotFound { path: from.clone() })?;
+                    if matches!(step, Step::Copy { has_labels: false, .. }) {
+                        old.labels.clear();
+                    }
                     // The deletion is first, so that `a` can become `a/b`.
                     if let Some(from) = step.renamed() {
                         last_changes.insert(from, plan.changes.len());

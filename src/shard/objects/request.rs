@@ -38,7 +38,7 @@ pub(crate) struct CommitRequest {
 pub(crate) enum Step {
     Put(NewSegment),
     Register(NewSegment),
-    Copy { from: String, to: NewSegment },
+    Copy { from: String, to: NewSegment, has_labels: bool },
     Rename { from: String, to: NewSegment },
     Delete { path: String, reason: String },
 }

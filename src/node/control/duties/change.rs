@@ -159,6 +159,22 @@ async fn choose_writer(
     has_lease.then_some(()).ok_or_else(|| refused(format!("the hand-over to node {to} was withdrawn")))
 }
 
+/// Returns the shards for buckets. Proposes these, if this node knows none.
+pub(crate) async fn fix_bucket_shards(
+    control: &Control,
+    shards: Vec<ShardId>,
+    within: Nanos,
+) -> Result<Vec<ShardId>, DutyError> {
+    let (until, machine) = (Core::current().now().plus(within), control.group.machine());
+    let fixed = || Some(machine.borrow().bucket_shards().to_vec()).filter(|fixed| !fixed.is_empty());
+    if fixed().is_none() {
+        reach_level(control, Level::BUCKETS, until).await?;
+        commit(control, &|| (CommandFormat::V11, CommandV11::BucketShards(shards.clone()).encode()), until)
+            .await?;
+    }
+    deadline(until, control.group.changed().until(fixed)).await.map_err(|_| DutyError::OutcomeUnknown)
+}
+
 /// Names a standby as the next writer of a shard with sections, unless one is named. Waits until that has the lease.
 async fn give_way(control: &Control, shard: ShardId, until: Nanos) -> Result<(), DutyError> {
     let (group, machine, lease) = (&control.group, control.group.machine(), LeaseId::writer(shard));

@@ -50,6 +50,7 @@ pub(crate) async fn report_cluster(control: &Control) -> ClusterReport {
         members,
         leases: LeaseKind::ALL.map(|kind| lease_of(&state, kind.into())).to_vec(),
         shard_leases: shard_leases(&state, &reports, &offers),
+        bucket_shards: state.bucket_shards().iter().map(|shard| shard.0).collect(),
         warnings,
     }
 }

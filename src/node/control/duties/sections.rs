@@ -18,7 +18,9 @@ impl DutyKeeper {
     pub(super) fn tell_sections(self: &Rc<Self>) {
         let (node, machine) = (self.group.node(), self.group.machine());
         let (state, mut shards) = (machine.borrow(), self.board.sections());
-        shards.retain(|shard| shard.0 < self.config.shards);
+        shards.retain(|shard| {
+            shard.0 < self.config.shards && state.bucket_shards().binary_search(shard).is_err()
+        });
         let known = state.cut_shards().filter(|shard| state.sections(*shard).contains(&node));
         let is_due =
             state.level() >= Level::CUTS && state.node(node).is_some() && !known.eq(shards.iter().copied());
@@ -45,6 +47,8 @@ impl DutyKeeper {
         let problem = |shard: ShardId| {
             let (why, remedy) = if shard.0 >= self.config.shards {
                 ("the shard does not exist", "correct the number")
+            } else if state.bucket_shards().contains(&shard) {
+                ("the shard holds buckets", "give the section another shard")
             } else if state.level() < Level::CUTS {
                 ("cuts need level 12", "upgrade all members, then run `ringway members raise-level`")
             } else {
