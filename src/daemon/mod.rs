@@ -4,6 +4,7 @@
 //! - `admin` answers the requests that `http` receives. `metrics` writes the status for Prometheus.
 //! - `overview` gathers and judges the whole cluster, and `page` shows that in a browser.
 //! - `watch` registers the files of a directory, and `cuts` replicates an engine's directory.
+//! - `s3` serves the objects to clients of S3.
 //! - `names` follows members whose address changes.
 
 mod address;
@@ -21,6 +22,7 @@ mod page;
 pub(crate) mod recent;
 #[cfg(test)]
 mod reference_tests;
+pub(crate) mod s3;
 #[cfg(test)]
 pub(crate) mod sample;
 pub(crate) mod text;

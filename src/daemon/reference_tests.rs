@@ -293,7 +293,7 @@ fn the_page_has_every_metric_with_its_labels() {
     let (status, level) = (sample::<NodeStatus>(true), sample::<ClusterLevel>(true));
     let (health, access) = ([sample::<ShardHealth>(true)], sample::<AccessStatus>(true));
     let (disk, heard) = (Some(sample::<Disk>(true)), vec![sample::<HeardStatus>(true)]);
-    let host = HostFacts { disk, clock: 1, heard, trash: sample(true) };
+    let host = HostFacts { disk, clock: 1, heard, trash: sample(true), s3: Some(sample(true)) };
     let text = metrics::text(&Sources {
         status: &status,
         level: &level,

@@ -93,7 +93,34 @@ struct Signer {
     ends_at: i64,
 }
 
+/// Makes an authority, and a certificate for each node of a new cluster on these hosts. Returns the files to copy.
+pub(crate) fn for_new_cluster(
+    dir: &Path,
+    hosts: impl Iterator<Item = String>,
+) -> Result<Vec<PathBuf>, Failure> {
+    let node = (1..).zip(hosts).map(|(node, host)| Certified { node, hosts: vec![host] }).collect();
+    let report = make(&Certs {
+        dir: dir.to_owned(),
+        node,
+        peer: Vec::new(),
+        days: DAY * 365,
+        renew_within: DAY * 60,
+    })?;
+    Ok([AUTHORITY.to_owned()].into_iter().chain(report.made).map(|file| dir.join(file)).collect())
+}
+
 pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
+    let report = make(args)?;
+    print(output, &report, |out| {
+        writeln!(out, "authority: {}", report.authority)?;
+        for (what, files) in [("made", &report.made), ("renewed", &report.renewed), ("kept", &report.kept)] {
+            files.iter().try_for_each(|file| writeln!(out, "{what}: {}", args.dir.join(file).display()))?;
+        }
+        Ok(())
+    })
+}
+
+fn make(args: &Certs) -> Result<Report, Failure> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&args.dir);
     made.map_err(|error| Failure::from(error).at(args.dir.display()))?;
     let authority = authority(&args.dir)?;
@@ -131,13 +158,7 @@ pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
         sign(&args.dir.join(&file), names, &authority, now, ends_at)?;
         report.made.push(file);
     }
-    print(output, &report, |out| {
-        writeln!(out, "authority: {}", report.authority)?;
-        for (what, files) in [("made", &report.made), ("renewed", &report.renewed), ("kept", &report.kept)] {
-            files.iter().try_for_each(|file| writeln!(out, "{what}: {}", args.dir.join(file).display()))?;
-        }
-        Ok(())
-    })
+    Ok(report)
 }
 
 fn now() -> i64 {

@@ -7,7 +7,7 @@ use ringway::engine::{Access, CertificateRole, Certificates, Problem};
 
 use super::secret;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::{AdminRules, Loaded, TlsFiles};
+use crate::daemon::{AdminRules, Loaded, TlsFiles, s3};
 
 /// Largest file with certificates. The bundle of all public authorities has less than 1 MiB.
 const PUBLIC_BYTES_MAX: u64 = 16 << 20;
@@ -18,6 +18,7 @@ pub(crate) struct ReadAccess {
     pub(crate) previous: Option<String>,
     pub(crate) tls: Option<OwnTls>,
     pub(crate) admin: AdminRules,
+    pub(crate) s3: Option<s3::Rules>,
 }
 
 /// Certificates of this process, and their files.
@@ -45,7 +46,30 @@ pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
         reads_need_token: loaded.changeable.admin_read_token,
         tls: tls.as_ref().filter(|_| loaded.changeable.admin_tls).map(|tls| tls.certificates.https()),
     };
-    Ok(ReadAccess { secret, previous, tls, admin })
+    let s3 = loaded.s3.clone().map(|settings| s3_rules(settings, tls.as_ref())).transpose()?;
+    Ok(ReadAccess { secret, previous, tls, admin, s3 })
+}
+
+fn s3_rules(settings: s3::Settings, tls: Option<&OwnTls>) -> Result<s3::Rules, Failure> {
+    let text =
+        settings.keys_file.as_deref().map(|path| secret::read_private("access keys", path)).transpose()?;
+    let keys = s3::Keys::read(&String::from_utf8_lossy(&text.unwrap_or_default())).map_err(|why| {
+        let failure = Failure::new(Exit::Config, why);
+        settings.keys_file.iter().fold(failure, |failure, path| failure.at(path.display()))
+    })?;
+    let tls =
+        tls.filter(|_| settings.has_tls).map(|tls| s3_tls(&tls.files, &tls.certificates)).transpose()?;
+    Ok(s3::Rules { settings, keys, tls })
+}
+
+/// Returns the TLS settings of the endpoint for S3.
+pub(crate) fn s3_tls(files: &TlsFiles, certificates: &Certificates) -> Result<s3::Tls, Failure> {
+    let found = Certificates::decode(&read_public(&files.authority)?);
+    let mut authority = rustls::RootCertStore::empty();
+    authority.add_parsable_certificates(
+        found.map_err(|why| Failure::new(Exit::Config, why).at(files.authority.display()))?,
+    );
+    Ok(s3::Tls { server: certificates.https(), authority: authority.into() })
 }
 
 impl ReadAccess {

@@ -13,7 +13,8 @@ use crate::cli::access::secret;
 use crate::cli::client::endpoint::{Endpoint, PAGE, repeated};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::{
-    self, ChangeBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport, TrashListBody,
+    self, ChangeBody, DutyBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport,
+    TrashListBody,
 };
 
 /// Time limit of one registration. The answer has to come before the client gives the request up.
@@ -47,6 +48,12 @@ impl RestoreTarget for Target {
             Err(error) if error.is_unknown() => Ok(None),
             report => Ok(Some(report?)),
         }
+    }
+
+    fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
+        let body = DutyBody::BucketShards { shards: shards.to_vec(), timeout_millis: WITHIN_MILLIS };
+        repeated(|| self.endpoint.post::<IgnoredAny>("/v1/duties", &body))?;
+        Ok(self.cluster_report()?.unwrap_or_default().bucket_shards)
     }
 
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {

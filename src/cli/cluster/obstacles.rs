@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ringway::engine::{ClusterMember, ClusterReport, LeaseStatus, NodeStatus, ProblemKind};
 
+use crate::cli::process::output::count;
 use crate::daemon::StatusReport;
 use crate::daemon::overview::numbers;
 
@@ -60,6 +61,8 @@ pub(super) fn remaining_work(report: &StatusReport, cluster: &ClusterReport) -> 
             named(&Vec::from_iter(groups))
         ));
     }
+    let uploads = report.s3.as_ref().map_or(0, |s3| s3.uploads_moving);
+    waits.extend((uploads > 0).then(|| format!("clients of S3 still use {} here", count(uploads, "upload"))));
     let uncut = report
         .cuts
         .iter()

@@ -14,7 +14,8 @@ use serde::Serialize;
 
 use super::start;
 use crate::cli::access::credentials::{self, OwnTls};
-use crate::cli::access::secret;
+use crate::cli::access::s3_keys::{self, KEYS_FILE};
+use crate::cli::access::{certs, secret};
 use crate::cli::cluster::placement;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
@@ -52,6 +53,10 @@ pub(crate) struct Init {
     /// Directory of each node's own files on its host. If several nodes share a host, each gets its number as an end.
     #[arg(long, default_value = "/var/lib/ringway/node")]
     root: PathBuf,
+    /// Let each node serve S3 at the port after its admin port, and write an access key. Beyond loopback, write
+    /// certificates too, for TLS towards clients and between the nodes.
+    #[arg(long)]
+    s3: bool,
 }
 
 #[derive(Serialize)]
@@ -61,16 +66,33 @@ struct Made {
 }
 
 pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
-    let admin_ports = admin_ports(&args.member)?;
+    let mut taken = args.member.iter().map(host_and_port).collect();
+    let admin_ports = next_ports(&args.member, &mut taken)?;
+    let s3_ports = if args.s3 { next_ports(&args.member, &mut taken)? } else { Vec::new() };
     placement::warn_of_few_nodes(args.copies.map(u32::from), args.member.len());
     fs::create_dir_all(&args.dir).map_err(|error| Failure::from(error).at(args.dir.display()))?;
     let mut made = Made { cluster: new_cluster_id().to_string(), files: Vec::new() };
     let secret_file = args.dir.join("secret");
     secret::new(&secret_file)?;
     made.files.push(secret_file.display().to_string());
+    let has_tls = args.s3 && args.member.iter().any(|member| host_and_port(member).0 != "localhost");
+    if args.s3 {
+        s3_keys::provide(&args.dir.join(KEYS_FILE))?;
+        made.files.push(args.dir.join(KEYS_FILE).display().to_string());
+    }
+    if has_tls {
+        let files =
+            certs::for_new_cluster(&args.dir, args.member.iter().map(|member| host_and_port(member).0))?;
+        made.files.extend(files.iter().map(|file| file.display().to_string()));
+    }
     for (node, port) in (1..).zip(&admin_ports) {
         let path = args.dir.join(format!("node-{node}.toml"));
-        write_new(&path, &text(args, &made.cluster, node, *port)?)?;
+        let tls = format!(
+            "tls = \"require\"\nauthority_file = \"authority.pem\"\ncertificate_file = \"node-{node}.pem\"\n"
+        );
+        let text = text(args, &made.cluster, (node, *port), if has_tls { &tls } else { "" })?;
+        let s3 = s3_ports.get(node - 1).map(|port| s3_section(*port, has_tls));
+        write_new(&path, &(text + &s3.unwrap_or_default()))?;
         made.files.push(path.display().to_string());
     }
     print(output, &made, |out| {
@@ -78,6 +100,20 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         (1..)
             .zip(&admin_ports)
             .try_for_each(|(node, port)| writeln!(out, "node {node}: admin on 127.0.0.1:{port}"))?;
+        for ((node, member), port) in (1..).zip(&args.member).zip(&s3_ports) {
+            let host = member.given().rsplit_once(':').unwrap_or_default().0;
+            writeln!(
+                out,
+                "node {node}: S3 on {}:{port}",
+                if has_tls { format!("https://{host}") } else { "http://127.0.0.1".to_owned() }
+            )?;
+        }
+        if has_tls {
+            writeln!(
+                out,
+                "Each host also needs {KEYS_FILE}, authority.pem and its node-N.pem. Clients need authority.pem."
+            )?;
+        }
         if args.member.iter().all(|member| host_and_port(member).0 == "localhost") {
             let dir = shell_word(&args.dir);
             return writeln!(
@@ -104,9 +140,8 @@ fn host_and_port(member: &Address) -> (String, u16) {
     (host, port.parse().expect("an address has a port"))
 }
 
-/// Returns the admin port of each member: the first one after its own that no node of its host uses.
-fn admin_ports(members: &[Address]) -> Result<Vec<u16>, Failure> {
-    let mut taken: BTreeSet<_> = members.iter().map(host_and_port).collect();
+/// Returns a further port for each member: the first one after its own that no node of its host uses.
+fn next_ports(members: &[Address], taken: &mut BTreeSet<(String, u16)>) -> Result<Vec<u16>, Failure> {
     let choose = |(index, member): (usize, &Address)| {
         let wrong = |why| Failure::new(Exit::Usage, why).at(member.given());
         if members[..index].contains(member) {
@@ -115,7 +150,7 @@ fn admin_ports(members: &[Address]) -> Result<Vec<u16>, Failure> {
         let (host, own) = host_and_port(member);
         let free = (own..=u16::MAX).find(|port| taken.insert((host.clone(), *port))).filter(|_| own > 0);
         free.ok_or_else(|| {
-            wrong("a port from 1 to 65534 is needed, and a free one after it for the admin endpoint")
+            wrong("a port from 1 to 65534 is needed, and a free one after it for each endpoint")
         })
     };
     members.iter().enumerate().map(choose).collect()
@@ -126,7 +161,12 @@ fn share_a_host(members: &[Address]) -> bool {
     members.iter().map(|member| host_and_port(member).0).collect::<BTreeSet<_>>().len() < members.len()
 }
 
-fn text(args: &Init, cluster: &str, node: usize, port: u16) -> Result<String, Failure> {
+fn s3_section(port: u16, has_tls: bool) -> String {
+    let (host, tls) = if has_tls { ("0.0.0.0", "tls = true\n") } else { ("127.0.0.1", "") };
+    format!("\n[s3]\nlisten = \"{host}:{port}\"\nkeys_file = \"{KEYS_FILE}\"\n{tls}")
+}
+
+fn text(args: &Init, cluster: &str, (node, port): (usize, u16), tls: &str) -> Result<String, Failure> {
     let own = args.member[node - 1].given();
     let root = match share_a_host(&args.member) {
         true => format!("{}-{node}", args.root.display()),
@@ -143,7 +183,7 @@ fn text(args: &Init, cluster: &str, node: usize, port: u16) -> Result<String, Fa
         (1..).zip(&args.member).map(|(node, address)| format!("{node} = {}\n", quoted(address.given())));
     Ok(format!(
         "cluster = \"{cluster}\"\nnode = {node}\nroot = {root}\nlisten = {listen}\nadmin = \"127.0.0.1:{port}\"\n\
-         secret_file = \"secret\"\nshards = {shards}\n{copies}\n[members]\n{}",
+         secret_file = \"secret\"\nshards = {shards}\n{copies}{tls}\n[members]\n{}",
         members.collect::<String>()
     ))
 }

@@ -21,7 +21,7 @@ use crate::cli::process::output::{Output, announce};
 use crate::cli::process::stop::{pause, reload_signal, stop_signal};
 use crate::cli::process::{log, open_files};
 use crate::daemon::cuts::{self, presets, run_keeper, runners, stopping};
-use crate::daemon::{Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, watch};
+use crate::daemon::{Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, s3, watch};
 
 /// Longest interval between two checks whether the node has to stop. A signal ends it early.
 const STOP_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,6 +51,8 @@ struct Ready {
     node: u64,
     listening: String,
     admin: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    s3: Option<String>,
 }
 
 /// End of a node's run.
@@ -116,7 +118,10 @@ fn run_once(
     let timeouts = loaded.changeable.timeouts;
     block_on(engine.set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
-    let running = Running::new(&args.config, engine.clone(), Arc::clone(&rules), loaded.changeable, read);
+    let s3 = read.s3.clone().map(|rules| serve_s3(&engine, rules)).transpose()?;
+    let s3_address = s3.as_ref().map(|server| server.address().to_string());
+    let running =
+        Running::new(&args.config, engine.clone(), (Arc::clone(&rules), s3), loaded.changeable, read);
     let running = Arc::new(running);
     rules.on_reload({
         let running = Arc::downgrade(&running);
@@ -137,6 +142,7 @@ fn run_once(
         node,
         listening: engine.address().to_string(),
         admin: admin.as_ref().map(|admin| admin.address().to_string()),
+        s3: s3_address,
     };
     if is_first {
         tell(&ready, output);
@@ -168,7 +174,8 @@ fn run_once(
 /// Prints the addresses of the node.
 fn tell(ready: &Ready, output: Output) {
     let admin = ready.admin.as_ref().map(|admin| format!(", admin on {admin}")).unwrap_or_default();
-    let line = format!("node {} listens on {}{admin}", ready.node, ready.listening);
+    let s3 = ready.s3.as_ref().map(|s3| format!(", S3 on {s3}")).unwrap_or_default();
+    let line = format!("node {} listens on {}{admin}{s3}", ready.node, ready.listening);
     announce(output, ready, &line);
 }
 
@@ -205,6 +212,12 @@ fn serve_admin(
     Admin::start(address, names, engine.clone(), Arc::clone(access)).map_err(|error| {
         Failure::failed(format!("cannot listen on {address} for the admin endpoint: {error}"))
     })
+}
+
+fn serve_s3(engine: &Engine, rules: s3::Rules) -> Result<s3::Server, Failure> {
+    let address = rules.settings.listen;
+    s3::Server::start(engine, rules)
+        .map_err(|error| Failure::failed(format!("cannot listen on {address} for S3: {error}")))
 }
 
 /// Founds the cluster if requested, and waits until the node must end.

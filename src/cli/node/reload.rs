@@ -17,7 +17,7 @@ use crate::cli::client::endpoint::{Done, Endpoint, RequestError, client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, Values};
+use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, Values, s3};
 
 /// `ringway reload`.
 #[derive(Args, Debug)]
@@ -42,6 +42,7 @@ pub(super) struct Running {
     config: PathBuf,
     engine: Engine,
     admin: Arc<AdminAccess>,
+    s3: Option<s3::Server>,
     /// Configuration with which the node was opened.
     opened: Values,
     /// Problems of the configuration that was taken up last.
@@ -64,7 +65,7 @@ impl Running {
     pub(super) fn new(
         config: &Path,
         engine: Engine,
-        admin: Arc<AdminAccess>,
+        (admin, s3): (Arc<AdminAccess>, Option<s3::Server>),
         changeable: Changeable,
         read: ReadAccess,
     ) -> Self {
@@ -79,6 +80,7 @@ impl Running {
             config: config.to_owned(),
             engine,
             admin,
+            s3,
             opened: values,
             problems,
             state,
@@ -135,6 +137,7 @@ impl Running {
         block_on(self.engine.set_connection_timeouts(timeouts)).map_err(|error| error.to_string())?;
         block_on(self.engine.set_access(access)).map_err(|error| error.to_string())?;
         self.admin.set(read.admin.clone());
+        self.s3.iter().zip(&read.s3).for_each(|(server, rules)| server.set_rules(rules.clone()));
         self.problems.set(changeable.tls_unused);
         *state = State { values: changeable.values, read, renewal: Renewal::new() };
         tracing::info!(
@@ -153,6 +156,7 @@ impl Running {
         let contents = [
             ("secret_file", read.secret != state.read.secret),
             ("previous_secret_file", read.previous != state.read.previous),
+            ("s3.keys_file", read.s3.iter().zip(&state.read.s3).any(|(new, old)| new.keys != old.keys)),
             ("certificate_file", ends(read) != ends(&state.read)),
         ];
         changed.extend(contents.iter().filter(|(_, is_new)| *is_new).map(|(key, _)| (*key).to_owned()));
@@ -164,16 +168,23 @@ impl Running {
     /// Takes up renewed certificates. Other changes of the configuration wait for a reload.
     pub(super) fn look_at_certificates(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let State { read: ReadAccess { secret, previous, tls: Some(tls), admin }, renewal, .. } = &mut *state
+        let State { read: ReadAccess { secret, previous, tls: Some(tls), admin, s3 }, renewal, .. } =
+            &mut *state
         else {
             return;
         };
-        let mode = tls.files.mode;
+        let (mode, files) = (tls.files.mode, tls.files.clone());
         renewal.look(tls, |new| {
             let access = Access::new(secret, previous.as_deref()).map_err(Failure::failed)?;
             block_on(self.engine.set_access(access.with_tls(mode, new.clone()))).map_err(Failure::failed)?;
             admin.tls = admin.tls.is_some().then(|| new.https());
             self.admin.set(admin.clone());
+            if let Some((server, rules)) =
+                self.s3.as_ref().zip(s3.as_mut()).filter(|(_, rules)| rules.tls.is_some())
+            {
+                rules.tls = Some(credentials::s3_tls(&files, new)?);
+                server.set_rules(rules.clone());
+            }
             Ok(())
         });
         let problem = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files");

@@ -32,11 +32,14 @@ pub(crate) struct Up {
     /// Engine that writes the watched directory.
     #[arg(long, requires = "watch", value_parser = PossibleValuesParser::new(presets::names()))]
     pub(crate) engine: Option<String>,
+    /// Let every node serve S3, and print the variables for clients. A new root then gets no sample files.
+    #[arg(long)]
+    pub(crate) s3: bool,
     /// Stop when every node has every segment.
     #[arg(long)]
     pub(crate) exit_when_synced: bool,
-    /// First of the consecutive ports on 127.0.0.1 of a new root: one for each node, then one for each status page. 0
-    /// chooses free ports.
+    /// First of the consecutive ports on 127.0.0.1 of a new root: one for each node, then one for each status page,
+    /// then one for each S3 endpoint. 0 chooses free ports.
     #[arg(long, default_value_t = 0)]
     pub(crate) port: u16,
 }

@@ -19,6 +19,7 @@ mod plan;
 mod register;
 mod root;
 mod run;
+mod s3;
 mod sample;
 mod watch;
 

@@ -59,6 +59,8 @@ pub(super) struct LocalNode {
     pub(super) listen: SocketAddr,
     /// Address of the admin endpoint.
     pub(super) admin: SocketAddr,
+    /// Address of the endpoint for S3.
+    pub(super) s3: Option<SocketAddr>,
 }
 
 impl Plan {
@@ -79,7 +81,10 @@ impl Plan {
             live.map_or(Ok(()), Live::check_unused)?;
             make(args, live, root, stop)?;
         }
-        let plan = Self { is_new, ..read(root, secret_file, live)? };
+        let mut plan = Self { is_new, ..read(root, secret_file.clone(), live)? };
+        if args.s3 && super::s3::configure(args, &plan, stop)? {
+            plan = Self { is_new, ..read(root, secret_file, live)? };
+        }
         if plan.is_live && args.import.is_some() {
             let why = "the cluster there watches a directory, and takes no import; choose another --root";
             return Err(Failure::new(Exit::Config, why).at(root.display()));
@@ -132,7 +137,14 @@ fn read(root: &Path, secret_file: PathBuf, live: Option<&Live>) -> Result<Plan, 
         let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
         let none = || Failure::new(Exit::Config, format!("{}: there is no admin address", config.display()));
         let admin = loaded.admin.ok_or_else(none)?;
-        let local = LocalNode { node, dir, config, listen: loaded.node.listen, admin };
+        let local = LocalNode {
+            node,
+            dir,
+            config,
+            listen: loaded.node.listen,
+            admin,
+            s3: loaded.s3.as_ref().map(|s3| s3.listen),
+        };
         Ok((local, loaded))
     };
     let (first, loaded) = load(1)?;
@@ -157,7 +169,10 @@ fn read(root: &Path, secret_file: PathBuf, live: Option<&Live>) -> Result<Plan, 
 /// Writes the files of the nodes. The file of node 1 is written last and marks the cluster as complete. Without it, the
 /// next start writes all files again.
 fn make(args: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
-    let (nodes, shards) = (args.nodes.unwrap_or(NODES), args.shards.unwrap_or(live.map_or(SHARDS, |_| 1)));
+    let (nodes, shards) = (
+        args.nodes.unwrap_or(NODES),
+        args.shards.unwrap_or(if live.is_some() && !args.s3 { 1 } else { SHARDS }),
+    );
     let mut id = [0; ClusterId::BYTES];
     read_random(&mut id)?;
     let ports = ports(args.port, usize::from(nodes) * 2, stop)?;
@@ -191,7 +206,7 @@ fn make(args: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Resul
 
 /// Returns loopback addresses for the nodes. The ports start at `first`, unless that is 0. Otherwise free ports are
 /// searched from a random position.
-fn ports(first: u16, count: usize, stop: &AtomicBool) -> Result<Vec<SocketAddr>, Failure> {
+pub(super) fn ports(first: u16, count: usize, stop: &AtomicBool) -> Result<Vec<SocketAddr>, Failure> {
     let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
     if first != 0 {
         let last = usize::from(first) + count - 1;

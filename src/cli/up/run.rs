@@ -94,6 +94,7 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
 }
 
 fn tell(report: &Report, plan: &Plan, output: Output, ends: bool) -> Result<(), Failure> {
+    let variables = super::s3::variables(plan)?;
     print(output, report, |out| {
         let Report { bytes_fetched, skipped, seconds, .. } = report;
         let (nodes, shards) = (count(report.nodes as u64, "node"), count(report.shards, "shard"));
@@ -115,7 +116,7 @@ fn tell(report: &Report, plan: &Plan, output: Output, ends: bool) -> Result<(), 
         for (node, admin) in (1_u32..).zip(&report.admin) {
             writeln!(out, "node {node}: http://{admin}/ or ringway status --endpoint {admin}")?;
         }
-        writeln!(out, "the nodes run until Ctrl-C")
+        writeln!(out, "{variables}the nodes run until Ctrl-C")
     })
 }
 
@@ -127,7 +128,7 @@ fn items(args: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, usize)
     let sample = import::sample(plan.shards);
     // An interrupted start may have copied a part of the sample.
     let is_begun = || sample.iter().any(|item| pending.all.contains(&Placed::of(item)));
-    let items = if (plan.is_new && !plan.is_live) || is_begun() { sample } else { Vec::new() };
+    let items = if (plan.is_new && !plan.is_live && !args.s3) || is_begun() { sample } else { Vec::new() };
     Ok((items, 0))
 }
 

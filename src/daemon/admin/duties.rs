@@ -57,6 +57,8 @@ pub(crate) enum DutyBody {
         to: Option<u64>,
         timeout_millis: u64,
     },
+    /// Fixes the shards for buckets, unless they are fixed.
+    BucketShards { shards: Vec<u32>, timeout_millis: u64 },
 }
 
 /// Request to replace segments by their compaction.
@@ -100,6 +102,11 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
         (if is_later { 503 } else { 409 }, error.to_string())
     };
     match args {
+        DutyBody::BucketShards { shards, timeout_millis } => {
+            let (shards, timeout) =
+                (shards.into_iter().map(ShardId).collect(), Nanos::from_millis(timeout_millis));
+            engine.admin().fix_bucket_shards(Some(shards), timeout).wait().map(drop).map_err(refused)
+        }
         DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
             let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
             // A drained node gives its leases up, without which it may register nothing.

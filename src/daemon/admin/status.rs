@@ -12,6 +12,7 @@ use super::{health, tails};
 use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
 use crate::daemon::http::{Empty, Refusal, json, stopped};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
+use crate::daemon::s3::figures::{self, S3Status};
 
 /// Status of a node.
 #[derive(Serialize, Deserialize)]
@@ -54,6 +55,9 @@ pub(crate) struct StatusReport {
     /// Disk of the data root. `None` if the system does not report it.
     #[serde(default)]
     pub(crate) disk: Option<Disk>,
+    /// Endpoint for S3. `None` without one.
+    #[serde(default)]
+    pub(crate) s3: Option<S3Status>,
 }
 
 /// Members of the cluster.
@@ -96,6 +100,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         trash: engine.trash_status().wait().map_err(stopped)?,
         build,
         disk,
+        s3: figures::status(),
     }))
 }
 
@@ -107,7 +112,8 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let heard = engine.heard().wait().map_err(stopped)?;
     let trash = engine.trash_status().wait().map_err(stopped)?;
-    let host = HostFacts { disk: Disk::of(&engine.config().root), clock, heard, trash };
+    let host =
+        HostFacts { disk: Disk::of(&engine.config().root), clock, heard, trash, s3: figures::status() };
     Ok(metrics::text(&Sources {
         status: &status,
         level: &level,

@@ -11,7 +11,7 @@ use ringway::ids::Nanos;
 use super::file::{FileError, NodeFile};
 
 /// Keys that a running node takes up when its configuration is read again.
-const TAKEN_UP: [&str; 19] = [
+const TAKEN_UP: [&str; 27] = [
     "admin_read_token",
     "admin_tls",
     "authority_file",
@@ -22,6 +22,14 @@ const TAKEN_UP: [&str; 19] = [
     "key_file",
     "log",
     "previous_secret_file",
+    "s3.adopt_folders",
+    "s3.domain",
+    "s3.keys_file",
+    "s3.log_requests",
+    "s3.md5",
+    "s3.plain_beyond_loopback",
+    "s3.tls",
+    "s3.url",
     "secret_file",
     "tls",
     "transfer.catch_up_share",

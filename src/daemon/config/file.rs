@@ -9,6 +9,7 @@ use std::time::Duration;
 use ringway::config::ConfigError;
 use serde::{Deserialize, Serialize};
 
+use super::s3::S3Part;
 use crate::daemon::address::AddressError;
 use crate::daemon::host::NotBuilt;
 use crate::daemon::units;
@@ -93,6 +94,8 @@ pub(crate) struct NodeFile {
     /// Limits of the trash.
     #[serde(default, skip_serializing_if = "TrashPart::is_default")]
     pub(crate) trash: TrashPart,
+    /// Endpoint for S3.
+    pub(crate) s3: Option<S3Part>,
 }
 
 #[derive(Deserialize, Serialize, Debug, Default)]

@@ -22,7 +22,7 @@ use super::owner::ShardOwner;
 use crate::daemon::address::Address;
 use crate::daemon::host::Host;
 use crate::daemon::watch::Watched;
-use crate::daemon::{home, text};
+use crate::daemon::{home, s3, text};
 
 /// Period in which every segment is read again, unless configured.
 const SCRUB_PERIOD: Duration = Duration::from_hours(14 * 24);
@@ -59,6 +59,8 @@ pub(crate) struct Loaded {
     pub(crate) admin: Option<SocketAddr>,
     /// Host names that requests to the admin endpoint may use.
     pub(crate) admin_names: Vec<String>,
+    /// Endpoint for S3.
+    pub(crate) s3: Option<s3::Settings>,
     /// File with the cluster's secret.
     pub(crate) secret_file: PathBuf,
     /// File with the previous secret.
@@ -91,6 +93,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     let engines = engines.collect();
     let (admin, changeable) = (file.admin, Changeable::read(&file, &text, path, &base)?);
     file.check_admin(path)?;
+    let s3 = file.s3.as_ref().map(|part| part.settings(&file, path, &base)).transpose()?;
     let wrong = |key, given, wanted| FileError::value(path, key, given, wanted);
     if file.root.as_os_str().is_empty() {
         return Err(wrong("root", String::new(), "a directory"));
@@ -131,6 +134,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         copies,
         admin,
         admin_names,
+        s3,
         secret_file,
         previous_secret_file,
         changeable,
@@ -242,7 +246,8 @@ impl NodeFile {
         let authority = self.authority_file.iter_mut().map(|file| ("authority_file", file));
         let certificate = self.certificate_file.iter_mut().map(|file| ("certificate_file", file));
         let key = self.key_file.iter_mut().map(|file| ("key_file", file));
-        let previous = previous.chain(authority).chain(certificate).chain(key);
+        let keys = self.s3.iter_mut().flat_map(|s3| &mut s3.keys_file).map(|file| ("s3.keys_file", file));
+        let previous = previous.chain(authority).chain(certificate).chain(key).chain(keys);
         let segments = self.segments.values_mut().map(|dir| ("segments", dir));
         let fixed = [("root", &mut self.root), ("secret_file", &mut self.secret_file)];
         for (key, place) in fixed.into_iter().chain(previous).chain(segments) {

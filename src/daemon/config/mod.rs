@@ -6,6 +6,7 @@ pub(super) mod load;
 mod members;
 mod owner;
 mod register;
+pub(super) mod s3;
 #[cfg(test)]
 mod tests;
 mod unused;

@@ -13,6 +13,7 @@ use ringway::engine::{
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::cuts::requests::ShardCuts;
+use crate::daemon::s3::figures::S3Status;
 
 /// State of the node from which the metrics are read.
 #[derive(Clone, Copy)]
@@ -35,6 +36,7 @@ pub(crate) struct HostFacts {
     pub(crate) clock: u64,
     pub(crate) heard: Vec<HeardStatus>,
     pub(crate) trash: TrashStatus,
+    pub(crate) s3: Option<S3Status>,
 }
 
 /// Metric with its name, its description and the source of its values.
@@ -83,6 +85,8 @@ pub(super) enum Read {
     Host(fn(&HostFacts, &mut Samples<'_>)),
     /// Samples about the encryption of connections.
     Access(fn(&AccessStatus, &mut Samples<'_>)),
+    /// Samples about the endpoint for S3, if there is one.
+    S3(fn(&S3Status, &mut Samples<'_>)),
     /// Samples about growing files.
     Tails(fn(&ShardTails, &mut Samples<'_>)),
 }
@@ -174,6 +178,7 @@ impl Family {
             Read::Access(write) => write(access, &mut out),
             Read::Problems(write) => write(problems, &mut out),
             Read::Host(write) => write(host, &mut out),
+            Read::S3(write) => host.s3.iter().for_each(|s3| write(s3, &mut out)),
             Read::Tails(write) => write(tails, &mut out),
         }
     }
@@ -186,7 +191,7 @@ impl Samples<'_> {
     }
 
     /// Writes the samples of one histogram. Each bucket includes the counts of those before it.
-    fn lengths(&mut self, labels: &[Label<'_>], lengths: &HistogramStatus) {
+    pub(super) fn lengths(&mut self, labels: &[Label<'_>], lengths: &HistogramStatus) {
         let scale = self.family.scale;
         let mut count = 0;
         let bounds = lengths.bounds_micros.iter().map(|bound| decimal(*bound, scale));

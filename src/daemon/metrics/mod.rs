@@ -9,6 +9,7 @@ mod family;
 mod host;
 mod node;
 mod problems;
+mod s3;
 mod shards;
 mod tails;
 

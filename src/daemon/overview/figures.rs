@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::daemon::cuts::requests::with_readiness;
 use crate::daemon::cuts::run_keeper;
 use crate::daemon::cuts::runs::EngineFigures;
+use crate::daemon::s3::figures::{self, S3Status};
 
 /// Most problems, and most reasons for not being ready.
 const LINES_MAX: usize = 50;
@@ -34,6 +35,7 @@ pub(in crate::daemon) struct Figures {
     pub(super) endpoint: Option<String>,
     #[serde(default)]
     pub(super) engines: Vec<EngineFigures>,
+    pub(super) s3: Option<S3Status>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -113,6 +115,7 @@ impl Figures {
             clock,
             endpoint,
             engines: run_keeper::figures(),
+            s3: figures::status(),
         })
     }
 

@@ -15,6 +15,7 @@ use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
 use super::verdict::Verdict;
 use crate::daemon::http::{Refusal, json};
+use crate::daemon::s3::figures::S3Status;
 
 /// Time for a member to tell its figures.
 const ANSWER_TIME: Nanos = Nanos::from_secs(3);
@@ -47,6 +48,7 @@ pub(crate) struct NodeRow {
     pub(crate) is_full: bool,
     bytes_fetched: Option<u64>,
     bytes_served: Option<u64>,
+    s3: Option<S3Status>,
 }
 
 /// Source of a node's overviews.
@@ -134,6 +136,7 @@ impl NodeRow {
         Self {
             node: member.node,
             state: state.to_owned(),
+            s3: figures.and_then(|figures| figures.s3.clone()),
             is_full: known
                 .problems_of(member.node)
                 .unwrap_or_default()

@@ -180,6 +180,26 @@ function showEngines() {
   ], overview.engines);
 }
 
+function showS3() {
+  const rows = overview.nodes.filter((row) => row.s3);
+  const total = (row, of) => sum(row.s3.operations, of);
+  const mean = (row, name) => {
+    const found = row.s3.operations.find((one) => one.operation === name);
+    return found ? `${(found.times.sum_micros / found.requests / 1000).toFixed(1)} ms` : null;
+  };
+  at("with-s3").hidden = !rows.length;
+  fillTable("s3", [
+    ["node", (row) => row.node],
+    ["address", (row) => row.s3.url],
+    ["requests", (row) => total(row, (one) => one.requests), "number"],
+    ["failed", (row) => total(row, (one) => one.failed), "number"],
+    ["refused", (row) => total(row, (one) => sum(one.errors, (error) => error.count) - one.failed), "number"],
+    ["mean put", (row) => mean(row, "PutObject"), "number"],
+    ["mean get", (row) => mean(row, "GetObject"), "number"],
+    ["open uploads", (row) => row.s3.uploads, "number"],
+  ], rows);
+}
+
 function showNodes() {
   const copies = overview.shards.flatMap((shard) => shard.copies);
   const rows = overview.cluster.members.map((member, place) =>
@@ -245,7 +265,7 @@ function show() {
   at("main").hidden = false;
   const { cluster, node } = overview.cluster;
   fill(at("cluster"), [`cluster ${cluster || "not founded"}, as node ${node} sees it`]);
-  for (const part of [showFindings, showShards, showEngines, showNodes, showRates, showEvents]) part();
+  for (const part of [showFindings, showShards, showEngines, showS3, showNodes, showRates, showEvents]) part();
 }
 
 async function fetchOverview() {

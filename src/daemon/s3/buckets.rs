@@ -1,0 +1,165 @@
+//! Buckets. One exists while its record does. A deleted one leaves an empty file under its folder's name, so the
+//! manifest itself refuses further keys.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use futures_util::TryStreamExt;
+use futures_util::future::try_join_all;
+use hyper::StatusCode;
+use ringway::{Batch, ChangeError, Condition, Shard, ShardId};
+
+use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_text};
+use super::call::Call;
+use super::commit::{RACES_MAX, commit, conflict, find};
+use super::payload::Payload;
+use super::relay::{self, Relayed};
+use super::wire::error::{Code, Error, Result};
+use super::wire::names::{RECORDS, record_of};
+use super::wire::xml::{Element, Xml};
+
+/// Label of the file that a deleted bucket leaves.
+const DELETED: &str = "s3.deleted-bucket";
+const LISTED_MAX: usize = 10_000;
+
+/// Checks that a bucket exists now.
+pub(super) async fn check(shard: &Shard, bucket: &str) -> Result<()> {
+    Code::NoSuchBucket.unless(find(shard, &record_of(bucket)).await?.is_some(), "the bucket does not exist")
+}
+
+/// Checks that a bucket has existed, without a question to the leader. It has no keys if it was deleted since.
+pub(super) async fn check_known(shard: &Shard, bucket: &str) -> Result<()> {
+    match find(&shard.stale(), &record_of(bucket)).await {
+        Ok(Some(_)) => Ok(()),
+        Ok(None) | Err(_) => check(shard, bucket).await,
+    }
+}
+
+/// Does some work on the keys of a bucket. A failure that the bucket's deletion explains says so.
+pub(super) async fn within<T>(
+    shard: &Shard,
+    bucket: &str,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    check_known(shard, bucket).await?;
+    let done = work.await;
+    if done.as_ref().is_err_and(|error| matches!(error.code, Code::NoSuchKey | Code::InvalidArgument)) {
+        check(shard, bucket).await?;
+    }
+    done
+}
+
+pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
+    let (bucket, asked) = (&call.head.bucket, Payload::of_request(call, body, None)?.document().await?);
+    if !asked.is_empty() {
+        let wishes = Element::parse(&asked, "CreateBucketConfiguration")?.children;
+        let is_plain = |wish: &Element| wish.name == "LocationConstraint" || wish.children.is_empty();
+        Code::NotImplemented.unless(wishes.iter().all(is_plain), "a bucket has no settings")?;
+    }
+    let (record, folder) =
+        (record_of(bucket), format!("the shard has other files under the name {bucket:?}"));
+    for _ in 0..RACES_MAX {
+        if find(shard, &record).await?.is_some() {
+            return Ok(created(bucket));
+        }
+        let left = find(shard, bucket).await?;
+        let is_ours = left.as_ref().is_none_or(|file| file.labels.iter().any(|(name, _)| name == DELETED));
+        Code::BucketAlreadyExists.unless(is_ours, &folder)?;
+        let batch = || async {
+            let batch = Batch::new().require(Condition::not_registered(&record));
+            let batch = match &left {
+                Some(file) => batch.require(Condition::segment(bucket, file.id)).delete(bucket),
+                None if call.rules.settings.adopts_folders => {
+                    batch.require(Condition::not_registered(bucket))
+                }
+                // The manifest refuses this file if the folder has any.
+                None => batch.require(Condition::not_registered(bucket)).put(bucket, "").delete(bucket),
+            };
+            Ok(batch.put(&record, ""))
+        };
+        match commit(shard, None, batch).await {
+            Err(ChangeError::ConditionFailed { .. }) => {}
+            Err(ChangeError::Refused { .. }) => {
+                return Err(Code::BucketAlreadyExists
+                    .because(folder + "; `s3.adopt_folders` lets a bucket take them over"));
+            }
+            done => return Ok(done.map(|()| created(bucket))?),
+        }
+    }
+    Err(conflict())
+}
+
+fn created(bucket: &str) -> Answer {
+    empty(StatusCode::OK).with("location", format_args!("/{bucket}"))
+}
+
+pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
+    let (bucket, record) = (&call.head.bucket, record_of(&call.head.bucket));
+    let batch = || async {
+        let batch = Batch::new().require(Condition::registered(&record)).delete(&record);
+        Ok(batch.put(bucket, "").label(DELETED, ""))
+    };
+    match commit(shard, None, batch).await {
+        Err(ChangeError::ConditionFailed { .. }) => {
+            Err(Code::NoSuchBucket.because("the bucket does not exist"))
+        }
+        Err(ChangeError::Refused { .. }) => Err(Code::BucketNotEmpty.because("the bucket has keys")),
+        done => {
+            done?;
+            call.service.uploads.end_bucket(bucket);
+            Ok(empty(StatusCode::NO_CONTENT))
+        }
+    }
+}
+
+/// Answers a question about a bucket's settings, of which there are none.
+pub(super) async fn describe(call: &Call, shard: &Shard, root: Option<&'static str>) -> Result<Answer> {
+    check(shard, &call.head.bucket).await?;
+    Ok(root.map_or_else(|| empty(StatusCode::OK), |root| document(Xml::new(root))))
+}
+
+pub(super) async fn list(call: &Call) -> Result<Answer> {
+    if let Some(Relayed::Buckets(shard)) = call.relayed {
+        let found = records(&call.service.shard(ShardId(shard))?).await?;
+        return Ok(Answer::new(body_of(serde_json::to_vec(&found).expect("names and numbers serialise"))));
+    }
+    let (head, shards) = (&call.head, call.service.shards().await?);
+    let (prefix, first) =
+        (head.parameter("prefix"), head.parameter("continuation-token").unwrap_or_default());
+    let most = head.number("max-buckets")?.unwrap_or(LISTED_MAX).clamp(1, LISTED_MAX);
+    let mut all = Vec::new();
+    for some in shards.chunks(16) {
+        all.extend(
+            try_join_all(some.iter().map(|shard| records_anywhere(call, *shard)))
+                .await?
+                .into_iter()
+                .flatten(),
+        );
+    }
+    all.retain(|(name, _)| {
+        call.key.may_use(name) && name.starts_with(prefix.unwrap_or_default()) && **name >= *first
+    });
+    all.sort();
+    let mut xml = Xml::new("ListAllMyBucketsResult");
+    xml.group("Owner", owner).group("Buckets", |xml| {
+        for (name, nanos) in all.iter().take(most) {
+            let time = time_text(UNIX_EPOCH + Duration::from_nanos(*nanos));
+            xml.group("Bucket", |xml| _ = xml.leaf("Name", name).leaf("CreationDate", time));
+        }
+    });
+    xml.maybe("ContinuationToken", all.get(most).map(|(name, _)| name)).maybe("Prefix", prefix);
+    Ok(document(xml))
+}
+
+async fn records_anywhere(call: &Call, shard: ShardId) -> Result<Vec<(String, u64)>> {
+    match relay::ask_holder(call, shard, Relayed::Buckets(shard.0)).await? {
+        Some(answer) => relay::json(answer).await,
+        None => records(&call.service.shard(shard)?).await,
+    }
+}
+
+/// Returns the buckets of a shard, with the times of their creation.
+async fn records(shard: &Shard) -> Result<Vec<(String, u64)>> {
+    let records =
+        shard.list(RECORDS).map_ok(|info| (info.path[RECORDS.len()..].to_owned(), info.sealed_at.0));
+    records.try_collect().await.map_err(Error::from)
+}

@@ -1,0 +1,160 @@
+//! Request whose signature and rights are checked, and the state that all requests share.
+
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::time::SystemTime;
+
+use ring::digest::{SHA256, digest};
+use ringway::{Engine, Shard, ShardId};
+
+use super::answer::{Body, body_of, seconds};
+use super::open_uploads::OpenUploads;
+use super::payload;
+use super::relay::{Peers, Relayed};
+use super::rules::{Key, Rules};
+use super::wire::error::{Code, Error, Result};
+use super::wire::head::Head;
+use super::wire::names::{check_bucket, place_of};
+use super::wire::operation::Operation;
+use super::wire::signature::{Chain, Claim, hex};
+
+/// Largest body that is read for its signature, if no header tells its SHA-256.
+const UNTOLD_BYTES_MAX: usize = 1 << 20;
+
+pub(super) struct Service {
+    pub(super) engine: Engine,
+    pub(super) peers: Peers,
+    pub(super) uploads: OpenUploads,
+    rules: RwLock<Arc<Rules>>,
+    shards: OnceLock<Vec<ShardId>>,
+}
+
+pub(super) struct Call {
+    pub(super) service: Arc<Service>,
+    pub(super) rules: Arc<Rules>,
+    /// Head with the headers that a presigned URL has as parameters, and the head as it came.
+    pub(super) head: Head,
+    pub(super) original: Option<hyper::HeaderMap>,
+    pub(super) operation: Operation,
+    pub(super) key: Key,
+    /// Word or digest with which the signature describes the body, and the beginning of its chunks' signatures.
+    pub(super) payload: String,
+    pub(super) chain: Option<Chain>,
+    /// Task that another node has given with the request.
+    pub(super) relayed: Option<Relayed>,
+    /// Name that all attempts of this request have, and whether another one may have come before.
+    pub(super) name: String,
+    pub(super) may_be_repeated: bool,
+}
+
+impl Service {
+    pub(super) fn new(engine: Engine, rules: Rules) -> Self {
+        let (peers, uploads) = (Peers::new(&engine, rules.tls.as_ref()), OpenUploads::default());
+        Self { engine, peers, uploads, rules: RwLock::new(Arc::new(rules)), shards: OnceLock::new() }
+    }
+
+    pub(super) fn set_rules(&self, rules: Rules) {
+        self.peers.set_tls(rules.tls.as_ref());
+        *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+    }
+
+    pub(super) fn rules(&self) -> Arc<Rules> {
+        Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the shards for buckets. The first node that needs them fixes them in the cluster.
+    pub(super) async fn shards(&self) -> Result<&[ShardId]> {
+        if let Some(shards) = self.shards.get() {
+            return Ok(shards);
+        }
+        let wanted =
+            self.rules().settings.shards.as_ref().map(|all| all.iter().copied().map(ShardId).collect());
+        let fixed = self.engine.admin().fix_bucket_shards(wanted, ringway::Nanos::from_secs(5)).await;
+        let fixed = fixed
+            .map_err(|why| Code::ServiceUnavailable.because(format_args!("no shards for buckets: {why}")))?;
+        Ok(self.shards.get_or_init(|| fixed))
+    }
+
+    pub(super) async fn shard_of(&self, bucket: &str) -> Result<Shard> {
+        let shards = self.shards().await?;
+        self.shard(shards[place_of(bucket, shards.len())])
+    }
+
+    pub(super) fn shard(&self, id: ShardId) -> Result<Shard> {
+        self.engine.shard(id).map_err(|why| Code::ServiceUnavailable.because(why))
+    }
+}
+
+impl Call {
+    /// Checks a request. `id` is a random name for it.
+    pub(super) async fn admit(
+        service: Arc<Service>,
+        mut head: Head,
+        mut body: Body,
+        id: &str,
+    ) -> Result<(Self, Body)> {
+        let (rules, claim) = (service.rules(), Claim::of(&head, seconds(SystemTime::now()))?);
+        let unknown = || Code::InvalidAccessKeyId.because("this node does not know the access key");
+        let key = rules.keys.named(claim.access_key).ok_or_else(unknown)?.clone();
+        let payload = match claim.payload(&head) {
+            Some(told) => told.to_owned(),
+            None => {
+                let bytes = payload::whole(body, UNTOLD_BYTES_MAX).await.map_err(explain_untold)?;
+                body = body_of(bytes.clone());
+                hex(digest(&SHA256, &bytes).as_ref())
+            }
+        };
+        let chain = claim.check(&head, &key.secret, &payload)?;
+        let relayed = Relayed::of(&head, &key)?;
+        let original = head.header("authorization").is_none().then(|| head.headers.clone());
+        head.lift_parameters()?;
+        let operation = Operation::of(&head)?;
+        let given = relayed.as_ref().map(|(_, name)| name.clone());
+        let given =
+            given.or_else(|| head.header("amz-sdk-invocation-id").map(|id| digest_of(&[&key.id, id])));
+        let (may_be_repeated, name) = (given.is_some(), given.unwrap_or_else(|| id.to_owned()));
+        let relayed = relayed.map(|(task, _)| task);
+        let call = Self {
+            service,
+            rules,
+            head,
+            original,
+            operation,
+            key,
+            payload,
+            chain,
+            relayed,
+            name,
+            may_be_repeated,
+        };
+        if operation != Operation::ListBuckets {
+            call.check_bucket(&call.head.bucket)?;
+        }
+        Code::AccessDenied
+            .unless(!operation.writes() || !call.key.read_only, "the access key may only read")?;
+        Ok((call, body))
+    }
+
+    /// Checks that a bucket can exist, and that the access key may use it.
+    pub(super) fn check_bucket(&self, bucket: &str) -> Result<()> {
+        check_bucket(bucket)?;
+        Code::AccessDenied.unless(self.key.may_use(bucket), "the access key may not use this bucket")
+    }
+
+    /// Returns the shard of the request's bucket.
+    pub(super) async fn shard(&self) -> Result<Shard> {
+        self.service.shard_of(&self.head.bucket).await
+    }
+}
+
+/// Returns a name for some texts together.
+pub(super) fn digest_of(texts: &[&str]) -> String {
+    hex(&digest(&SHA256, texts.join("\0").as_bytes()).as_ref()[..16])
+}
+
+fn explain_untold(error: Error) -> Error {
+    if error.code != Code::MaxMessageLengthExceeded {
+        return error;
+    }
+    Code::InvalidRequest
+        .because("a body of more than 1 MiB needs a header `x-amz-content-sha256`, such as UNSIGNED-PAYLOAD")
+}

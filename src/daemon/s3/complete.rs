@@ -1,0 +1,178 @@
+//! CompleteMultipartUpload. The object has the upload's id, so any node answers a repetition.
+
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Bytes, Frame};
+use md5::{Digest, Md5};
+use ringway::engine::Capability;
+use ringway::{NodeId, Shard};
+
+use super::answer::{Answer, Body, body_of, document, quoted};
+use super::call::{Call, digest_of};
+use super::commit::{Change, find};
+use super::copy::unread;
+use super::open_uploads::{OpenUpload, Part, unknown};
+use super::payload::{self, DOCUMENT_BYTES_MAX, Kept, Payload};
+use super::relay::{self, Content, Relayed};
+use super::wire::checksum::{Algorithm, Checksum};
+use super::wire::conditions::{Conditions, has_tag};
+use super::wire::error::{Code, Result};
+use super::wire::head::number;
+use super::wire::metadata::Metadata;
+use super::wire::names::path_of;
+use super::wire::signature::{hex, unhex};
+use super::wire::xml::{Element, Xml};
+use super::{buckets, put};
+
+/// Smallest part but the last one, as in S3.
+const PART_BYTES_MIN: u64 = 5 << 20;
+/// Bytes of one read for another node.
+const PIECE_BYTES: u64 = 1 << 20;
+
+/// Completes an upload of this node. If another node writes the shard by now, that one fetches the content.
+pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
+    let (request, uploads) = (payload::whole(body, DOCUMENT_BYTES_MAX).await?, &call.service.uploads);
+    let upload = uploads.named(&call.head)?;
+    let _alone = upload.completing.lock().await;
+    uploads.named(&call.head)?;
+    let (metadata, places) = assemble(call, &upload, &request).await?;
+    let own = call.service.engine.config().node;
+    let done = match call.service.peers.node_for(shard.id(), Capability::Ingest).await? {
+        None => {
+            upload.moving(store(call, shard, &Kept::InFile(upload.file.clone(), places), &metadata)).await
+        }
+        Some(writer) => upload.moving(relay::ask(call, writer, Relayed::Take(own.0), request)).await,
+    };
+    if done.is_ok() {
+        uploads.end(&upload.id);
+    }
+    done.inspect_err(|_| call.service.peers.forget())
+}
+
+/// Commits the upload that another node has.
+pub(super) async fn take(call: &Call, shard: &Shard, from: NodeId, body: Body) -> Result<Answer> {
+    let request = payload::whole(body, DOCUMENT_BYTES_MAX).await?;
+    let Content { metadata, bytes, body } =
+        Content::of(relay::ask(call, from, Relayed::Source, request).await?)?;
+    let (kept, _) = Payload::of_node(body, Some(bytes), false, None).keep(shard).await.map_err(unread)?;
+    store(call, shard, &kept, &metadata).await
+}
+
+/// Returns the content of an upload of this node, for the node that takes it.
+pub(super) async fn content(call: &Call, body: Body) -> Result<Content> {
+    let upload = call.service.uploads.named(&call.head)?;
+    let (metadata, places) =
+        assemble(call, &upload, &payload::whole(body, DOCUMENT_BYTES_MAX).await?).await?;
+    let pieces = |Range { start, end }: Range<u64>| {
+        (start..end).step_by(PIECE_BYTES as usize).map(move |at| at..end.min(at + PIECE_BYTES))
+    };
+    let frames = stream::iter(places.into_iter().flat_map(pieces)).then(move |piece| {
+        let (upload, mut bytes) = (Arc::clone(&upload), vec![0; (piece.end - piece.start) as usize]);
+        let read = move || {
+            upload.file.as_file().read_exact_at(&mut bytes, piece.start).map(|()| Frame::data(bytes.into()))
+        };
+        async { tokio::task::spawn_blocking(read).await.map_err(io::Error::other)? }
+    });
+    Ok(Content {
+        bytes: metadata.parts.iter().sum(),
+        metadata,
+        body: BodyExt::boxed_unsync(StreamBody::new(frames)),
+    })
+}
+
+/// Answers for an upload that no node has any more.
+pub(super) async fn repeat(call: &Call, shard: &Shard) -> Result<Answer> {
+    let (head, path) = (&call.head, path_of(&call.head.bucket, &call.head.key).map_err(|_| unknown())?);
+    buckets::check(shard, &head.bucket).await?;
+    let found = find(shard, &path).await?.map(|info| Metadata::of_object(&info));
+    let own = found.filter(|found| found.upload.as_deref() == head.parameter("uploadId"));
+    Ok(completed(call, &own.ok_or_else(unknown)?))
+}
+
+async fn store(call: &Call, shard: &Shard, kept: &Kept, metadata: &Metadata) -> Result<Answer> {
+    let head = &call.head;
+    let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
+    let once = head.parameter("uploadId").map(|id| (id.to_owned(), true));
+    let change = Change { once, ..Change::new(call, shard, &path, &conditions) };
+    buckets::within(shard, &head.bucket, put::store(&change, kept, metadata)).await?;
+    Ok(completed(call, metadata))
+}
+
+fn completed(call: &Call, metadata: &Metadata) -> Answer {
+    let mut xml = Xml::new("CompleteMultipartUploadResult");
+    xml.leaf("Location", call.head.uri.path()).leaf("Bucket", &call.head.bucket).leaf("Key", &call.head.key);
+    xml.leaf("ETag", quoted(&metadata.etag));
+    if let Some(sum) = &metadata.checksum {
+        xml.leaf(&sum.algorithm.element(), &sum.value).leaf("ChecksumType", sum.kind());
+    }
+    document(xml)
+}
+
+/// Checks the parts that a request lists. Returns the object's metadata, and the places of its bytes.
+async fn assemble(call: &Call, upload: &OpenUpload, request: &Bytes) -> Result<(Metadata, Vec<Range<u64>>)> {
+    let listed = Payload::without_checksum(call, body_of(request.clone()))?.document().await?;
+    let parts = chosen(upload, &Element::parse(&listed, "CompleteMultipartUpload")?)?;
+    let sizes = Vec::from_iter(parts.iter().map(|part| part.bytes));
+    let told: Option<u64> = number("x-amz-mp-object-size", call.head.header("x-amz-mp-object-size"))?;
+    Code::InvalidRequest
+        .unless(told.is_none_or(|told| told == sizes.iter().sum::<u64>()), "the parts have another size")?;
+    let md5s: Option<Vec<_>> = parts.iter().map(|part| unhex(&part.etag)).collect();
+    let etag = match md5s {
+        Some(md5s) => format!("{}-{}", hex(&Md5::digest(md5s.concat())), parts.len()),
+        None => format!("put{}", digest_of(&[&upload.id])),
+    };
+    let (checksum, id) = (checksum(call, upload, &parts)?, Some(upload.id.clone()));
+    let metadata = Metadata { etag, checksum, upload: id, parts: sizes, ..upload.metadata.clone() };
+    Ok((metadata, parts.into_iter().flat_map(|part| part.places).collect()))
+}
+
+fn chosen(upload: &OpenUpload, listed: &Element) -> Result<Vec<Part>> {
+    let (all, mut parts, mut last) = (upload.parts(), Vec::new(), 0);
+    for one in listed.all("Part") {
+        let number = one.value("PartNumber").and_then(|number| number.trim().parse::<u16>().ok());
+        let (number, tag) = number
+            .zip(one.value("ETag"))
+            .ok_or_else(|| Code::MalformedXML.because("a part lacks a value"))?;
+        Code::InvalidPartOrder
+            .unless(std::mem::replace(&mut last, number) < number, "the parts' numbers must ascend")?;
+        let has_sums = |part: &Part| {
+            let is_own = |algorithm, value: &str| {
+                part.checksum == Some(Checksum { algorithm, value: value.trim().to_owned() })
+            };
+            let given =
+                |algorithm: Algorithm| one.value(&algorithm.element()).filter(|value| !value.is_empty());
+            Algorithm::ALL
+                .into_iter()
+                .all(|algorithm| given(algorithm).is_none_or(|value| is_own(algorithm, value)))
+        };
+        let part = all.get(&number).filter(|part| tag != "*" && has_tag(tag, &part.etag) && has_sums(part));
+        let wrong = || {
+            Code::InvalidPart
+                .because(format_args!("the upload has no part {number} with this tag and checksum"))
+        };
+        parts.push(part.ok_or_else(wrong)?.clone());
+    }
+    let (_, earlier) =
+        parts.split_last().ok_or_else(|| Code::MalformedXML.because("an upload needs a part"))?;
+    let are_large = earlier.iter().all(|part| part.bytes >= PART_BYTES_MIN);
+    Code::EntityTooSmall.unless(are_large, "each part but the last one has at least 5 MiB").map(|()| parts)
+}
+
+/// Returns the checksum of the object, if its upload or the request asks for one.
+fn checksum(call: &Call, upload: &OpenUpload, parts: &[Part]) -> Result<Option<Checksum>> {
+    let given =
+        Checksum::among(call.head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))?;
+    let asked = given.as_ref().map(|given| (given.algorithm, !given.value.contains('-')));
+    let Some((algorithm, is_whole)) = upload.summing.or(asked) else { return Ok(None) };
+    let sums = parts
+        .iter()
+        .map(|part| Some((part.checksum.as_ref().filter(|sum| sum.algorithm == algorithm)?, part.bytes)));
+    let lacking = || Code::InvalidRequest.because("the parts lack checksums of the request's algorithm");
+    let found = algorithm.of_parts(&sums.collect::<Option<Vec<_>>>().ok_or_else(lacking)?, is_whole);
+    given.iter().try_for_each(|given| found.check(given)).map(|()| Some(found))
+}

@@ -1,0 +1,106 @@
+//! Counts of requests and uploads, for the status, the metrics and the page.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use ringway::engine::HistogramStatus;
+use serde::{Deserialize, Serialize};
+
+use super::call::Service;
+use super::wire::error::Code;
+use super::wire::operation::Operation;
+
+/// Upper bounds of the times until an answer begins, in microseconds.
+const BOUNDS: [u64; 9] = [500, 2_000, 8_000, 32_000, 125_000, 500_000, 2_000_000, 8_000_000, 32_000_000];
+
+static STATE: Mutex<State> = Mutex::new(State { service: Weak::new(), counts: BTreeMap::new() });
+
+/// Endpoint of a node.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct S3Status {
+    pub(crate) url: String,
+    /// Open uploads, and those of them that a client has used in the last seconds.
+    pub(crate) uploads: u64,
+    pub(crate) uploads_moving: u64,
+    pub(crate) operations: Vec<OperationStatus>,
+}
+
+/// Requests of one operation that clients have sent to this node.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct OperationStatus {
+    pub(crate) operation: String,
+    pub(crate) requests: u64,
+    /// Requests that have failed because of the cluster.
+    pub(crate) failed: u64,
+    pub(crate) errors: Vec<ErrorCount>,
+    pub(crate) times: HistogramStatus,
+}
+
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct ErrorCount {
+    pub(crate) code: String,
+    pub(crate) count: u64,
+}
+
+struct State {
+    service: Weak<Service>,
+    counts: BTreeMap<Option<Operation>, Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    errors: BTreeMap<Code, u64>,
+    times: [u64; BOUNDS.len() + 1],
+    micros: u64,
+}
+
+pub(super) fn follow(service: &Arc<Service>) {
+    lock().service = Arc::downgrade(service);
+}
+
+/// Counts a request. It has no operation if it was refused before that was known.
+pub(super) fn note(operation: Option<Operation>, error: Option<Code>, time: Duration) {
+    let (mut state, micros) = (lock(), u64::try_from(time.as_micros()).unwrap_or(u64::MAX));
+    let counts = state.counts.entry(operation).or_default();
+    counts.times[BOUNDS.partition_point(|bound| *bound < micros)] += 1;
+    counts.micros = counts.micros.saturating_add(micros);
+    error.into_iter().for_each(|code| *counts.errors.entry(code).or_default() += 1);
+}
+
+/// Returns the status of the endpoint, if the node has one.
+pub(crate) fn status() -> Option<S3Status> {
+    let state = lock();
+    let service = state.service.upgrade()?;
+    let (uploads, operations) =
+        (service.uploads.all(), state.counts.iter().map(|(one, counts)| counts.status(*one)));
+    Some(S3Status {
+        url: service.rules().settings.url.clone(),
+        uploads: uploads.len() as u64,
+        uploads_moving: uploads.iter().filter(|upload| upload.is_moving()).count() as u64,
+        operations: operations.collect(),
+    })
+}
+
+impl Counts {
+    fn status(&self, operation: Option<Operation>) -> OperationStatus {
+        let is_ours = |code: Code| code.status().is_server_error() && code != Code::NotImplemented;
+        let errors =
+            self.errors.iter().map(|(code, count)| ErrorCount { code: format!("{code:?}"), count: *count });
+        OperationStatus {
+            operation: operation.map_or("Refused".to_owned(), |one| format!("{one:?}")),
+            requests: self.times.iter().sum(),
+            failed: self.errors.iter().filter(|(code, _)| is_ours(**code)).map(|(_, count)| count).sum(),
+            errors: errors.collect(),
+            times: HistogramStatus {
+                bounds_micros: BOUNDS.into(),
+                counts: self.times.into(),
+                sum_micros: self.micros,
+            },
+        }
+    }
+}
+
+fn lock() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}

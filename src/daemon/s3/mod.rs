@@ -1,0 +1,29 @@
+//! Endpoint for S3, on top of the library's objects. HTTP is hyper's, on a small runtime beside the cores.
+//!
+//! 1. `server` accepts connections, and `call` checks who asks for what. `wire` has the protocol, and `rules` the keys.
+//! 2. `route` finds the node that answers. `relay` passes a request on to it.
+//! 3. `buckets`, `list`, `get`, `put`, `copy`, `delete`, `uploads` and `complete` have the operations.
+//! 4. `payload` reads and checks a body, and `commit` makes a change. `answer` has what all answers share.
+
+mod answer;
+mod buckets;
+mod call;
+mod commit;
+mod complete;
+mod copy;
+mod delete;
+pub(crate) mod figures;
+mod get;
+mod list;
+mod open_uploads;
+mod payload;
+mod put;
+mod relay;
+mod route;
+mod rules;
+mod server;
+mod uploads;
+mod wire;
+
+pub(crate) use rules::{Key, Keys, Rules, Settings, Tls};
+pub(crate) use server::Server;

@@ -1,0 +1,318 @@
+//! Passes a request on to another node, as the client has signed it. One more header tells that node its task.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::future::{Either, select};
+use http_body_util::BodyExt;
+use hyper::body::Bytes;
+use hyper::header::HeaderValue;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use ring::hmac;
+use ringway::engine::{Capability, ClusterReport, Route, Router, Strategy};
+use ringway::{Engine, Nanos, NodeId, ShardId};
+use rustls::{ClientConfig, RootCertStore};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::answer::{Answer, Body, With, body_of};
+use super::call::Call;
+use super::payload;
+use super::rules::{Key, Tls};
+use super::wire::error::{Code, Error, Result};
+use super::wire::head::Head;
+use super::wire::metadata::Metadata;
+use super::wire::signature::{hex, is_mac};
+
+/// Headers with the task, with the error of its answer, and with the labels of a content.
+const TASK: &str = "x-ringway-task";
+const ERROR: &str = "x-ringway-error";
+const LABELS: &str = "x-ringway-labels";
+/// Time for a connection, and for the answer of a node that is asked whether it lives.
+const CONNECT_TIME: Duration = Duration::from_secs(2);
+const SILENCE: Nanos = Nanos::from_secs(2);
+/// Time for which an unused connection is kept. The other node keeps it longer.
+const IDLE_TIME: Duration = Duration::from_secs(15);
+/// Time for which a shard's requests go to one node, unless that fails.
+const ROUTE_TIME: Duration = Duration::from_secs(10);
+const JSON_BYTES_MAX: usize = 64 << 20;
+
+/// Task of the node that gets a request from another one.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Relayed {
+    /// It answers the request, and does not pass it on.
+    Whole,
+    /// It tells the buckets of a shard, or its uploads.
+    Buckets(u32),
+    Uploads,
+    /// It returns the source of a copy, or the content of its upload.
+    Source,
+    /// It commits the upload of a node.
+    Take(u64),
+    /// It answers the completion of an upload that has ended.
+    Ended,
+}
+
+/// Content for another node.
+pub(super) struct Content {
+    pub(super) metadata: Metadata,
+    pub(super) bytes: u64,
+    pub(super) body: Body,
+}
+
+/// Endpoints of the other nodes.
+pub(super) struct Peers {
+    engine: Engine,
+    router: Router,
+    state: Mutex<State>,
+}
+
+struct State {
+    client: Client<HttpsConnector<HttpConnector>, Body>,
+    urls: BTreeMap<NodeId, String>,
+    /// Node for the reads or the writes of each shard that is elsewhere.
+    routes: BTreeMap<(ShardId, bool), (NodeId, Instant)>,
+}
+
+impl Relayed {
+    /// Returns the task of a request, and its name. The secret key proves that it does not come from a presigned URL.
+    pub(super) fn of(head: &Head, key: &Key) -> Result<Option<(Self, String)>> {
+        let Some(text) = head.header(TASK) else { return Ok(None) };
+        let proven =
+            text.rsplit_once(' ').filter(|(task, mac)| is_mac(&mac_key(key), &signed(head, task), mac));
+        let task = proven.and_then(|(task, _)| serde_json::from_str(task).ok());
+        task.map(Some)
+            .ok_or_else(|| Code::AccessDenied.because("the task of a node is not signed, or is not known"))
+    }
+}
+
+impl Content {
+    pub(super) fn of(answer: Answer) -> Result<Self> {
+        let header = |name| answer.headers().get(name).and_then(|value| value.to_str().ok());
+        let labels = header(LABELS)
+            .and_then(|text| serde_json::from_slice::<Vec<_>>(&STANDARD.decode(text).ok()?).ok());
+        let (labels, bytes) =
+            labels.zip(header("content-length").and_then(|text| text.parse().ok())).ok_or_else(garbled)?;
+        Ok(Self { metadata: Metadata::of_labels(&labels), bytes, body: answer.into_body() })
+    }
+
+    pub(super) fn into_answer(self) -> Answer {
+        let labels = serde_json::to_vec(&self.metadata.labels()).expect("texts serialise");
+        Answer::new(self.body).with(LABELS, STANDARD.encode(labels)).with("content-length", self.bytes)
+    }
+}
+
+impl Peers {
+    pub(super) fn new(engine: &Engine, tls: Option<&Tls>) -> Self {
+        let state = State { client: client(tls), urls: BTreeMap::new(), routes: BTreeMap::new() };
+        Self {
+            engine: engine.clone(),
+            router: Router::new(engine, Strategy::RoundRobin),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(super) fn set_tls(&self, tls: Option<&Tls>) {
+        self.lock().client = client(tls);
+    }
+
+    /// Forgets the routes and the addresses, after one has failed.
+    pub(super) fn forget(&self) {
+        let mut state = self.lock();
+        state.routes.clear();
+        state.urls.clear();
+    }
+
+    /// Returns the node for some work in a shard, or `None` if this node does it.
+    pub(super) async fn node_for(&self, shard: ShardId, work: Capability) -> Result<Option<NodeId>> {
+        let route = (shard, work == Capability::Ingest);
+        if let Some((node, _)) =
+            self.lock().routes.get(&route).filter(|(_, found)| found.elapsed() < ROUTE_TIME)
+        {
+            return Ok(Some(*node));
+        }
+        let found = self.router.for_shard(shard).route(work).await;
+        let Route::There { node, client_address } =
+            found.map_err(|why| unavailable(format!("shard {shard}: {why}")))?
+        else {
+            return Ok(None);
+        };
+        let mut state = self.lock();
+        state.urls.insert(node, client_address);
+        state.routes.insert(route, (node, Instant::now()));
+        Ok(Some(node))
+    }
+
+    /// Returns another node that can begin an upload in a shard, if this one is drained.
+    pub(super) async fn relief(&self, shard: ShardId) -> Result<Option<NodeId>> {
+        if !self.engine.admin().is_drained().await.map_err(unavailable)? {
+            return Ok(None);
+        }
+        let (report, placed) =
+            (self.report().await?, self.engine.admin().placement().await.map_err(unavailable)?);
+        let has_shard =
+            |node| placed.shard(shard).is_none_or(|shard| shard.holders().any(|holder| holder == node));
+        let able =
+            report.able(Capability::Ingest).filter(|one| !one.is_drained && !one.client_address.is_empty());
+        let other =
+            able.map(|member| NodeId(member.node)).find(|node| node.0 != report.node && has_shard(*node));
+        other
+            .map(Some)
+            .ok_or_else(|| unavailable("this node is drained, and no other one can begin the upload"))
+    }
+
+    /// Returns the other nodes that answer and have an endpoint.
+    pub(super) async fn others(&self) -> Result<Vec<NodeId>> {
+        let report = self.report().await?;
+        let others =
+            report.members.iter().filter(|one| one.node != report.node && !one.client_address.is_empty());
+        Ok(others.map(|member| NodeId(member.node)).collect())
+    }
+
+    /// Returns the URL of a node's endpoint.
+    async fn url(&self, node: NodeId) -> Result<String> {
+        if let Some(url) = self.lock().urls.get(&node).filter(|url| !url.is_empty()) {
+            return Ok(url.clone());
+        }
+        let report = self.report().await?;
+        let url =
+            report.member(node).map(|member| member.client_address.clone()).filter(|url| !url.is_empty());
+        let url =
+            url.ok_or_else(|| unavailable(format!("node {node} does not answer, or has no section `[s3]`")))?;
+        self.lock().urls.insert(node, url.clone());
+        Ok(url)
+    }
+
+    async fn report(&self) -> Result<ClusterReport> {
+        self.engine.admin().cluster().await.map_err(unavailable)
+    }
+
+    /// Ends when a node has stopped to answer.
+    async fn until_silent(&self, node: NodeId) {
+        loop {
+            sleep(CONNECT_TIME / 2).await;
+            if self.engine.admin().check_member(node, SILENCE).await == Ok(false) {
+                return;
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Gives a node a task. The error is that node's, or `InternalError` if it may have done the task without an answer.
+pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -> Result<Answer> {
+    let (head, peers) = (&call.head, &call.service.peers);
+    let (url, mut request) = (peers.url(node).await?, hyper::Request::new(body));
+    let target = format!("{url}{}", head.uri.path_and_query().map_or("/", |target| target.as_str()));
+    *request.uri_mut() =
+        target.parse().map_err(|_| unavailable(format!("node {node} has the address {url:?}")))?;
+    (*request.method_mut(), *request.headers_mut()) =
+        (head.method.clone(), call.original.as_ref().unwrap_or(&head.headers).clone());
+    let task = serde_json::to_string(&(task, &call.name)).expect("a task serialises");
+    let mac = hex(hmac::sign(&mac_key(&call.key), signed(head, &task).as_bytes()).as_ref());
+    request.headers_mut().insert(TASK, HeaderValue::try_from(format!("{task} {mac}")).expect("it is ASCII"));
+    let sent = peers.lock().client.request(request);
+    let lost = |why: &dyn std::fmt::Display| {
+        Code::InternalError.because(format_args!("node {node} has not answered: {why}"))
+    };
+    let answer = match select(pin!(sent), pin!(peers.until_silent(node))).await {
+        Either::Left((Ok(answer), _)) => answer.map(|body| body.map_err(io::Error::other).boxed_unsync()),
+        Either::Left((Err(error), _)) if error.is_connect() => {
+            return Err(unavailable(format!("node {node} at {url}: {}", causes(&error))));
+        }
+        Either::Left((Err(error), _)) => return Err(lost(&causes(&error))),
+        Either::Right(((), _)) => return Err(lost(&"it is silent")),
+    };
+    let Some(error) = answer.headers().get(ERROR) else { return Ok(answer) };
+    let error = STANDARD.decode(error).ok().and_then(|error| serde_json::from_slice(&error).ok());
+    Err(error.unwrap_or_else(|| lost(&"its error is not known here")))
+}
+
+/// Gives a node a task with a body that is known.
+pub(super) async fn ask(call: &Call, node: NodeId, task: Relayed, body: Bytes) -> Result<Answer> {
+    let done = send(call, node, task, body_of(body)).await.inspect_err(|_| call.service.peers.forget());
+    done.map_err(|error| match task {
+        Relayed::Take(_) => error,
+        _ if error.code == Code::InternalError => unavailable(error.message),
+        _ => error,
+    })
+}
+
+/// Gives a task that only reads to a node with a shard. Returns `None` if this node has it.
+pub(super) async fn ask_holder(call: &Call, shard: ShardId, task: Relayed) -> Result<Option<Answer>> {
+    let Some(node) = call.service.peers.node_for(shard, Capability::Query).await? else { return Ok(None) };
+    ask(call, node, task, Bytes::new()).await.map(Some)
+}
+
+pub(super) async fn json<T: DeserializeOwned>(answer: Answer) -> Result<T> {
+    let bytes = payload::whole(answer.into_body(), JSON_BYTES_MAX)
+        .await
+        .map_err(|error| unavailable(error.message))?;
+    serde_json::from_slice(&bytes).map_err(|_| garbled())
+}
+
+pub(super) fn is_relayed(request: &hyper::HeaderMap) -> bool {
+    request.contains_key(TASK)
+}
+
+/// Adds the error to the answer for another node. That of a HEAD has no body.
+pub(super) fn with_error(answer: Answer, error: &Error) -> Answer {
+    answer.with(ERROR, STANDARD.encode(serde_json::to_vec(error).expect("an error serialises")))
+}
+
+fn client(tls: Option<&Tls>) -> Client<HttpsConnector<HttpConnector>, Body> {
+    let mut http = HttpConnector::new();
+    http.enforce_http(false);
+    http.set_nodelay(true);
+    http.set_connect_timeout(Some(CONNECT_TIME));
+    http.set_keepalive(Some(IDLE_TIME));
+    #[expect(
+        deprecated,
+        reason = "`ring` lacks post-quantum algorithms, and is the provider that we build with"
+    )]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let authority = tls.map_or_else(|| Arc::new(RootCertStore::empty()), |tls| Arc::clone(&tls.authority));
+    let config =
+        config.expect("the provider has TLS 1.3").with_root_certificates(authority).with_no_client_auth();
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(config)
+        .https_or_http()
+        .enable_http1()
+        .wrap_connector(http);
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIME).set_host(false).build(connector)
+}
+
+fn mac_key(key: &Key) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, format!("ringway-task{}", key.secret).as_bytes())
+}
+
+fn signed(head: &Head, task: &str) -> String {
+    format!("{task}\n{}\n{}\n{}", head.method, head.uri.path(), head.uri.query().unwrap_or_default())
+}
+
+fn causes(error: &dyn std::error::Error) -> String {
+    std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string()
+}
+
+fn unavailable(why: impl std::fmt::Display) -> Error {
+    Code::ServiceUnavailable.because(why)
+}
+
+fn garbled() -> Error {
+    unavailable("the answer of another node is not understood")
+}

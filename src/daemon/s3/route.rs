@@ -1,0 +1,167 @@
+//! Brings a request to the node that can answer it, and there to its operation.
+//!
+//! A small body is kept, so that the request can go to another node if the first one fails. After an attempt that may
+//! have happened, only a request with a token goes on, and only its success is told as it is.
+
+use std::time::{Duration, Instant};
+
+use hyper::StatusCode;
+use hyper::body::Bytes;
+use ringway::NodeId;
+use ringway::engine::Capability;
+use tokio::time::sleep;
+
+use super::answer::{Answer, Body, body_of};
+use super::call::Call;
+use super::copy::Source;
+use super::open_uploads::{node_of, unknown};
+use super::relay::{self, Relayed};
+use super::wire::conditions::Conditions;
+use super::wire::error::{Code, Error, Result};
+use super::wire::operation::Operation;
+use super::{buckets, complete, copy, delete, get, list, payload, put, uploads};
+
+/// Largest content that is kept. Its chunks may take as many bytes again.
+const KEPT_BYTES_MAX: usize = 512 << 10;
+/// Time after which no further attempt begins. A lease has moved by then.
+const PATIENCE: Duration = Duration::from_secs(8);
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) async fn answer(call: &Call, body: Body) -> Result<Answer> {
+    if let Some(task) = call.relayed {
+        return perform(call, task, body).await;
+    }
+    let told = call.head.header("x-amz-decoded-content-length").and_then(|bytes| bytes.parse().ok());
+    let bytes = hyper::body::Body::size_hint(&body).exact().or(told);
+    let is_complete = call.operation == Operation::CompleteMultipartUpload;
+    let (kept, mut streamed) = match bytes {
+        _ if is_complete => (Some(payload::whole(body, payload::DOCUMENT_BYTES_MAX).await?), None),
+        Some(bytes) if bytes <= KEPT_BYTES_MAX as u64 => {
+            (Some(payload::whole(body, 2 * KEPT_BYTES_MAX).await?), None)
+        }
+        Some(_) | None => (None, Some(body)),
+    };
+    let has_token = is_complete || !Conditions::of(&call.head, "")?.are_none();
+    let (began, mut doubt) = (Instant::now(), None::<Error>);
+    loop {
+        let error = match attempt(call, kept.as_ref(), &mut streamed).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        let is_unknown = error.code == Code::InternalError;
+        let may_pass = error.code.status() == StatusCode::SERVICE_UNAVAILABLE
+            || is_unknown && (has_token || !call.operation.writes());
+        if is_unknown || may_pass {
+            call.service.peers.forget();
+        }
+        if !may_pass || began.elapsed() >= PATIENCE || (kept.is_none() && streamed.is_none()) {
+            return Err(doubt.unwrap_or(error));
+        }
+        doubt = doubt.or(Some(error).filter(|_| is_unknown && call.operation.writes()));
+        sleep(PAUSE).await;
+    }
+}
+
+/// Makes one attempt. A body that is not kept is taken when the node is known.
+async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>) -> Result<Answer> {
+    let (own, operation) = (call.service.engine.config().node, call.operation);
+    let mut body = || streamed.take().unwrap_or_else(|| body_of(kept.cloned().unwrap_or_default()));
+    if operation == Operation::ListBuckets {
+        return buckets::list(call).await;
+    } else if !operation.is_of_upload() {
+        let node =
+            node_for(call, if operation.changes_shard() { Capability::Ingest } else { Capability::Query })
+                .await?;
+        let node = match node {
+            None if operation == Operation::CreateMultipartUpload => {
+                Box::pin(call.service.peers.relief(call.shard().await?.id())).await?
+            }
+            node => node,
+        };
+        return at(call, node, Relayed::Whole, body()).await;
+    }
+    let done = match node_of(&call.head) {
+        Some(node) => at(call, Some(node).filter(|node| *node != own), Relayed::Whole, body()).await,
+        None => Err(unknown()),
+    };
+    match done {
+        Err(error)
+            if operation == Operation::CompleteMultipartUpload
+                && matches!(
+                    error.code,
+                    Code::NoSuchUpload | Code::ServiceUnavailable | Code::InternalError
+                ) =>
+        {
+            let ended =
+                async { at(call, node_for(call, Capability::Query).await?, Relayed::Ended, body()).await };
+            ended.await.map_err(|later| if error.code == Code::NoSuchUpload { later } else { error })
+        }
+        done => done,
+    }
+}
+
+async fn node_for(call: &Call, work: Capability) -> Result<Option<NodeId>> {
+    call.service.peers.node_for(call.shard().await?.id(), work).await
+}
+
+/// Has a task done by a node, or by this one.
+async fn at(call: &Call, node: Option<NodeId>, task: Relayed, body: Body) -> Result<Answer> {
+    match node {
+        Some(node) => Box::pin(relay::send(call, node, task, body)).await,
+        None => perform(call, task, body).await,
+    }
+}
+
+async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
+    let operation = call.operation;
+    match (task, operation) {
+        (Relayed::Buckets(_), Operation::ListBuckets) => buckets::list(call).await,
+        (Relayed::Uploads, Operation::ListMultipartUploads) => Ok(uploads::tell(call)),
+        (Relayed::Source, Operation::CopyObject | Operation::UploadPartCopy) => {
+            Ok(Box::pin(Source::of(call).await?.open_here()).await?.into_answer())
+        }
+        (Relayed::Source, Operation::CompleteMultipartUpload) => {
+            Ok(complete::content(call, body).await?.into_answer())
+        }
+        (Relayed::Take(from), Operation::CompleteMultipartUpload) => {
+            Box::pin(complete::take(call, &call.shard().await?, NodeId(from), body)).await
+        }
+        (Relayed::Ended, Operation::CompleteMultipartUpload) => {
+            complete::repeat(call, &call.shard().await?).await
+        }
+        (Relayed::Whole, _) => Box::pin(operate(call, body)).await,
+        _ => Err(Code::InvalidRequest.because("the task of a node does not belong to this request")),
+    }
+}
+
+async fn operate(call: &Call, body: Body) -> Result<Answer> {
+    let (shard, bucket) = (&call.shard().await?, &call.head.bucket);
+    match call.operation {
+        Operation::ListBuckets => buckets::list(call).await,
+        Operation::CreateBucket => buckets::create(call, shard, body).await,
+        Operation::HeadBucket => buckets::describe(call, shard, None).await,
+        Operation::DeleteBucket => buckets::delete(call, shard).await,
+        Operation::GetBucketLocation => buckets::describe(call, shard, Some("LocationConstraint")).await,
+        Operation::GetBucketVersioning => {
+            buckets::describe(call, shard, Some("VersioningConfiguration")).await
+        }
+        Operation::ListObjects | Operation::ListObjectsV2 | Operation::ListObjectVersions => {
+            list::list(call, shard).await
+        }
+        Operation::PutObject => buckets::within(shard, bucket, Box::pin(put::put(call, shard, body))).await,
+        Operation::GetObject | Operation::HeadObject => {
+            buckets::within(shard, bucket, get::get(call, shard)).await
+        }
+        Operation::DeleteObject => buckets::within(shard, bucket, delete::one(call, shard)).await,
+        Operation::DeleteObjects => {
+            buckets::within(shard, bucket, Box::pin(delete::many(call, shard, body))).await
+        }
+        Operation::CopyObject => buckets::within(shard, bucket, Box::pin(copy::copy(call, shard))).await,
+        Operation::CreateMultipartUpload => uploads::create(call, shard).await,
+        Operation::UploadPart | Operation::UploadPartCopy => Box::pin(uploads::put_part(call, body)).await,
+        Operation::CompleteMultipartUpload => Box::pin(complete::complete(call, shard, body)).await,
+        Operation::AbortMultipartUpload => uploads::abort(call).await,
+        Operation::ListMultipartUploads => Box::pin(uploads::list(call, shard)).await,
+        Operation::ListParts => uploads::list_parts(call),
+    }
+}

@@ -1,0 +1,130 @@
+//! Settings of the endpoint, and its access keys.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::{env, fmt};
+
+use rustls::{RootCertStore, ServerConfig};
+use serde::{Deserialize, Serialize};
+
+use super::wire::names::check_bucket;
+
+/// Variables with an access key that may do everything, and with its secret.
+const KEY_VARIABLES: [&str; 2] = ["RINGWAY_S3_ACCESS_KEY", "RINGWAY_S3_SECRET_KEY"];
+const SECRET_BYTES_MIN: usize = 8;
+
+/// Checked section `[s3]`.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) listen: SocketAddr,
+    /// URL at which the other nodes reach this endpoint.
+    pub(crate) url: String,
+    pub(crate) keys_file: Option<PathBuf>,
+    pub(crate) has_tls: bool,
+    pub(crate) domain: Option<String>,
+    /// Shards for buckets, if the cluster has none yet.
+    pub(crate) shards: Option<Vec<u32>>,
+    pub(crate) computes_md5: bool,
+    pub(crate) adopts_folders: bool,
+    pub(crate) logs_requests: bool,
+}
+
+/// Settings with the contents of their files. A reload replaces them.
+#[derive(Clone)]
+pub(crate) struct Rules {
+    pub(crate) settings: Settings,
+    pub(crate) keys: Keys,
+    pub(crate) tls: Option<Tls>,
+}
+
+/// Certificate of this node, and the authority of the others.
+#[derive(Clone)]
+pub(crate) struct Tls {
+    pub(crate) server: Arc<ServerConfig>,
+    pub(crate) authority: Arc<RootCertStore>,
+}
+
+/// Content of the file with the keys.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Keys {
+    #[serde(default)]
+    pub(crate) key: Vec<Key>,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Key {
+    pub(crate) id: String,
+    pub(crate) secret: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) read_only: bool,
+    /// Buckets that the key may use. `None` means all.
+    pub(crate) buckets: Option<Vec<String>>,
+}
+
+impl Keys {
+    /// Parses the text of a file. An error has no secret.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
+            let line = error.span().map_or(1, |span| text.bytes().take(span.start).filter(|byte| *byte == b'\n').count() + 1);
+            format!("line {line}: each `[[key]]` has the texts `id` and `secret`, and may have `read_only` and `buckets`")
+        })
+    }
+
+    /// Returns the checked keys of a file's text, and that of the environment.
+    pub(crate) fn read(text: &str) -> Result<Self, String> {
+        let mut keys = Self::parse(text)?;
+        keys.key.extend(Key::of_environment()?);
+        for (at, key) in keys.key.iter().enumerate() {
+            key.check()?;
+            if keys.key[..at].iter().any(|earlier| earlier.id == key.id && earlier != key) {
+                return Err(format!("two keys have the id {:?}", key.id));
+            }
+        }
+        let none =
+            || format!("there is no access key; set `s3.keys_file`, or {}", KEY_VARIABLES.join(" and "));
+        Some(keys).filter(|keys| !keys.key.is_empty()).ok_or_else(none)
+    }
+
+    pub(super) fn named(&self, id: &str) -> Option<&Key> {
+        self.key.iter().find(|key| key.id == id)
+    }
+}
+
+impl Key {
+    pub(crate) fn of_environment() -> Result<Option<Self>, String> {
+        match KEY_VARIABLES.map(|name| {
+            env::var(name).ok().map(|text| text.trim().to_owned()).filter(|text| !text.is_empty())
+        }) {
+            [Some(id), Some(secret)] => Ok(Some(Self { id, secret, ..Self::default() })),
+            [None, None] => Ok(None),
+            _ => Err(format!("set both {}, or neither", KEY_VARIABLES.join(" and "))),
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let id = &self.id;
+        if id.is_empty() || !id.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',') {
+            return Err(format!("the id {id:?} is not made of ASCII characters without spaces and commas"));
+        } else if self.secret.len() < SECRET_BYTES_MIN {
+            return Err(format!("the secret of {id:?} has fewer than {SECRET_BYTES_MIN} characters"));
+        }
+        self.buckets.iter().flatten().try_for_each(|bucket| {
+            check_bucket(bucket)
+                .map_err(|error| format!("{id:?} names the bucket {bucket:?}, but {}", error.message))
+        })
+    }
+
+    pub(super) fn may_use(&self, bucket: &str) -> bool {
+        self.buckets.as_ref().is_none_or(|buckets| buckets.iter().any(|one| one == bucket))
+    }
+}
+
+impl fmt::Debug for Key {
+    /// Leaves the secret out.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.id)
+    }
+}

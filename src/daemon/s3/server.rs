@@ -1,0 +1,239 @@
+//! Listener of the endpoint, with its threads and the limits of its connections.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Request, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use ringway::Engine;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use super::answer::{Answer, With, empty, refusal};
+use super::call::{Call, Service};
+use super::rules::Rules;
+use super::wire::error::{Code, Result};
+use super::wire::head::Head;
+use super::wire::operation::Operation;
+use super::{figures, relay, route};
+
+/// Path that load balancers ask. No bucket can have its name.
+const HEALTH: &str = "/-/ready";
+const THREADS_MAX: usize = 8;
+/// Most connections that are served, and most further ones that are told so.
+const CONNECTIONS_MAX: usize = 2048;
+const TURNED_AWAY_MAX: usize = 256;
+const HEAD_BYTES_MAX: usize = 128 << 10;
+const HEADERS_MAX: usize = 256;
+/// Time for a handshake or a head, also on a kept connection. A client that takes no byte gets twice that.
+const HEAD_TIME: Duration = Duration::from_secs(30);
+/// Time for which the rest of a refused body is read, so that the client gets the answer and not a reset.
+const LINGER: Duration = Duration::from_secs(2);
+/// Time for the requests in progress when the node stops.
+const STOP_TIME: Duration = Duration::from_secs(5);
+/// Interval between two looks at the uploads, and age at which the health is found out again.
+const LOOK_INTERVAL: Duration = Duration::from_secs(60);
+const HEALTH_AGE: Duration = Duration::from_millis(500);
+
+/// Running endpoint. Dropping it ends the requests in progress, after a short wait.
+pub(crate) struct Server {
+    runtime: Option<Runtime>,
+    accepting: JoinHandle<()>,
+    shared: Arc<Shared>,
+    address: SocketAddr,
+}
+
+struct Shared {
+    service: Arc<Service>,
+    in_progress: AtomicUsize,
+    health: Mutex<Option<(Instant, bool)>>,
+}
+
+impl Server {
+    pub(crate) fn start(engine: &Engine, rules: Rules) -> io::Result<Self> {
+        let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(THREADS_MAX));
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(threads)
+            .thread_name("ringway-s3")
+            .enable_all()
+            .build()?;
+        let (listen, entered) = (rules.settings.listen, runtime.enter());
+        let socket = if listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(listen)?;
+        let listener = socket.listen(CONNECTIONS_MAX as u32)?;
+        let address = listener.local_addr()?;
+        engine.tell_client_address(&rules.settings.url);
+        let service = Arc::new(Service::new(engine.clone(), rules));
+        figures::follow(&service);
+        let shared = Arc::new(Shared {
+            service: Arc::clone(&service),
+            in_progress: 0.into(),
+            health: Mutex::default(),
+        });
+        runtime.spawn(async move {
+            loop {
+                sleep(LOOK_INTERVAL).await;
+                service.uploads.end_old();
+            }
+        });
+        let accepting = runtime.spawn(accept(listener, Arc::clone(&shared)));
+        drop(entered);
+        Ok(Self { runtime: Some(runtime), accepting, shared, address })
+    }
+
+    /// Takes up changed keys, certificates and settings. The address stays.
+    pub(crate) fn set_rules(&self, rules: Rules) {
+        self.shared.service.engine.tell_client_address(&rules.settings.url);
+        self.shared.service.set_rules(rules);
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.accepting.abort();
+        let began = Instant::now();
+        while self.shared.in_progress.load(Ordering::Relaxed) > 0 && began.elapsed() < STOP_TIME {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        self.runtime.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(STOP_TIME));
+    }
+}
+
+async fn accept(listener: TcpListener, shared: Arc<Shared>) {
+    let [served, turned_away] =
+        [CONNECTIONS_MAX, TURNED_AWAY_MAX].map(|count| Arc::new(Semaphore::new(count)));
+    loop {
+        let (stream, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "the S3 endpoint cannot accept a connection");
+                sleep(LINGER / 4).await;
+                continue;
+            }
+        };
+        let place = Arc::clone(&served).try_acquire_owned();
+        let client = Client { shared: Arc::clone(&shared), peer, is_served: place.is_ok() };
+        if let Ok(place) = place.or_else(|_| Arc::clone(&turned_away).try_acquire_owned()) {
+            tokio::spawn(async move { (client.connect(stream).await, place) });
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Client {
+    shared: Arc<Shared>,
+    peer: SocketAddr,
+    is_served: bool,
+}
+
+impl Client {
+    async fn connect(self, stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        rustix::net::sockopt::set_tcp_user_timeout(&stream, 2000 * HEAD_TIME.as_secs() as u32)?;
+        match self.shared.service.rules().tls.clone() {
+            Some(tls) => {
+                self.serve(timeout(HEAD_TIME, TlsAcceptor::from(tls.server).accept(stream)).await??).await
+            }
+            None => self.serve(stream).await,
+        }
+    }
+
+    async fn serve(self, mut stream: impl AsyncRead + AsyncWrite + Unpin + Send) -> io::Result<()> {
+        let mut builder = http1::Builder::new();
+        builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).keep_alive(self.is_served);
+        builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
+        // A change goes on if its client leaves, so that an upload is not left between two steps.
+        let answer = service_fn(|request| {
+            let answering = tokio::spawn(self.clone().answer(request));
+            async {
+                Ok::<_, Infallible>(
+                    answering.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR)),
+                )
+            }
+        });
+        let _clients_leave = builder.serve_connection(TokioIo::new(&mut stream), answer).await;
+        let linger =
+            async { stream.shutdown().await.and(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await) };
+        timeout(LINGER, linger).await?.map(drop)
+    }
+
+    async fn answer(self, request: Request<Incoming>) -> Answer {
+        if request.uri().path() == HEALTH
+            && request.method().is_safe()
+            && !request.headers().contains_key("x-amz-date")
+        {
+            return empty(if self.shared.is_ready().await {
+                StatusCode::OK
+            } else {
+                StatusCode::SERVICE_UNAVAILABLE
+            });
+        }
+        let (began, id) = (Instant::now(), ringway::admin::new_cluster_id().to_string());
+        let (method, uri, is_relayed) =
+            (request.method().clone(), request.uri().clone(), relay::is_relayed(request.headers()));
+        let mut asked = None;
+        self.shared.in_progress.fetch_add(1, Ordering::Relaxed);
+        let done = Box::pin(self.perform(request, &id, &mut asked)).await;
+        self.shared.in_progress.fetch_sub(1, Ordering::Relaxed);
+        let ((operation, key), error) = (asked.unzip(), done.as_ref().err().map(|error| error.code));
+        let answer = done.unwrap_or_else(|error| match is_relayed {
+            true => relay::with_error(refusal(&error, &id), &error),
+            false => refusal(&error, &id),
+        });
+        if !is_relayed || operation.is_none() {
+            figures::note(operation, error, began.elapsed());
+        }
+        if self.shared.service.rules().settings.logs_requests {
+            // The query is left out, because that of a presigned URL is a credential.
+            let (path, status, millis) = (uri.path(), answer.status().as_u16(), began.elapsed().as_millis());
+            tracing::info!(peer = %self.peer, key, %method, ?path, ?operation, status, ?error, millis, id, "S3");
+        }
+        answer.with("x-amz-request-id", id)
+    }
+
+    async fn perform(
+        &self,
+        request: Request<Incoming>,
+        id: &str,
+        asked: &mut Option<(Operation, String)>,
+    ) -> Result<Answer> {
+        Code::SlowDown
+            .unless(self.is_served, format_args!("a node serves at most {CONNECTIONS_MAX} connections"))?;
+        let ((parts, body), service) = (request.into_parts(), Arc::clone(&self.shared.service));
+        let head =
+            Head::new(parts.method, parts.uri, parts.headers, service.rules().settings.domain.as_deref())?;
+        let (call, body) =
+            Call::admit(service, head, body.map_err(io::Error::other).boxed_unsync(), id).await?;
+        *asked = Some((call.operation, call.key.id.clone()));
+        route::answer(&call, body).await
+    }
+}
+
+impl Shared {
+    async fn is_ready(&self) -> bool {
+        let mut health = self.health.lock().await;
+        if let Some((_, is_ready)) = health.filter(|(found, _)| found.elapsed() < HEALTH_AGE) {
+            return is_ready;
+        }
+        let is_ready = self.service.engine.status().await.is_ok_and(|status| status.ready);
+        health.insert((Instant::now(), is_ready && self.service.shards().await.is_ok())).1
+    }
+}
