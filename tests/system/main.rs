@@ -22,6 +22,7 @@ mod parquet;
 mod pull;
 mod reference;
 mod released;
+mod s3;
 mod service;
 mod shared_flushes;
 mod tail;

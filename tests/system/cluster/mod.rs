@@ -2,7 +2,7 @@
 //! are on a disk.
 
 mod answers;
-mod asked;
+pub mod asked;
 mod attributes;
 mod backups;
 mod bad_input;
@@ -17,7 +17,7 @@ mod engine_section;
 mod failover;
 mod first_cluster;
 mod first_start;
-mod fleet;
+pub mod fleet;
 mod kept_cuts;
 mod last_copy;
 mod mass_deletion;
