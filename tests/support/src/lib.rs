@@ -7,6 +7,7 @@ pub mod binary;
 pub mod history;
 pub mod page;
 pub mod ports;
+pub mod s3;
 pub mod seeds;
 mod skip;
 pub mod wait;

@@ -1,0 +1,160 @@
+//! Client for S3 of a few lines, which shares no code with the endpoint.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, SystemTime};
+
+use ring::digest::{SHA256, digest};
+use ring::hmac;
+
+use crate::wait::PATIENCE;
+
+pub struct Request<'a> {
+    pub address: SocketAddr,
+    /// Method and encoded target, whose parameters are sorted and have a `=`.
+    pub line: &'a str,
+    pub headers: Vec<(&'a str, String)>,
+    pub key: (&'a str, &'a str),
+    pub time: SystemTime,
+}
+
+#[derive(Debug)]
+pub struct Reply {
+    pub status: u16,
+    pub head: String,
+    pub body: Vec<u8>,
+}
+
+/// Reason why a request has no answer.
+#[derive(Debug)]
+pub enum NoReply {
+    /// No connection was made, so the request has had no effect.
+    NotSent(io::Error),
+    /// The connection has ended or stalled before the head of an answer. The request may have an effect.
+    Lost(io::Error),
+}
+
+impl<'a> Request<'a> {
+    pub fn with(mut self, name: &'a str, value: impl ToString) -> Self {
+        self.headers.push((name, value.to_string()));
+        self
+    }
+
+    pub fn send(self, body: &[u8]) -> Reply {
+        exchange(self.address, &[self.head(body).as_bytes(), body].concat())
+    }
+
+    /// Sends the request as [`try_exchange`] does.
+    ///
+    /// # Errors
+    /// No answer has come.
+    pub fn try_send(self, body: &[u8], limit: Duration) -> Result<Reply, NoReply> {
+        try_exchange(self.address, &[self.head(body).as_bytes(), body].concat(), limit)
+    }
+
+    /// Returns the signed head for a body.
+    pub fn head(&self, body: &[u8]) -> String {
+        let time = humantime::format_rfc3339_seconds(self.time).to_string().replace(['-', ':'], "");
+        let (payload, scope) =
+            (hex(digest(&SHA256, body).as_ref()), format!("{}/us-east-1/s3/aws4_request", &time[..8]));
+        let mut headers = self.headers.clone();
+        headers.extend([
+            ("host", self.address.to_string()),
+            ("x-amz-content-sha256", payload.clone()),
+            ("x-amz-date", time.clone()),
+        ]);
+        headers.sort();
+        let (method, target) = self.line.split_once(' ').expect("a method and a target");
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let lines = String::from_iter(headers.iter().map(|(name, value)| format!("{name}:{value}\n")));
+        let names = Vec::from_iter(headers.iter().map(|(name, _)| *name)).join(";");
+        let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{payload}");
+        let text = format!(
+            "AWS4-HMAC-SHA256\n{time}\n{scope}\n{}",
+            hex(digest(&SHA256, canonical.as_bytes()).as_ref())
+        );
+        let sign = |key: Vec<u8>, text: &str| {
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes()).as_ref().to_vec()
+        };
+        let signature =
+            hex(&scope.split('/').chain([&text[..]]).fold(format!("AWS4{}", self.key.1).into_bytes(), sign));
+        format!(
+            "{} HTTP/1.1\r\n{}connection: close\r\ncontent-length: {}\r\nauthorization: AWS4-HMAC-SHA256 \
+             Credential={}/{scope}, SignedHeaders={names}, Signature={signature}\r\n\r\n",
+            self.line,
+            lines.replace('\n', "\r\n"),
+            body.len(),
+            self.key.0
+        )
+    }
+}
+
+impl Reply {
+    #[track_caller]
+    pub fn succeeded(self) -> Self {
+        assert!(self.status < 300, "{}{}", self.head, self.text());
+        self
+    }
+
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+
+    /// Returns the texts of all elements with this name.
+    pub fn all(&self, name: &str) -> Vec<String> {
+        let text = self.text();
+        let values = text
+            .split(&format!("<{name}>"))
+            .skip(1)
+            .filter_map(|rest| Some(rest.split_once("</")?.0.to_owned()))
+            .collect();
+        values
+    }
+
+    /// Returns the status and the code of an error.
+    pub fn error(&self) -> String {
+        format!("{} {}", self.status, self.all("Code").concat())
+    }
+}
+
+/// Sends bytes, and reads the answer until the connection ends.
+#[track_caller]
+pub fn exchange(address: SocketAddr, request: &[u8]) -> Reply {
+    let (mut stream, mut answer) = (TcpStream::connect(address).expect("it listens"), Vec::new());
+    transfer(&mut stream, request, &mut answer, PATIENCE).expect("it answers");
+    parse(answer).expect("the answer has a head")
+}
+
+/// Sends bytes to an endpoint that may fail. `limit` applies to the connection, and to each write and read. The body
+/// of the answer is short if the connection has ended early.
+///
+/// # Errors
+/// No head of an answer has come.
+pub fn try_exchange(address: SocketAddr, request: &[u8], limit: Duration) -> Result<Reply, NoReply> {
+    let mut stream = TcpStream::connect_timeout(&address, limit).map_err(NoReply::NotSent)?;
+    let mut answer = Vec::new();
+    let ended = transfer(&mut stream, request, &mut answer, limit);
+    parse(answer).ok_or_else(|| NoReply::Lost(ended.err().unwrap_or(ErrorKind::UnexpectedEof.into())))
+}
+
+fn transfer(stream: &mut TcpStream, request: &[u8], answer: &mut Vec<u8>, limit: Duration) -> io::Result<()> {
+    stream.set_read_timeout(Some(limit))?;
+    stream.set_write_timeout(Some(limit))?;
+    // An endpoint may answer before it has read the whole request.
+    let written = stream.write_all(request);
+    stream.read_to_end(answer).and(written)
+}
+
+fn parse(mut answer: Vec<u8>) -> Option<Reply> {
+    let end = answer.windows(4).position(|end| end == b"\r\n\r\n")?;
+    let head = String::from_utf8_lossy(&answer[..end]).into_owned();
+    Some(Reply { status: head[9..12].parse().expect("a status"), head, body: answer.split_off(end + 4) })
+}
+
+fn hex(bytes: &[u8]) -> String {
+    String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")))
+}
