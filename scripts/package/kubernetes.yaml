@@ -8,6 +8,12 @@
 # Change the namespaces too: `default` in `admin_names` is that of these pods, and `monitoring` that of Prometheus.
 # scripts/observe/README.md has the configuration of Prometheus.
 #
+# S3 is off. To serve it at http://ringway-s3:7402, create its key, uncomment `[s3]` below, and apply this file:
+#
+#   kubectl create secret generic ringway-s3 --from-literal=access-key=admin \
+#       --from-literal=secret-key="$(openssl rand -hex 20)"
+#   kubectl apply -f kubernetes.yaml && kubectl rollout restart statefulset ringway
+#
 # io_uring needs the profile `seccomp.json` on every host, as /var/lib/kubelet/seccomp/ringway.json. Without it, set
 # `seccompProfile: {type: RuntimeDefault}`: the nodes then use threads, which takes more processor time. The runtime of
 # the hosts sets the limit of locked memory; `ringway doctor` says whether it is high enough.
@@ -24,6 +30,16 @@ spec:
     - {name: nodes, port: 7400}
     - {name: admin, port: 7500}
 ---
+# Clients of S3 get the pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: ringway-s3
+spec:
+  selector: {app: ringway}
+  ports:
+    - {name: s3, port: 7402}
+---
 # The admin port shows metrics, status, paths and the log without a token. Changes and content need one.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -35,6 +51,10 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 7400}]
+    # S3 has no TLS here, so only the pods of this namespace reach it. The nodes need it too, to pass requests on.
+    - ports: [{port: 7402}]
+      from:
+        - podSelector: {}
     - ports: [{port: 7500}]
       from:
         - namespaceSelector:
@@ -61,6 +81,11 @@ data:
     1 = "ringway-1.ringway:7400"
     2 = "ringway-2.ringway:7400"
     3 = "ringway-3.ringway:7400"
+
+    # With this section, a node does not start without the Secret `ringway-s3`.
+    #[s3]
+    #listen = "0.0.0.0:7402"
+    #plain_beyond_loopback = true
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -103,9 +128,16 @@ spec:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
             - {name: RINGWAY_ENDPOINT, value: "127.0.0.1:7500"}
             - {name: RINGWAY_SECRET_FILE, value: /secret/secret}
+            - name: RINGWAY_S3_ACCESS_KEY
+              valueFrom:
+                secretKeyRef: {name: ringway-s3, key: access-key, optional: true}
+            - name: RINGWAY_S3_SECRET_KEY
+              valueFrom:
+                secretKeyRef: {name: ringway-s3, key: secret-key, optional: true}
           ports:
             - {name: nodes, containerPort: 7400}
             - {name: admin, containerPort: 7500}
+            - {name: s3, containerPort: 7402}
           # One processor for each of `cores.count`, and memory for about a million files. There are no limits: a
           # throttled leader misses its heartbeats, and the memory grows with the files.
           resources:

@@ -2,6 +2,7 @@
 
 Arguments, variables, files, user and probes come from the manifest. A hosts file stands in for the cluster's DNS.
 scripts/test-pods.sh starts this program in new namespaces, whose end removes all mounts and processes.
+The client of S3 is curl.
 """
 
 import http.client
@@ -23,6 +24,8 @@ POD = MANIFEST["StatefulSet"]["spec"]["template"]["spec"]
 CONTAINER, USER = POD["containers"][0], POD["securityContext"]
 NODES = range(1, MANIFEST["StatefulSet"]["spec"]["replicas"] + 1)
 FILES = {"config": MANIFEST["ConfigMap"]["data"], "secret": {"secret": secrets.token_hex(32)}, "data": {}}
+# Content of the optional Secret `ringway-s3`, which does not exist at first.
+S3_SECRET = {}
 
 
 def run(*command):
@@ -71,8 +74,17 @@ def make_pod(node):
             (folder / name).chmod(modes[mount["name"]])
 
 
+def environment(node):
+    for variable in CONTAINER["env"]:
+        source = variable.get("valueFrom", {}).get("secretKeyRef")
+        if source is None:
+            yield variable["name"], variable.get("value", str(node))
+        elif S3_SECRET or not source.get("optional"):
+            yield variable["name"], S3_SECRET[source["key"]]
+
+
 def start(node, command, **options):
-    variables = {variable["name"]: variable.get("value", str(node)) for variable in CONTAINER["env"]}
+    variables = dict(environment(node))
     user = f"--userspec=+{USER['runAsUser']}:+{USER['runAsGroup']}"
     enter = ["ip", "netns", "exec", f"pod{node}", "chroot", user, WORK / str(node)]
     return subprocess.Popen(enter + command, env=variables | {"PATH": os.environ["PATH"]}, **options)
@@ -98,6 +110,33 @@ def count(query):
     return len(json.loads(body)["data"]["result"]) if status == 200 else 0
 
 
+def switch_s3_on(pods):
+    """Follows the head of the manifest: creates the Secret, uncomments the section, and restarts one pod at a time."""
+    S3_SECRET.update({"access-key": "admin", "secret-key": secrets.token_hex(20)})
+    for node in NODES:
+        (WORK / str(node) / "config/node.toml").write_text(re.sub(r"(?m)^#(?=\S)", "", FILES["config"]["node.toml"]))
+        pods[node - 1].terminate()
+        assert pods[node - 1].wait(POD["terminationGracePeriodSeconds"]) == 0
+        pods[node - 1] = start(node, ["/ringway", *CONTAINER["args"]])
+        until(f"all pods are ready after the restart of pod {node}", lambda: passes("readinessProbe"))
+
+
+def s3(node, method, path, *arguments):
+    port = next(port["containerPort"] for port in CONTAINER["ports"] if port["name"] == "s3")
+    signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "{access-key}:{secret-key}".format_map(S3_SECRET)]
+    command = ["curl", "-fsS", "--noproxy", "*", *signed, "-X", method, *arguments, f"192.0.2.{node}:{port}{path}"]
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def check_s3():
+    s3(1, "PUT", "/demo")
+    s3(2, "PUT", "/demo/key", "--data", "hello")
+    assert s3(3, "GET", "/demo/key") == "hello"
+    upload = re.search("<UploadId>(.*)</UploadId>", s3(1, "POST", "/demo/large?uploads="))[1]
+    s3(2, "DELETE", f"/demo/large?uploadId={upload}")
+    print("the pods serve S3, and pass requests on to each other", flush=True)
+
+
 def main():
     hosts = WORK / "hosts"
     hosts.touch()
@@ -119,6 +158,8 @@ def main():
     port = next(port["containerPort"] for port in CONTAINER["ports"] if port["name"] == "admin")
     assert ask(f"192.0.2.1:{port}", "GET", "/metrics")[0] == 200
     assert [ask(f"192.0.2.1:{port}", "POST", path)[0] for path in ["/v1/change", "/v1/content"]] == [401, 401]
+    switch_s3_on(pods)
+    check_s3()
     options = ["--web.listen-address=127.0.0.1:9090", f"--storage.tsdb.path={WORK}/metrics", "--log.level=warn"]
     subprocess.Popen(["prometheus", "--config.file=scripts/observe/prometheus-kubernetes.yaml", *options])
     until("Prometheus sees every node ready", lambda: count("ringway_node_ready==1") == len(NODES))
