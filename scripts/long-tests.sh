@@ -5,7 +5,7 @@
 #   scripts/long-tests.sh --list
 #
 # A part that fails does not stop the others. FIRST_SEED and SEEDS choose fresh seeds. As root on Debian, the script
-# installs valgrind, Chromium and the engines for the parts that need them.
+# installs valgrind, Chromium, the engines and the clients for the parts that need them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
@@ -23,7 +23,8 @@ without-io-uring  the API, copies and clusters again, under a seccomp filter tha
 engines           fjall, RocksDB, and Parquet with DuckDB
 object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
-cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control'
+cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
+s3                eleven clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
@@ -98,6 +99,10 @@ run_part() {
             each scripts/engines.sh --resting
             each scripts/engines.sh --lag --seconds 10
             each scripts/engines.sh --plain --seconds 10 tantivy rocksdb
+            ;;
+        s3)
+            each scripts/s3-clients.sh
+            each scripts/s3-clients.sh --faults
             ;;
     esac
 }
