@@ -3,6 +3,9 @@
 //! The register begins with the value 0. Each swap writes a value that no other swap has, and expects one that its
 //! client has seen. So a swap without an answer has taken effect only if a read has seen its value, or a swap expects
 //! that value. Other such swaps are left out, which keeps the search short. A history has to end with a read.
+//!
+//! That chain breaks at a write without a condition, and at a deletion, which writes 0 again. Such a history keeps all
+//! changes without an answer. Each of them takes effect in its place, or after the end of the history.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -14,6 +17,8 @@ use todc_utils::specifications::Specification;
 
 /// Most steps of one search, for each call of the history.
 const STEPS_PER_CALL: u64 = 20_000;
+/// Time after all answers, and the value that the register gets then.
+const END: u64 = u64::MAX - 1;
 
 /// Call with its answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,6 +29,15 @@ pub enum Op {
         from: u64,
         to: u64,
         is_applied: Option<bool>,
+    },
+    /// Replaces any value. `is_certain` is false if the client never learned the outcome.
+    Write {
+        to: u64,
+        is_certain: bool,
+    },
+    /// Has replaced the value `from` by 0, or has found 0. S3 gives both the same answer.
+    Delete {
+        from: u64,
     },
 }
 
@@ -55,7 +69,12 @@ impl Specification for Register {
         let (is_valid, next) = match *op {
             Op::Read(seen) => (seen == *value, *value),
             Op::Swap { from, is_applied: Some(false), .. } => (from != *value, *value),
+            Op::Swap { is_applied: None, .. } | Op::Write { is_certain: false, .. } if *value == END => {
+                (true, END)
+            }
             Op::Swap { from, to, .. } => (from == *value, to),
+            Op::Write { to, .. } => (true, to),
+            Op::Delete { from } => (from == *value || *value == 0, 0),
         };
         (is_valid && left > 0, next)
     }
@@ -67,16 +86,21 @@ impl Specification for Register {
 /// No such order exists, or the search was too long. The text lists the calls around the first one without a place.
 pub fn check(calls: &[Call]) -> Result<(), String> {
     let seen = |call: &Call| match call.op {
-        Op::Read(value) | Op::Swap { from: value, .. } => value,
+        Op::Read(value) | Op::Swap { from: value, .. } | Op::Delete { from: value } => Some(value),
+        Op::Write { .. } => None,
     };
-    let seen: BTreeSet<u64> = calls.iter().map(seen).collect();
+    let seen: BTreeSet<u64> = calls.iter().filter_map(seen).collect();
+    let is_chain = calls.iter().all(|call| matches!(call.op, Op::Read(_) | Op::Swap { to: 1.., .. }));
     let effective = |call: &Call| match call.op {
         Op::Swap { to, is_applied: None, .. } => {
-            seen.contains(&to).then_some(Call { ended: u64::MAX, ..*call })
+            (!is_chain || seen.contains(&to)).then_some(Call { ended: u64::MAX, ..*call })
         }
-        Op::Read(_) | Op::Swap { .. } => Some(*call),
+        Op::Write { is_certain: false, .. } => Some(Call { ended: u64::MAX, ..*call }),
+        Op::Read(_) | Op::Swap { .. } | Op::Write { .. } | Op::Delete { .. } => Some(*call),
     };
-    let mut calls: Vec<Call> = calls.iter().filter_map(effective).collect();
+    let end =
+        (!is_chain).then_some(Call { began: END, ended: END, op: Op::Write { to: END, is_certain: true } });
+    let mut calls: Vec<Call> = calls.iter().filter_map(effective).chain(end).collect();
     calls.sort_by_key(|call| (call.began, Reverse(call.ended)));
     // A call that changes nothing can take the place of a like call within its time. Each such call doubles the search.
     let mut ends = BTreeMap::new();
@@ -105,10 +129,12 @@ pub fn check(calls: &[Call]) -> Result<(), String> {
     Err(format!("no order explains the answer at {time}:\n  {}", near.join("\n  ")))
 }
 
-/// Returns the calls that were answered by this time, and the swaps that may have taken effect by then.
+/// Returns the calls that were answered by this time, the changes that may have taken effect by then, and the end.
 fn known_at(calls: &[Call], time: u64) -> Vec<Call> {
-    let writes = |call: &Call| matches!(call.op, Op::Swap { is_applied: None | Some(true), .. });
-    calls.iter().filter(|call| call.ended <= time || (call.began <= time && writes(call))).copied().collect()
+    let writes = |call: &Call| !matches!(call.op, Op::Read(_) | Op::Swap { is_applied: Some(false), .. });
+    let is_known =
+        |call: &&Call| call.ended <= time || (call.began <= time && writes(call)) || call.began == END;
+    calls.iter().filter(is_known).copied().collect()
 }
 
 fn has_order(calls: &[Call]) -> bool {
@@ -162,6 +188,42 @@ mod tests {
         let unknown = swap(1, 2, (0, 1), None);
         assert_eq!(check(&[unknown, read(3, 4, 0), read(5, 6, 1)]), Ok(()));
         assert_eq!(check(&[unknown, read(3, 4, 0)]), Ok(()));
+    }
+
+    #[test]
+    fn writes_and_deletions_take_effect_once_and_without_an_answer_at_most_once() {
+        let write =
+            |began, to, is_certain| Call { began, ended: began + 1, op: Op::Write { to, is_certain } };
+        let delete = |began, from| Call { began, ended: began + 1, op: Op::Delete { from } };
+        let (first, refused) = (write(1, 1, true), swap(5, 6, (1, 3), Some(false)));
+        let good = [
+            ("an unseen rival", vec![first, write(3, 2, false), refused, write(7, 0, true), read(9, 10, 0)]),
+            (
+                "a deletion that never happens",
+                vec![first, swap(3, 4, (1, 0), None), write(5, 2, true), read(7, 8, 2)],
+            ),
+            ("a late deletion", vec![first, write(3, 0, false), write(5, 2, true), read(7, 8, 0)]),
+            (
+                "a deletion of nothing",
+                vec![first, delete(3, 1), delete(5, 1), swap(7, 8, (0, 2), Some(true))],
+            ),
+        ];
+        for (name, calls) in good {
+            assert_eq!(check(&calls), Ok(()), "{name}");
+        }
+        let bad = [
+            ("a lost write", vec![first, write(3, 2, true), read(5, 6, 1)]),
+            ("a lost deletion", vec![first, delete(3, 1), read(5, 6, 1)]),
+            ("a deletion of another value", vec![first, write(3, 2, true), delete(5, 1), read(7, 8, 0)]),
+            ("a refusal without a rival", vec![first, refused, write(7, 2, false), read(9, 10, 2)]),
+            (
+                "a write that happens twice",
+                vec![write(1, 1, false), read(3, 4, 1), delete(5, 1), read(7, 8, 1)],
+            ),
+        ];
+        for (name, calls) in bad {
+            assert!(check(&calls).is_err_and(|why| why.starts_with("no order")), "{name}");
+        }
     }
 
     #[test]
