@@ -2,23 +2,24 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread::JoinHandle;
 
-use support::binary::{ringway, secret, send_signal};
+use support::binary::{program, ringway, secret, send_signal};
 use support::wait::until;
 
 use crate::disk::{self, Disk, Format};
+use crate::endpoints::{ACCESS_KEY, BUCKET, endpoint};
 use crate::history::Shared;
 use crate::host::run;
 use crate::network::{Network, address};
 use crate::notes::{CLUSTER, NODES, Order, SNAPSHOT_ENTRIES, now};
-use crate::{Options, copies};
+use crate::{Options, Part, copies};
 
 /// Level at which this build acts as an older one, if the run has no older program.
 const OLDER_LEVEL: &str = "8";
-/// Admin address of the older program, in the namespace of its node.
+/// Admin address of the program `ringway`, in the namespace of its node.
 const ADMIN: &str = "127.0.0.1:7401";
 
 /// Machine of one node.
@@ -35,6 +36,7 @@ struct Machine {
 /// Three nodes, on three kinds of file system.
 pub struct Cluster<'a> {
     pub network: Network,
+    pub part: Part,
     options: &'a Options,
     dir: &'a Path,
     history: &'a Shared,
@@ -43,7 +45,7 @@ pub struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// Founds a cluster of older nodes.
-    pub fn found(options: &'a Options, dir: &'a Path, history: &'a Shared) -> Self {
+    pub fn found(part: Part, options: &'a Options, dir: &'a Path, history: &'a Shared) -> Self {
         secret(dir, "secret");
         run(ringway().arg("certs").arg(dir.join("certs")).args(NODES.map(|node| format!("--node={node}"))));
         let mut formats = [Format::Ext4, Format::Ext4WithoutJournal, Format::Xfs];
@@ -54,19 +56,28 @@ impl<'a> Cluster<'a> {
             Machine { disk, process: None, listener: None, is_upgraded: false, cut_at: 0 }
         };
         let machines = NODES.into_iter().zip(formats).map(machine).collect();
-        let mut cluster = Self { network: Network::new(dir), options, dir, history, machines };
+        let mut cluster = Self { network: Network::new(dir), part, options, dir, history, machines };
         cluster.heal();
-        match options.older {
-            Some(_) => NODES.into_iter().for_each(|node| cluster.wait_for_older(node)),
+        match cluster.daemon(1) {
+            Some(_) => NODES.into_iter().for_each(|node| cluster.wait_for_daemon(node)),
             None => cluster.obey(1, Order::Found),
         }
         cluster
     }
 
-    fn wait_for_older(&mut self, node: usize) {
+    /// Waits until a node that runs a program `ringway` is ready.
+    pub fn wait_for_daemon(&mut self, node: usize) {
         let mut status = self.command(node);
-        status.args(&self.options.older).args(["status", "--check", "--endpoint", ADMIN]);
-        self.until("an older node is ready", || status.output().expect("unshare runs").status.success());
+        status.args(self.daemon(node)).args(["status", "--check", "--endpoint", ADMIN]);
+        self.until("a node is ready", || status.output().expect("unshare runs").status.success());
+    }
+
+    /// Raises the level as an operator does. All nodes must run this build's `ringway`.
+    pub fn raise_level(&mut self) {
+        let mut raise = self.command(1);
+        raise.arg(program()).args(["members", "raise-level", "--endpoint", ADMIN, "--secret-file"]);
+        raise.arg(self.dir.join("secret"));
+        self.until("the level is raised", || raise.output().expect("unshare runs").status.success());
     }
 
     /// Ends all faults.
@@ -102,19 +113,20 @@ impl<'a> Cluster<'a> {
         }
         nodes.iter().for_each(|node| self.machines[node - 1].end());
         nodes.iter().for_each(|node| self.machines[node - 1].disk.reboot());
+        let bucket = if self.part == Part::S3 { BUCKET } else { "" };
         for &node in nodes {
             let since = std::mem::replace(&mut self.machines[node - 1].cut_at, cut_at);
-            copies::check_cut(&mut self.history.lock(), self.dir, node, since);
+            copies::check_cut(&mut self.history.lock(), self.dir, bucket, node, since);
         }
     }
 
     /// Stops a node as an operator does, and starts it with this build.
     pub fn upgrade(&mut self, node: usize) {
-        if self.has_clients(node) {
+        if self.daemon(node).is_none() {
             self.order(node, Order::ShutDown);
         } else {
             // A process that has just started has no handler yet.
-            self.wait_for_older(node);
+            self.wait_for_daemon(node);
             send_signal(self.process(node).id(), libc::SIGTERM);
         }
         let process = self.process(node);
@@ -148,7 +160,7 @@ impl<'a> Cluster<'a> {
         });
     }
 
-    /// Returns whether a node runs this program. The older program has no clients.
+    /// Returns whether a node gets calls. The older program has no clients.
     pub fn has_clients(&self, node: usize) -> bool {
         self.options.older.is_none() || self.machines[node - 1].is_upgraded
     }
@@ -163,11 +175,12 @@ impl<'a> Cluster<'a> {
 
     fn start(&mut self, node: usize) {
         let (mut command, has_clients) = (self.command(node), self.has_clients(node));
-        match self.options.older.as_ref().filter(|_| !has_clients) {
-            Some(older) => {
+        match self.daemon(node) {
+            Some(daemon) => {
                 let config = self.dir.join(format!("node-{node}.toml"));
                 fs::write(&config, self.config(node)).expect("a configuration");
-                command.arg(older).args(["node", "-v", "--bootstrap-node", "1", "--config"]).arg(config);
+                command.arg(daemon).args(["node", "-v", "--bootstrap-node", "1", "--config"]).arg(config);
+                command.env("RINGWAY_S3_ACCESS_KEY", ACCESS_KEY.0).env("RINGWAY_S3_SECRET_KEY", ACCESS_KEY.1);
                 command.stdout(Stdio::null());
             }
             None => {
@@ -189,13 +202,23 @@ impl<'a> Cluster<'a> {
         machine.listener = process.stdout.take().map(|notes| self.history.listen(node, notes));
     }
 
+    /// Returns the program `ringway` that a node runs, or `None` if the node embeds the library.
+    fn daemon(&self, node: usize) -> Option<PathBuf> {
+        let older = self.options.older.clone().filter(|_| !self.machines[node - 1].is_upgraded);
+        older.or_else(|| (self.part == Part::S3).then(program))
+    }
+
     fn config(&self, node: usize) -> String {
+        let s3 = match self.machines[node - 1].is_upgraded {
+            true => format!("[s3]\nlisten = '{}'\nplain_beyond_loopback = true\n", endpoint(node)),
+            false => String::new(),
+        };
         let members = NODES.map(|node| format!("{node} = '{}'\n", address(node))).concat();
         format!(
             "cluster = '{CLUSTER}'\nnode = {node}\nroot = 'live/node-{node}/root'\nlisten = '{}'\nadmin = '{ADMIN}'\n\
              shards = 1\nsecret_file = 'secret'\ntls = 'require'\nauthority_file = 'certs/authority.pem'\n\
              certificate_file = 'certs/node-{node}.pem'\n[raft]\nsnapshot_entries = {SNAPSHOT_ENTRIES}\n\
-             [members]\n{members}",
+             [members]\n{members}{s3}",
             address(node)
         )
     }

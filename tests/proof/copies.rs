@@ -24,15 +24,16 @@ fn segments(dir: &Path, node: usize) -> PathBuf {
 
 /// Checks the disk of a node after a power cut, before the node can repair it. The check covers the large files that
 /// no client deletes, and that were not acknowledged before `since`. Small files may be in Raft's log only.
-pub fn check_cut(history: &mut History, dir: &Path, node: usize, since: u64) {
+/// `bucket` is the folder of the objects, and may be empty.
+pub fn check_cut(history: &mut History, dir: &Path, bucket: &str, node: usize, since: u64) {
     let is_due = |swap: &&Swap| swap.key == swap.to && (swap.ended >= since || swap.is_applied.is_none());
     let is_large = |swap: &&Swap| file_bytes(swap.to) > SMALL_BYTES_MAX;
     let due: Vec<Swap> = history.swaps.values().filter(is_due).filter(is_large).copied().collect();
     for swap in due.iter().filter(|swap| swap.is_object) {
         // Without an answer, the name on any disk shows the commit.
-        let is_named = |node: &usize| segments(dir, *node).join(object_path(swap.key)).exists();
+        let is_named = |node: &usize| segments(dir, *node).join(bucket).join(object_path(swap.key)).exists();
         let is_committed = swap.is_on_majority || NODES.iter().any(is_named);
-        let found = NODES.map(|node| has_object(&segments(dir, node), swap.to));
+        let found = NODES.map(|node| has_object(&segments(dir, node), bucket, swap.to));
         let copies = found.iter().filter(|has| **has == Some(true)).count();
         if found.contains(&Some(false)) || (is_committed && 2 * copies < NODES.len()) {
             let finding =
@@ -60,7 +61,7 @@ pub fn check_cut(history: &mut History, dir: &Path, node: usize, since: u64) {
 
 /// Returns whether a disk has the right bytes of an object that stays, or `None` if it has no file of it. The file may
 /// still have an earlier name. Its node may run, so the names are read in the order in which the file gets them.
-fn has_object(segments: &Path, value: u64) -> Option<bool> {
+fn has_object(segments: &Path, bucket: &str, value: u64) -> Option<bool> {
     let content = object(value);
     let is_right = |path: PathBuf| fs::read(path).ok().map(|found| found == content);
     let has = |folder: &str| {
@@ -70,7 +71,7 @@ fn has_object(segments: &Path, value: u64) -> Option<bool> {
                 && is_right(file.path()) == Some(true)
         })
     };
-    let named = || is_right(segments.join(object_path(value)));
+    let named = || is_right(segments.join(bucket).join(object_path(value)));
     let has_source = || {
         has(PUTS_FOLDER)
             || is_right(segments.join(spare_path(value))) == Some(true)

@@ -1,16 +1,28 @@
 //! Course of a run: the faults, the upgrade and the backups between them, and the checks at the end.
 
 use std::path::Path;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::thread;
+use std::time::Duration;
+
+use support::wait::SetOnDrop;
 
 use crate::cluster::Cluster;
+use crate::endpoints::Endpoints;
 use crate::history::{Evidence, Shared};
 use crate::notes::{Chance, NODES, Note, Order, now};
-use crate::{Options, copies};
+use crate::s3::{CLIENTS, Client};
+use crate::{Options, Part, copies};
 
 /// Number of faults between two backups.
 const BACKUP_FAULTS: u64 = 10;
 /// Longest time for which a fault lasts. An election takes about half of that.
 const FAULT_MILLIS_MAX: usize = 1600;
+/// Further time of one fault in eight under S3. An endpoint repeats a request for 8 s before it answers 500 or 503.
+const LONG_FAULT: Duration = Duration::from_secs(11);
+/// Number of calls of the library for each call of S3 that a run needs.
+const CALLS_PER_S3_CALL: u64 = 4;
 
 /// Driver of the cluster.
 struct Run<'a> {
@@ -19,16 +31,18 @@ struct Run<'a> {
     dir: &'a Path,
     history: &'a Shared,
     chance: &'a mut Chance,
+    /// Least number of answered calls.
+    calls_min: u64,
     faults: u64,
     power_cuts: u64,
 }
 
-/// Runs a cluster through its faults. The faults end early at a finding in the history or the files.
+/// Runs a cluster of embedders through its faults. The faults end early at a finding in the history or the files.
 pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance) {
-    let cluster = Cluster::found(options, dir, history);
-    let mut run = Run { cluster, options, dir, history, chance, faults: 0, power_cuts: 0 };
+    let (cluster, calls_min) = (Cluster::found(Part::Library, options, dir, history), options.calls);
+    let mut run = Run { cluster, options, dir, history, chance, calls_min, faults: 0, power_cuts: 0 };
     let (mut upgrades, mut backups) = (0, 0);
-    while run.faults < options.faults && !run.has_failed() {
+    while run.faults < options.faults && !history.lock().shows_fault() {
         // The upgrade has a step for each node and one for the level, within the first fifth of the faults.
         while upgrades <= NODES.len() && run.faults >= upgrades as u64 * options.faults / 15 {
             run.upgrade(upgrades);
@@ -44,18 +58,51 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
             history.lock().event("backups begun", &[node]);
             backups += 1;
         }
-        for _ in 0..if run.chance.below(4) == 0 { 2 } else { 1 } {
-            if run.faults < options.faults && NODES.iter().any(|node| run.cluster.is_running(*node)) {
-                run.fault();
-                run.chance.sleep(FAULT_MILLIS_MAX);
-            }
-        }
-        run.cluster.heal();
-        history.lock().event("heals, each after one fault or two", &[]);
+        run.fault_and_heal();
     }
     (upgrades..=NODES.len()).for_each(|step| run.upgrade(step));
     run.work();
     run.end();
+}
+
+/// Runs a cluster of the program `ringway` through the same kinds of fault, under clients of S3.
+pub fn run_s3(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance) {
+    let mut cluster = Cluster::found(Part::S3, options, dir, history);
+    // S3 needs the newest level, so the whole upgrade comes first.
+    for node in NODES.into_iter().rev() {
+        cluster.upgrade(node);
+        cluster.wait_for_daemon(node);
+        history.lock().event("nodes upgraded", &[node]);
+    }
+    cluster.raise_level();
+    let (endpoints, is_stopping) = (Endpoints { history, values: Mutex::default() }, AtomicBool::new(false));
+    let mut own = Client::new(&endpoints, CLIENTS, options.seed);
+    cluster.until("the bucket is created", || own.create_bucket());
+    let calls_min = options.calls / CALLS_PER_S3_CALL;
+    let mut run = Run { cluster, options, dir, history, chance, calls_min, faults: 0, power_cuts: 0 };
+    thread::scope(|scope| {
+        let (_stop, is_stopping) = (SetOnDrop(&is_stopping), &is_stopping);
+        for mut client in (0..CLIENTS).map(|number| Client::new(&endpoints, number, options.seed)) {
+            scope.spawn(move || client.run(is_stopping));
+        }
+        while run.faults < options.faults && !history.lock().shows_fault() {
+            if run.faults == 0 || run.chance.below(4) > 0 {
+                run.work();
+            }
+            run.fault_and_heal();
+        }
+        run.work();
+    });
+    history.lock().event("last power cuts of all nodes, after the clients have stopped", &NODES);
+    run.cluster.cut_power(&NODES, false);
+    run.cluster.heal();
+    NODES.into_iter().for_each(|node| run.cluster.wait_for_daemon(node));
+    let keys = Vec::from_iter(history.lock().registers.keys().copied());
+    for (key, node) in keys.iter().flat_map(|key| NODES.map(|node| (*key, node))) {
+        let is_read = || own.read_at(node, key) || history.lock().shows_fault();
+        run.cluster.until(&format!("node {node} has answered for the key {key}"), is_read);
+    }
+    history.lock().count("keys read at every node after that cut", keys.len() as u64);
 }
 
 impl Run<'_> {
@@ -91,7 +138,7 @@ impl Run<'_> {
         }
         history.lock().count("flushes: checks of the devices' counters", 1);
         let calls = history.lock().calls;
-        let due = calls + self.options.calls.saturating_sub(calls) / (self.options.faults - self.faults + 1);
+        let due = calls + self.calls_min.saturating_sub(calls) / (self.options.faults - self.faults + 1);
         // The calls are left for later while older programs run.
         while self.cluster.has_clients(1) {
             let calls = history.lock().calls;
@@ -100,6 +147,25 @@ impl Run<'_> {
             }
             self.cluster.until("more calls are answered", || history.lock().calls >= due.min(calls + 100));
         }
+    }
+
+    /// Begins one fault or two, and ends them after a while.
+    fn fault_and_heal(&mut self) {
+        self.history.lock().healed_at = u64::MAX;
+        for _ in 0..if self.chance.below(4) == 0 { 2 } else { 1 } {
+            if self.faults < self.options.faults && NODES.iter().any(|node| self.cluster.is_running(*node)) {
+                self.fault();
+                self.chance.sleep(FAULT_MILLIS_MAX);
+                if self.cluster.part == Part::S3 && self.chance.below(8) == 0 {
+                    self.history.lock().event("faults that last 11 s longer", &[]);
+                    thread::sleep(LONG_FAULT);
+                }
+            }
+        }
+        self.cluster.heal();
+        let mut history = self.history.lock();
+        history.healed_at = now();
+        history.event("heals, each after one fault or two", &[]);
     }
 
     fn fault(&mut self) {
@@ -180,10 +246,5 @@ impl Run<'_> {
     fn any_node(&mut self) -> usize {
         let running: Vec<usize> = NODES.into_iter().filter(|node| self.cluster.is_running(*node)).collect();
         running[self.chance.below(running.len())]
-    }
-
-    fn has_failed(&self) -> bool {
-        let history = self.history.lock();
-        history.has(Evidence::History) || history.has(Evidence::Files)
     }
 }

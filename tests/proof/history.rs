@@ -32,12 +32,14 @@ pub struct History {
     /// Swaps by their new values.
     pub swaps: BTreeMap<u64, Swap>,
     appends: BTreeMap<u64, Append>,
-    /// Reads by their keys.
-    reads: BTreeMap<u64, Vec<Call>>,
+    /// Reads and calls of S3, by their keys.
+    pub registers: BTreeMap<u64, Vec<Call>>,
     /// Number of calls that clients got an answer to.
     pub calls: u64,
     /// Beginning of the latest applied swap of each node.
     pub applied_at: BTreeMap<usize, u64>,
+    /// Time of the latest heal, or `u64::MAX` while a fault is in force.
+    pub healed_at: u64,
     /// Backups and listings that the driver has not checked yet.
     pub copies: Vec<Note>,
     pub orders_done: u64,
@@ -56,9 +58,10 @@ impl Shared {
         Self(Arc::new(Mutex::new(History {
             swaps: BTreeMap::new(),
             appends: BTreeMap::new(),
-            reads: BTreeMap::new(),
+            registers: BTreeMap::new(),
             calls: 0,
             applied_at: BTreeMap::new(),
+            healed_at: 0,
             copies: Vec::new(),
             orders_done: 0,
             findings: BTreeMap::new(),
@@ -101,33 +104,31 @@ impl History {
         self.findings.entry(evidence).or_default().push(finding);
     }
 
+    /// Appends a line to `history.jsonl`.
+    pub fn write(&mut self, line: &str) {
+        self.file.write_all(format!("{line}\n").as_bytes()).expect("the directory of the run has space");
+    }
+
     /// Adds a read of every register, which has found these values.
     pub fn read_all(&mut self, values: &BTreeMap<u64, u64>, began: u64, ended: u64) {
         let keys: BTreeSet<u64> =
             self.swaps.values().map(|swap| swap.key).chain(values.keys().copied()).collect();
         for key in keys {
             let op = Op::Read(values.get(&key).copied().unwrap_or(0));
-            self.reads.entry(key).or_default().push(Call { began, ended, op });
+            self.registers.entry(key).or_default().push(Call { began, ended, op });
         }
     }
 
     /// Checks the calls of each register for linearizability, and that the run has had calls of every kind.
     pub fn check(&mut self) {
-        let mut registers = std::mem::take(&mut self.reads);
         for &Swap { key, from, to, began, ended, is_applied, .. } in self.swaps.values() {
-            registers.entry(key).or_default().push(Call {
+            self.registers.entry(key).or_default().push(Call {
                 began,
                 ended,
                 op: Op::Swap { from, to, is_applied },
             });
         }
-        for (key, calls) in &registers {
-            if let Err(why) = history::check(calls) {
-                // A search without an end shows no fault of the product.
-                let evidence = if why.starts_with("no order") { Evidence::History } else { Evidence::Run };
-                self.find(evidence, format!("register {key}: {why}"));
-            }
-        }
+        self.check_registers();
         let swaps = |answer| self.swaps.values().filter(|swap| swap.is_applied == answer).count() as u64;
         let appends = self.appends.values().filter(|append| append.answer.is_some()).count() as u64;
         let (applied, refused, unknown) = (swaps(Some(true)), swaps(Some(false)), swaps(None));
@@ -144,6 +145,17 @@ impl History {
             "calls without an answer: swaps and appends",
             unknown + self.appends.len() as u64 - appends,
         );
+    }
+
+    /// Checks the calls in `registers` for linearizability.
+    pub fn check_registers(&mut self) {
+        for (key, calls) in std::mem::take(&mut self.registers) {
+            if let Err(why) = history::check(&calls) {
+                // A search without an end shows no fault of the product.
+                let evidence = if why.starts_with("no order") { Evidence::History } else { Evidence::Run };
+                self.find(evidence, format!("register {key}: {why}"));
+            }
+        }
     }
 
     /// Checks the records of a copy of the log, which has to have all that was acknowledged before `began`.
@@ -168,8 +180,14 @@ impl History {
         lost.map_or(Ok(()), |append| Err(format!("{append:?} is lost")))
     }
 
-    pub fn has(&self, evidence: Evidence) -> bool {
-        self.findings.contains_key(&evidence)
+    /// Returns whether a call or a file has shown a fault of the product.
+    pub fn shows_fault(&self) -> bool {
+        self.findings.contains_key(&Evidence::History) || self.findings.contains_key(&Evidence::Files)
+    }
+
+    /// Returns the number in a row of the table.
+    pub fn counted(&self, what: &str) -> u64 {
+        self.table.get(what).copied().unwrap_or(0)
     }
 
     /// Prints the first findings and the table.
@@ -198,7 +216,7 @@ impl History {
                 // A refused swap says just that the register has another value.
                 let other = Op::Swap { from: value, to: value, is_applied: Some(false) };
                 let op = if is_equal { Op::Read(value) } else { other };
-                self.reads.entry(key).or_default().push(Call { began, ended, op });
+                self.registers.entry(key).or_default().push(Call { began, ended, op });
                 self.calls += 1;
             }
             Note::Backup { .. } | Note::Listing { .. } => self.copies.push(note),
@@ -206,9 +224,5 @@ impl History {
             Note::Wrong(why) => self.find(Evidence::History, format!("node {node}: {why}")),
             Note::Done => self.orders_done += 1,
         }
-    }
-
-    fn write(&mut self, line: &str) {
-        self.file.write_all(format!("{line}\n").as_bytes()).expect("the directory of the run has space");
     }
 }

@@ -64,10 +64,9 @@ pub fn mount_live(dir: &Path) {
     run(tool("mount -t tmpfs --make-shared tmpfs").arg(live(dir)));
 }
 
-/// Removes the directory of a run.
-pub fn remove(dir: &Path) {
+/// Unmounts that folder, with all disks in it.
+pub fn unmount_live(dir: &Path) {
     run(tool("umount --lazy").arg(live(dir)));
-    fs::remove_dir_all(dir).expect("the directory of the run");
 }
 
 /// Returns the command with these words.

@@ -3,11 +3,14 @@
 //!
 //! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`, `objects`). The nodes
 //! send their calls as `notes`. `history` checks the calls, and `copies` the files on the disks and in the backups.
+//!
+//! A second cluster runs the program `ringway`. The clients in `s3` call its `endpoints` from the driver.
 
 mod clients;
 mod cluster;
 mod copies;
 mod disk;
+mod endpoints;
 mod faults;
 mod history;
 mod host;
@@ -16,6 +19,7 @@ mod node;
 mod notes;
 mod objects;
 mod pull;
+mod s3;
 
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
@@ -28,7 +32,16 @@ use notes::{Chance, now};
 
 const USAGE: &str =
     "usage: scripts/prove.sh [--calls 100000] [--faults 200] [--power-cuts 50] [--pulls 3] [--seed N]
-    [--older BINARY] [--broken flushes|barrier] [--dir DIR]";
+    [--older BINARY] [--broken flushes|barrier] [--only library|s3] [--dir DIR]";
+
+/// Part of a run. Each part has its own cluster, directory and history.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    /// The pulls, and nodes that embed the library.
+    Library,
+    /// Nodes that run the program `ringway`, with its endpoint for S3.
+    S3,
+}
 
 /// Settings of a run.
 struct Options {
@@ -44,6 +57,7 @@ struct Options {
     older: Option<PathBuf>,
     /// Fault of the product that the run has to find.
     broken: Option<String>,
+    parts: Vec<Part>,
     /// Directory in which the run creates its own one.
     dir: PathBuf,
 }
@@ -59,6 +73,7 @@ impl Options {
             seed,
             older: None,
             broken: None,
+            parts: vec![Part::Library, Part::S3],
             dir,
         };
         for pair in args.chunks(2) {
@@ -75,6 +90,8 @@ impl Options {
                 "--seed" => options.seed = number()?,
                 "--older" => options.older = Some(path()?),
                 "--dir" => options.dir = path()?,
+                "--only" if value == "library" => options.parts = vec![Part::Library],
+                "--only" if value == "s3" => options.parts = vec![Part::S3],
                 "--broken" if ["flushes", "barrier"].contains(&value.as_str()) => {
                     options.broken = Some(value.clone());
                 }
@@ -108,25 +125,12 @@ fn main() -> ExitCode {
 
 fn prove(options: &Options) -> ExitCode {
     let dir = tempfile::Builder::new().prefix("ringway-proof-").tempdir_in(&options.dir);
-    let (dir, began) = (dir.expect("--dir is writable").keep(), Instant::now());
+    let dir = dir.expect("--dir is writable").keep();
     println!("seed {}, in {}", options.seed, dir.display());
-    host::mount_live(&dir);
-    let (history, mut chance) = (Shared::new(&dir), Chance(options.seed));
-    // The history is checked after a failed step too, because it may show the cause.
-    let step = |name: &str, run: &mut dyn FnMut()| {
-        if panic::catch_unwind(AssertUnwindSafe(run)).is_err() {
-            history.lock().find(Evidence::Run, format!("{name} did not reach its end; the reason is above"));
-        }
-    };
-    step("the run of the pulls", &mut || pull::run(options, &dir, &history, &mut chance));
-    step("the run of the cluster", &mut || faults::run(options, &dir, &history, &mut chance));
-    let mut history = history.lock();
-    history.check();
-    history.print();
-    println!("{:>8}  seconds", began.elapsed().as_secs());
+    let mut parts = options.parts.iter();
     let is_passed = match options.broken {
-        Some(_) => history.has(Evidence::History) || history.has(Evidence::Files),
-        None => history.findings.is_empty(),
+        Some(_) => parts.any(|part| run_part(*part, options, &dir).lock().shows_fault()),
+        None => parts.all(|part| run_part(*part, options, &dir).lock().findings.is_empty()),
     };
     match (&options.broken, is_passed) {
         (None, true) => println!("passed"),
@@ -139,6 +143,40 @@ fn prove(options: &Options) -> ExitCode {
     if !is_passed {
         return ExitCode::FAILURE;
     }
-    host::remove(&dir);
+    fs::remove_dir_all(dir).expect("the directory of the run");
     ExitCode::SUCCESS
+}
+
+/// Runs a part, and prints its table. A part that passes removes its directory, which makes space for the next one.
+fn run_part(part: Part, options: &Options, dir: &Path) -> Shared {
+    let name = if part == Part::S3 { "s3" } else { "library" };
+    let (dir, began) = (dir.join(name), Instant::now());
+    println!("part {name}");
+    fs::create_dir(&dir).expect("a new folder");
+    host::mount_live(&dir);
+    let (history, mut chance) = (Shared::new(&dir), Chance(options.seed));
+    // The history is checked after a failed step too, because it may show the cause.
+    let step = |name: &str, run: &mut dyn FnMut()| {
+        if panic::catch_unwind(AssertUnwindSafe(run)).is_err() {
+            history.lock().find(Evidence::Run, format!("{name} did not reach its end; the reason is above"));
+        }
+    };
+    match part {
+        Part::Library => {
+            step("the run of the pulls", &mut || pull::run(options, &dir, &history, &mut chance));
+            step("the run of the cluster", &mut || faults::run(options, &dir, &history, &mut chance));
+            history.lock().check();
+        }
+        Part::S3 => {
+            step("the run of S3", &mut || faults::run_s3(options, &dir, &history, &mut chance));
+            s3::check(&mut history.lock());
+        }
+    }
+    history.lock().print();
+    println!("{:>8}  seconds", began.elapsed().as_secs());
+    host::unmount_live(&dir);
+    if options.broken.is_none() && history.lock().findings.is_empty() {
+        fs::remove_dir_all(dir).expect("the directory of the part");
+    }
+    history
 }

@@ -8,6 +8,7 @@ use crate::host::{live, run, tool};
 use crate::notes::NODES;
 
 const PORT: u16 = 7400;
+pub const S3_PORT: u16 = 7402;
 
 /// Returns the address of a node.
 pub fn address(node: usize) -> SocketAddr {
@@ -49,7 +50,7 @@ impl Network {
 
     /// Drops the packets of the connections that one node opens to another. The other node can still dial.
     pub fn drop_dials(&mut self, from: usize, to: usize) {
-        self.add_rule(from, to, &format!("dport {PORT} "));
+        self.add_rule(from, to, &format!("dport {PORT}-{S3_PORT} "));
     }
 
     /// Lets all packets pass.
@@ -72,5 +73,13 @@ impl Network {
 
     fn namespace(&self, node: usize) -> PathBuf {
         self.live.join(format!("network-{node}"))
+    }
+}
+
+impl Drop for Network {
+    /// Frees the names and the addresses for the next cluster.
+    fn drop(&mut self) {
+        self.heal();
+        NODES.iter().for_each(|node| run(&mut tool(&format!("ip link delete to{node}"))));
     }
 }

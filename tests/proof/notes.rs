@@ -14,6 +14,10 @@ pub const SNAPSHOT_ENTRIES: u64 = 500;
 pub const LOG: &str = "wal";
 /// Size of the largest file that travels in an entry of Raft's log.
 pub const SMALL_BYTES_MAX: usize = 16 << 10;
+/// Size of the smallest part of an upload that another part may follow.
+pub const PART_BYTES: usize = 5 << 20;
+/// First value whose file is larger than such a part.
+pub const TWO_PARTS: u64 = 1 << 61;
 
 /// Request of the driver, as a line on a node's standard input.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -149,6 +153,7 @@ pub fn parse_path(path: &str) -> Option<(u64, u64)> {
 pub fn file_bytes(value: u64) -> usize {
     let mut chance = Chance(value);
     match chance.below(400) {
+        _ if value >= TWO_PARTS => PART_BYTES + 1 + chance.below(40_000),
         0 => (1 << 20) + chance.below(1 << 18),
         1..120 => SMALL_BYTES_MAX + chance.below(40_000),
         120..160 => SMALL_BYTES_MAX - 1 + chance.below(3),

@@ -155,6 +155,7 @@ fn parse(mut answer: Vec<u8>) -> Option<Reply> {
     Some(Reply { status: head[9..12].parse().expect("a status"), head, body: answer.split_off(end + 4) })
 }
 
-fn hex(bytes: &[u8]) -> String {
+/// Returns bytes as hexadecimal digits in lower case.
+pub fn hex(bytes: &[u8]) -> String {
     String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")))
 }
