@@ -42,7 +42,7 @@ fn slow_an_engine_that_fails_again_and_again_is_critical_and_gives_way_to_a_stan
     let Place { root, .. } = &Place::new();
     let fleet = with_markers(root, 3);
     automatic(&fleet);
-    let failing = r#"until [ -e $ROOT/commits ]; do "$0" "$@"; sleep 0.3; done"#;
+    let failing = r#"until [ -e $ROOT/commits ]; do setpriv --pdeathsig KILL "$0" "$@"; sleep 0.3; done"#;
     let mut supervisor = std::process::Command::new("sh");
     supervisor.args(["-c", failing]).arg(support::binary::program());
     let supervisor = run_as(supervisor, root, 1, &["--", "sh", "-c", "sleep 0.5; exit 7"]);
