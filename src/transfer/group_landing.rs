@@ -55,7 +55,9 @@ impl LandingBatcher {
         if matches!(error, LandError::DiskFull(_)) {
             return Failure::DiskFull;
         }
-        if self.refusals.borrow_mut().insert(segment, error.to_string()).is_none() {
+        let is_first = self.refusals.borrow_mut().insert(segment, error.to_string()).is_none();
+        // Two quick puts of one key are no fault.
+        if is_first && !matches!(error, LandError::Superseded { .. }) {
             tracing::warn!(%error, %segment, "a fetched segment could not be installed");
         }
         Failure::Disk
