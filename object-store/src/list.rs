@@ -21,6 +21,7 @@ pub fn below(
     after: Option<&Path>,
 ) -> BoxStream<'static, Result<ObjectMeta>> {
     listing(shard, &prefix(folder), after.map(Path::as_ref))
+        .try_filter(|info| std::future::ready(!is_of_s3(&info.path)))
         .map(|info| meta(&info.map_err(|error| of_read("", error))?))
         .boxed()
 }
@@ -60,6 +61,7 @@ impl PaginatedListStore for RingwayStore {
             let is_full = result.objects.len() + result.common_prefixes.len()
                 == options.max_keys.unwrap_or(PAGE_KEYS_DEFAULT);
             match item {
+                Listed::Object(SegmentInfo { path, .. }) | Listed::Prefix(path) if is_of_s3(&path) => {}
                 Listed::Object(SegmentInfo { path: next, .. }) | Listed::Prefix(next) if is_full => {
                     return Ok(PaginatedListResult { result, page_token: Some(next) });
                 }
@@ -69,6 +71,11 @@ impl PaginatedListStore for RingwayStore {
         }
         Ok(PaginatedListResult { result, page_token: None })
     }
+}
+
+/// Returns whether a path is the record of a bucket of S3, or stands for a key that ends with `/` (docs/formats.md).
+fn is_of_s3(path: &str) -> bool {
+    path.starts_with(".ringway-buckets/") || path.ends_with("/.ringway-folder")
 }
 
 fn listing(shard: &Shard, prefix: &str, after: Option<&str>) -> Listing {

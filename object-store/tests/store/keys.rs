@@ -121,3 +121,15 @@ async fn pages_have_each_key_and_folder_once_and_in_order() {
         assert_eq!(listed, Vec::from_iter(expected), "{prefix:?}, {options:?}");
     }
 }
+
+#[tokio::test]
+async fn lists_hide_the_files_that_s3_keeps_for_buckets_and_folders() {
+    let (cluster, store) = three_nodes();
+    for path in [".ringway-buckets/data", "data/empty/.ringway-folder", "data/.ringway-folder", "data/a"] {
+        cluster.shard(1).put(path, "").await.unwrap();
+    }
+    assert_eq!(keys(&store).await, ["data/a"]);
+    assert_eq!(store.list_with_delimiter(None).await.unwrap().common_prefixes, ["data".into()]);
+    let listed = store.list_with_delimiter(Some(&"data".into())).await.unwrap();
+    assert_eq!((listed.objects.len(), listed.common_prefixes), (1, vec!["data/empty".into()]));
+}
