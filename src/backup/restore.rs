@@ -143,8 +143,8 @@ impl Backups {
             && fixed != *saved
         {
             let why = format!(
-                "the backup has its buckets in the shards {saved:?}, and the cluster in {fixed:?}; found a cluster with \
-                 `s3.shards = {saved:?}`, or restore to a directory"
+                "the backup has its buckets in the shards {saved:?}, and the cluster in {fixed:?}; found a cluster \
+                 with `s3.shards = {saved:?}`, or restore to a directory"
             );
             return Err(BackupError::unusable(&self.document_path(&restore.report.backup), why));
         }

@@ -260,6 +260,13 @@ pub fn has_own_writer(engine: &Engine, shard: ShardId) -> Reply<bool> {
     })
 }
 
+/// Returns whether a shard is among those for buckets, as far as this node knows.
+pub fn holds_buckets(engine: &Engine, shard: ShardId) -> Reply<bool> {
+    read_control(engine.first_core(), move |control| {
+        control.group.machine().borrow().bucket_shards().contains(&shard)
+    })
+}
+
 impl ShardAdmin<'_> {
     /// Returns the epoch under which this node holds the compactor lease in this shard, or `None` if it does not.
     #[must_use]

@@ -7,7 +7,7 @@ mod sim;
 
 pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::copy::walk::walk_readable;
-pub use crate::handles::duties::has_own_writer;
+pub use crate::handles::duties::{has_own_writer, holds_buckets};
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};

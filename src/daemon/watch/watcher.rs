@@ -16,7 +16,7 @@ use ringway::engine::{
 };
 use ringway::ids::{Digest, ShardId};
 use ringway::internal::cuts::{self, Rules};
-use ringway::internal::{Attributes, Outline, is_cut_file};
+use ringway::internal::{Attributes, Outline, holds_buckets, is_cut_file};
 
 use super::damage::Damage;
 use super::deletions::{Directory, Hold, each_segment, is_file};
@@ -234,6 +234,8 @@ impl Watcher {
             let remedy =
                 "give the section `[register.N]` the `engine` or `markers` of the other nodes, or remove it";
             problems.push(not_registered("the shard is replicated as cuts", remedy));
+        } else if holds_buckets(&self.engine, self.shard.id()).wait() == Ok(true) {
+            problems.push(not_registered("the shard holds buckets", "give `[register.N]` another shard"));
         } else if let Some(scan) = self.scanner.scan(&self.known, &mut problems) {
             self.now = Instant::now();
             self.note_written(&scan);

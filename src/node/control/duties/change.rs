@@ -169,6 +169,21 @@ pub(crate) async fn fix_bucket_shards(
     let fixed = || Some(machine.borrow().bucket_shards().to_vec()).filter(|fixed| !fixed.is_empty());
     if fixed().is_none() {
         reach_level(control, Level::BUCKETS, until).await?;
+        // A node that starts tells the cluster its engines' directories at the same time.
+        let (own, pinned) = (control.group.node(), control.parts.duties.placing.pinned());
+        let sections = control.parts.duties.sections();
+        let are_told = || {
+            let state = machine.borrow();
+            let is_told = |shard: ShardId| {
+                let is_pinned = state.pins_of(shard).iter().any(|pin| pin.node == own && pin.is_requested);
+                (is_pinned || !pinned.contains(&shard))
+                    && (state.sections(shard).contains(&own) || !sections.contains(&shard))
+            };
+            (state.shards().all(is_told) || fixed().is_some()).then_some(())
+        };
+        deadline(until, control.group.changed().until(are_told))
+            .await
+            .map_err(|_| DutyError::OutcomeUnknown)?;
         commit(control, &|| (CommandFormat::V11, CommandV11::BucketShards(shards.clone()).encode()), until)
             .await?;
     }
