@@ -159,6 +159,8 @@ pub enum Broken {
     CutLogGap,
     /// A writer deletes the segments of a kept cut like those of any former one.
     KeptCutCollected,
+    /// A later list of the shards for buckets replaces the first one.
+    BucketShardsReplaced,
     /// A large put gets its name before a majority has its bytes.
     ObjectNamedEarly,
     /// A node removes the source of a rename before the renamed file has landed.

@@ -4,6 +4,7 @@
 use super::level::Level;
 use super::outcome::{Change, Refusal};
 use super::state::ClusterState;
+use crate::broken::{self, Broken};
 use crate::ids::ShardId;
 
 impl ClusterState {
@@ -17,7 +18,7 @@ impl ClusterState {
     pub(super) fn fix_bucket_shards(&mut self, mut shards: Vec<ShardId>) -> Result<Option<Change>, Refusal> {
         if self.level < Level::BUCKETS {
             return Err(Refusal::Undecodable);
-        } else if !self.bucket_shards.is_empty() {
+        } else if !self.bucket_shards.is_empty() && !broken::is(Broken::BucketShardsReplaced) {
             return Ok(None);
         }
         shards.iter().try_for_each(|shard| self.check_shard(*shard))?;

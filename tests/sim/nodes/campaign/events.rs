@@ -49,6 +49,7 @@ impl Run {
             self.end_where(|span| span.is_down() && !span.item.is_recovery());
             self.work(millis(100))?;
         }
+        self.race_for_buckets(seed);
         let mut aim = self.aim();
         for (place, item) in items.iter().enumerate() {
             aim.is_urgent = place > 0;

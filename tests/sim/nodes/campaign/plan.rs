@@ -40,7 +40,9 @@ items! {
         /// Clients put, rename, copy, get and list objects of all sizes.
         Objects,
         /// The run ends with bit rot under a read, with full disks on all holders, and with a large deletion.
-        Store;
+        Store,
+        /// Nodes race to fix the shards for buckets.
+        Buckets;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -136,7 +138,7 @@ pub struct Plan {
 impl Plan {
     pub fn drawn(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x7a11);
-        // The last three features have random numbers of their own, so that the recorded seeds keep their plans.
+        // The last four features have random numbers of their own, so that the recorded seeds keep their plans.
         let features = Vec::from_iter(FEATURES.iter().copied().filter(|item| *item < Item::Markers));
         let chances = [(&features[..], 3), (&event_kinds()[..], 6), (CALLS, 2), (BEGINNINGS, 10)]
             .map(|(items, odds)| items.iter().copied().filter(|_| rng.below(odds) == 0).collect::<Vec<_>>());
@@ -145,6 +147,7 @@ impl Plan {
         items.extend((Rng::new(seed ^ 0xc075).below(4) == 0).then_some(Item::Markers));
         items.extend((Rng::new(seed ^ 0x0b1e).below(3) == 0).then_some(Item::Objects));
         items.extend((Rng::new(seed ^ 0x5704).below(6) == 0).then_some(Item::Store));
+        items.extend((Rng::new(seed ^ 0xb0c7).below(5) == 0).then_some(Item::Buckets));
         let (first, second) = pair_of(seed);
         items.extend([first, second].into_iter().flat_map(|item| [Some(item), item.need()]).flatten());
         drop_idle(&mut items);

@@ -20,6 +20,7 @@ use crate::nodes::tails::{UNLISTED, found};
 use crate::nodes::{millis, secs};
 use crate::simulator::{Rng, SimOptions};
 
+use super::buckets::Buckets;
 use super::commands::Orders;
 use super::copies::Copies;
 use super::faults::Span;
@@ -66,6 +67,7 @@ pub struct Run {
     pub overlaps: Overlaps,
     pub registers: Registers,
     pub objects: Objects,
+    pub buckets: Buckets,
     pub queued: Queued,
     pub markers: Option<Markers>,
     /// Times until which engines of sealed files work, and work much.
@@ -147,6 +149,7 @@ impl Run {
             overlaps: Overlaps::default(),
             registers: Registers::default(),
             objects,
+            buckets: Buckets::default(),
             queued: Queued::default(),
             works_until: Nanos(0),
             hurries_until: Nanos(0),

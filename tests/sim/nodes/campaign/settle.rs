@@ -56,6 +56,7 @@ impl Run {
         let calls = self.check_registers()?;
         self.check_objects()?;
         self.check_queued()?;
+        self.check_buckets()?;
         check_epochs(&self.cluster)?;
         self.tell(format_args!(
             "{calls} calls are linearizable, {} deletions were checked",
