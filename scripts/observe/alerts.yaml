@@ -211,6 +211,13 @@ groups:
         annotations:
           summary: "Shard {{ $labels.shard }} has lost half of its bytes, by a vacuum or by mistake"
           description: "`ringway deletions list` names the files, and `ringway deletions discard` brings them back."
+      - alert: RingwayS3Fails
+        expr: rate(ringway_s3_failed_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests of S3 keep failing at {{ $labels.instance }}"
+          description: The status page has the errors of each operation, and `ringway status` has the problems.
       - alert: RingwayVersionsDiffer
         expr: count(count by (version) (ringway_build_info)) > 1
         for: 1d

@@ -123,6 +123,7 @@ fn duty_fields() -> BTreeSet<String> {
             timeout_millis: 1,
         },
         DutyBody::HandOver { lease: String::new(), shard: Some(1), to: Some(1), timeout_millis: 1 },
+        DutyBody::BucketShards { shards: vec![1], timeout_millis: 1 },
     ];
     let duties = duties.iter().flat_map(|body| fields(&serde_json::to_value(body).expect("plain data")));
     let optional = [
@@ -260,6 +261,7 @@ fn the_page_has_every_field_of_a_status() {
             .chain(growing)
             .chain(fields_of::<ShardCuts>().into_iter().map(|line| format!("cuts[].{line}")))
             .chain(fields_of::<TrashStatus>().into_iter().map(|line| format!("trash.{line}")))
+            .chain(fields_of::<s3::figures::S3Status>().into_iter().map(|line| format!("s3.{line}")))
             .chain(problems)
             .chain(warnings.map(str::to_owned))
             .collect(),

@@ -32,9 +32,9 @@ impl Place {
 pub fn up_command(root: &Path, more: &[&str]) -> Command {
     let mut command = ringway();
     command.arg("up").arg("--root").arg(root).args(["-o", "json"]).stdin(Stdio::null());
-    // Free ports that `up` has found could go to another test between two starts. Three nodes need six.
+    // Free ports that `up` has found could go to another test between two starts. Three nodes need six, or nine.
     if !more.contains(&"--port") && !config(root, 1).exists() {
-        command.args(["--port", &ports::consecutive(6).to_string()]);
+        command.args(["--port", &ports::consecutive(if more.contains(&"--s3") { 9 } else { 6 }).to_string()]);
     }
     command.args(more);
     command

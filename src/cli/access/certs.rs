@@ -93,7 +93,7 @@ struct Signer {
     ends_at: i64,
 }
 
-/// Makes an authority, and a certificate for each node of a new cluster on these hosts. Returns the files to copy.
+/// Makes an authority, and a certificate for each node of a new cluster on these hosts. Returns the files.
 pub(crate) fn for_new_cluster(
     dir: &Path,
     hosts: impl Iterator<Item = String>,
@@ -106,7 +106,12 @@ pub(crate) fn for_new_cluster(
         days: DAY * 365,
         renew_within: DAY * 60,
     })?;
-    Ok([AUTHORITY.to_owned()].into_iter().chain(report.made).map(|file| dir.join(file)).collect())
+    Ok([AUTHORITY, AUTHORITY_KEY]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(report.made)
+        .map(|file| dir.join(file))
+        .collect())
 }
 
 pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {

@@ -111,7 +111,8 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         if has_tls {
             writeln!(
                 out,
-                "Each host also needs {KEYS_FILE}, authority.pem and its node-N.pem. Clients need authority.pem."
+                "Each host also needs {KEYS_FILE}, authority.pem and its node-N.pem. Clients need authority.pem.\n\
+                 Keep authority.key off the hosts; it renews the certificates."
             )?;
         }
         if args.member.iter().all(|member| host_and_port(member).0 == "localhost") {

@@ -162,7 +162,12 @@ fn run_once(
     let hosted = executors.join().map_err(Failure::failed);
     drop(admin);
     systemd::closed();
-    match (ended.and_then(|ended| hosted.map(|()| ended)), finished) {
+    outcome(ended.and_then(|ended| hosted.map(|()| ended)), finished)
+}
+
+/// Returns the end of a run. A last cut that is missing fails only a planned stop.
+fn outcome(ended: Result<End, Failure>, finished: Result<(), Failure>) -> Result<End, Failure> {
+    match (ended, finished) {
         (Ok(End::Stopped), Err(failure)) => Err(failure),
         (ended, finished) => {
             finished.unwrap_or_else(|failure| tracing::warn!("{}", failure.message));

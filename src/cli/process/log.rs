@@ -22,7 +22,7 @@ use tracing_subscriber::{Layer, reload};
 use super::log_levels::Levels;
 use super::log_queue::LogQueue;
 use super::output::InOrder;
-use crate::daemon::recent;
+use crate::daemon::{recent, s3};
 
 type Setter = Box<dyn Fn(Option<Targets>) + Send + Sync>;
 
@@ -110,7 +110,7 @@ pub(crate) fn start(verbose: u8, quiet: bool) {
         if given.is_some() && verbose > 0 {
             say(&format!("ringway: --verbose has no effect on the log while {setting} is set"));
         }
-        given.unwrap_or_else(|| by_flags.clone())
+        given.unwrap_or_else(|| by_flags.clone()).with_target(s3::REQUEST_LOG, Level::INFO)
     };
     let is_colourful = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines =

@@ -21,6 +21,11 @@ pub(super) const FAMILIES: &[Family] = &[
             }
         }),
     ),
+    counter(
+        "ringway_s3_failed_total",
+        "Requests of S3 that have failed because of the cluster, and not because of the client.",
+        Read::S3(|s3, out| out.put(&[], s3.operations.iter().map(|one| one.failed).sum::<u64>())),
+    ),
     histogram(
         "ringway_s3_request_seconds",
         "Time from the head of a request until its answer begins.",

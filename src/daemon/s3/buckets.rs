@@ -13,6 +13,7 @@ use super::call::Call;
 use super::commit::{RACES_MAX, commit, conflict, find};
 use super::payload::Payload;
 use super::relay::{self, Relayed};
+use super::uploads;
 use super::wire::error::{Code, Error, Result};
 use super::wire::names::{RECORDS, record_of};
 use super::wire::xml::{Element, Xml};
@@ -23,7 +24,13 @@ const LISTED_MAX: usize = 10_000;
 
 /// Checks that a bucket exists now.
 pub(super) async fn check(shard: &Shard, bucket: &str) -> Result<()> {
-    Code::NoSuchBucket.unless(find(shard, &record_of(bucket)).await?.is_some(), "the bucket does not exist")
+    id(shard, bucket).await.map(drop)
+}
+
+/// Returns the id of a bucket that exists now. A bucket that is created again has another one.
+pub(super) async fn id(shard: &Shard, bucket: &str) -> Result<u64> {
+    let record = find(shard, &record_of(bucket)).await?;
+    Ok(record.ok_or_else(|| Code::NoSuchBucket.because("the bucket does not exist"))?.id.index.0)
 }
 
 /// Checks that a bucket has existed, without a question to the leader. It has no keys if it was deleted since.
@@ -94,6 +101,7 @@ fn created(bucket: &str) -> Answer {
 
 pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
     let (bucket, record) = (&call.head.bucket, record_of(&call.head.bucket));
+    let id = id(shard, bucket).await?;
     let batch = || async {
         let batch = Batch::new().require(Condition::registered(&record)).delete(&record);
         Ok(batch.put(bucket, "").label(DELETED, ""))
@@ -105,7 +113,7 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
         Err(ChangeError::Refused { .. }) => Err(Code::BucketNotEmpty.because("the bucket has keys")),
         done => {
             done?;
-            call.service.uploads.end_bucket(bucket);
+            uploads::end_everywhere(call, id).await;
             Ok(empty(StatusCode::NO_CONTENT))
         }
     }
@@ -119,7 +127,8 @@ pub(super) async fn describe(call: &Call, shard: &Shard, root: Option<&'static s
 
 pub(super) async fn list(call: &Call) -> Result<Answer> {
     if let Some(Relayed::Buckets(shard)) = call.relayed {
-        let found = records(&call.service.shard(ShardId(shard))?).await?;
+        let mut found = records(&call.service.shard(ShardId(shard))?).await?;
+        found.retain(|(name, _)| call.key.may_use(name));
         return Ok(Answer::new(body_of(serde_json::to_vec(&found).expect("names and numbers serialise"))));
     }
     let (head, shards) = (&call.head, call.service.shards().await?);

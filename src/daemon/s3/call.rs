@@ -3,8 +3,11 @@
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::SystemTime;
 
+use hyper::body::{Body as _, Bytes};
 use ring::digest::{SHA256, digest};
 use ringway::{Engine, Shard, ShardId};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
 use super::open_uploads::OpenUploads;
@@ -15,10 +18,15 @@ use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::names::{check_bucket, place_of};
 use super::wire::operation::Operation;
-use super::wire::signature::{Chain, Claim, hex};
+use super::wire::signature::{Chain, Claim, UNSIGNED, hex};
 
 /// Largest body that is read for its signature, if no header tells its SHA-256.
 const UNTOLD_BYTES_MAX: usize = 1 << 20;
+/// Most such bodies that are read at a time.
+const UNTOLD_MAX: usize = 256;
+/// Most XML documents above a size that are in memory at a time. One with 1,000 usual keys or parts is smaller.
+const LARGE_DOCUMENTS_MAX: usize = 32;
+const LARGE_DOCUMENT_BYTES: u64 = 256 << 10;
 
 pub(super) struct Service {
     pub(super) engine: Engine,
@@ -26,6 +34,8 @@ pub(super) struct Service {
     pub(super) uploads: OpenUploads,
     rules: RwLock<Arc<Rules>>,
     shards: OnceLock<Vec<ShardId>>,
+    untold: Semaphore,
+    large_documents: Semaphore,
 }
 
 pub(super) struct Call {
@@ -49,7 +59,9 @@ pub(super) struct Call {
 impl Service {
     pub(super) fn new(engine: Engine, rules: Rules) -> Self {
         let (peers, uploads) = (Peers::new(&engine, rules.tls.as_ref()), OpenUploads::default());
-        Self { engine, peers, uploads, rules: RwLock::new(Arc::new(rules)), shards: OnceLock::new() }
+        let (untold, large_documents) = (Semaphore::new(UNTOLD_MAX), Semaphore::new(LARGE_DOCUMENTS_MAX));
+        let (rules, shards) = (RwLock::new(Arc::new(rules)), OnceLock::new());
+        Self { engine, peers, uploads, rules, shards, untold, large_documents }
     }
 
     pub(super) fn set_rules(&self, rules: Rules) {
@@ -74,6 +86,16 @@ impl Service {
         Ok(self.shards.get_or_init(|| fixed))
     }
 
+    /// Reads a body before its signature is checked. Anyone can send one, so its time and memory are limited.
+    async fn untold(&self, body: Body) -> Result<Bytes> {
+        let busy =
+            |_| Code::SlowDown.because("too many bodies without `x-amz-content-sha256` are on their way");
+        let _place = (!body.is_end_stream()).then(|| self.untold.try_acquire()).transpose().map_err(busy)?;
+        let slow = |_| Code::RequestTimeout.because("a body without `x-amz-content-sha256` may take 30 s");
+        let read = timeout(payload::SILENCE, payload::whole(body, UNTOLD_BYTES_MAX)).await.map_err(slow)?;
+        read.map_err(explain_untold)
+    }
+
     pub(super) async fn shard_of(&self, bucket: &str) -> Result<Shard> {
         let shards = self.shards().await?;
         self.shard(shards[place_of(bucket, shards.len())])
@@ -95,17 +117,21 @@ impl Call {
         let (rules, claim) = (service.rules(), Claim::of(&head, seconds(SystemTime::now()))?);
         let unknown = || Code::InvalidAccessKeyId.because("this node does not know the access key");
         let key = rules.keys.named(claim.access_key).ok_or_else(unknown)?.clone();
-        let payload = match claim.payload(&head) {
-            Some(told) => told.to_owned(),
+        let (signed, chain) = match claim.payload(&head) {
+            Some(told) => (told.to_owned(), claim.check(&head, &key.secret, told)?),
             None => {
-                let bytes = payload::whole(body, UNTOLD_BYTES_MAX).await.map_err(explain_untold)?;
-                body = body_of(bytes.clone());
-                hex(digest(&SHA256, &bytes).as_ref())
+                let bytes = service.untold(body).await?;
+                let (found, is_empty) = (hex(digest(&SHA256, &bytes).as_ref()), bytes.is_empty());
+                body = body_of(bytes);
+                let chain = claim.check(&head, &key.secret, &found);
+                (found, chain.map_err(|error| if is_empty { error } else { explain_untold(error) })?)
             }
         };
-        let chain = claim.check(&head, &key.secret, &payload)?;
+        // A presigned URL has no digest, but its user may send one, or chunks.
+        let told = head.header("x-amz-content-sha256").filter(|_| signed == UNSIGNED);
+        let payload = told.map_or(signed, str::to_owned);
         let relayed = Relayed::of(&head, &key)?;
-        let original = head.header("authorization").is_none().then(|| head.headers.clone());
+        let original = (!head.query.is_empty()).then(|| head.headers.clone());
         head.lift_parameters()?;
         let operation = Operation::of(&head)?;
         let given = relayed.as_ref().map(|(_, name)| name.clone());
@@ -140,6 +166,18 @@ impl Call {
         Code::AccessDenied.unless(self.key.may_use(bucket), "the access key may not use this bucket")
     }
 
+    /// Returns a place for the request's XML document, if that may be large.
+    pub(super) fn place_for_document(&self, body: &Body) -> Result<Option<SemaphorePermit<'_>>> {
+        let has_document = matches!(
+            self.operation,
+            Operation::CompleteMultipartUpload | Operation::DeleteObjects | Operation::CreateBucket
+        );
+        let is_large =
+            has_document && body.size_hint().upper().is_none_or(|bytes| bytes > LARGE_DOCUMENT_BYTES);
+        let place = is_large.then(|| self.service.large_documents.try_acquire()).transpose();
+        place.map_err(|_| Code::SlowDown.because("too many large XML documents are in progress"))
+    }
+
     /// Returns the shard of the request's bucket.
     pub(super) async fn shard(&self) -> Result<Shard> {
         self.service.shard_of(&self.head.bucket).await
@@ -152,9 +190,12 @@ pub(super) fn digest_of(texts: &[&str]) -> String {
 }
 
 fn explain_untold(error: Error) -> Error {
-    if error.code != Code::MaxMessageLengthExceeded {
-        return error;
+    let header = "the header `x-amz-content-sha256: UNSIGNED-PAYLOAD`";
+    if error.code == Code::MaxMessageLengthExceeded {
+        Code::InvalidRequest.because(format_args!("a body of more than 1 MiB needs a digest, or {header}"))
+    } else if error.code == Code::SignatureDoesNotMatch {
+        error.code.because(format_args!("{}; `curl -T` also needs {header}", error.message))
+    } else {
+        error
     }
-    Code::InvalidRequest
-        .because("a body of more than 1 MiB needs a header `x-amz-content-sha256`, such as UNSIGNED-PAYLOAD")
 }

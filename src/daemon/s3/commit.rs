@@ -3,12 +3,14 @@
 //! A change without a condition has no token, so that small ones share entries of the log. It is never repeated after
 //! an attempt that may have happened.
 
+use ringway::ids::LogIndex;
 use ringway::{Batch, ChangeError, Condition, LocateError, SegmentInfo, Shard, repeat};
 
 use super::call::{Call, digest_of};
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::metadata::etag_of;
+use super::wire::names::record_of;
 
 /// Number of times that a key may get another version between the look at it and the commit.
 pub(super) const RACES_MAX: usize = 16;
@@ -61,6 +63,17 @@ impl<'a> Change<'a> {
             }
         }
         Err(conflict())
+    }
+
+    /// Returns the index at which an earlier attempt has given the path a content, if one has.
+    pub(super) async fn earlier(&self) -> Result<Option<LogIndex>> {
+        let Some((token, true)) = &self.once else { return Ok(None) };
+        // No bucket has this name. A copy without a source succeeds only as the repetition of its token.
+        let batch = || Batch::new().copy(record_of("-"), self.path).once(token);
+        match repeat(self.shard, |_| self.shard.commit(batch())).await {
+            Err(ChangeError::NotFound { .. }) => Ok(None),
+            done => Ok(Some(done?.index)),
+        }
     }
 
     /// Returns false if a condition has failed.

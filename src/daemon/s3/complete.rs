@@ -16,7 +16,7 @@ use super::answer::{Answer, Body, body_of, document, quoted};
 use super::call::{Call, digest_of};
 use super::commit::{Change, find};
 use super::copy::unread;
-use super::open_uploads::{OpenUpload, Part, unknown};
+use super::open_uploads::{OpenUpload, Part, is_in_bucket, unknown, upload_id};
 use super::payload::{self, DOCUMENT_BYTES_MAX, Kept, Payload};
 use super::relay::{self, Content, Relayed};
 use super::wire::checksum::{Algorithm, Checksum};
@@ -85,22 +85,50 @@ pub(super) async fn content(call: &Call, body: Body) -> Result<Content> {
     })
 }
 
-/// Answers for an upload that no node has any more.
-pub(super) async fn repeat(call: &Call, shard: &Shard) -> Result<Answer> {
+/// Answers for an upload that no node has any more. That succeeds if these very parts have made an object.
+pub(super) async fn repeat(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
     let (head, path) = (&call.head, path_of(&call.head.bucket, &call.head.key).map_err(|_| unknown())?);
     buckets::check(shard, &head.bucket).await?;
+    let listed = Payload::without_checksum(call, body)?.document().await?;
+    let listed = Element::parse(&listed, "CompleteMultipartUpload").map_err(|_| unknown())?;
+    let tags = listed.all("Part").map(|part| part.value("ETag").unwrap_or_default().trim().trim_matches('"'));
+    let (id, conditions) = (upload_id(head), Conditions::default());
+    let etag = etag_of(id, &Vec::from_iter(tags));
     let found = find(shard, &path).await?.map(|info| Metadata::of_object(&info));
-    let own = found.filter(|found| found.upload.as_deref() == head.parameter("uploadId"));
-    Ok(completed(call, &own.ok_or_else(unknown)?))
+    if let Some(own) = found.filter(|found| found.upload.as_deref() == Some(id) && found.etag == etag) {
+        return Ok(completed(call, &own));
+    }
+    change(call, shard, (&path, &conditions), &etag).earlier().await?.ok_or_else(unknown)?;
+    Ok(completed(call, &Metadata { etag, ..Metadata::default() }))
 }
 
 async fn store(call: &Call, shard: &Shard, kept: &Kept, metadata: &Metadata) -> Result<Answer> {
     let head = &call.head;
     let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
-    let once = head.parameter("uploadId").map(|id| (id.to_owned(), true));
-    let change = Change { once, ..Change::new(call, shard, &path, &conditions) };
+    let bucket = buckets::id(shard, &head.bucket).await?;
+    is_in_bucket(upload_id(head), bucket).then_some(()).ok_or_else(unknown)?;
+    let change = change(call, shard, (&path, &conditions), &metadata.etag);
     buckets::within(shard, &head.bucket, put::store(&change, kept, metadata)).await?;
     Ok(completed(call, metadata))
+}
+
+/// Returns the change of a completion. Its token stands for the upload, and for the parts that the tag comes from.
+fn change<'a>(
+    call: &Call,
+    shard: &'a Shard,
+    (path, conditions): (&'a str, &'a Conditions),
+    etag: &str,
+) -> Change<'a> {
+    let token = digest_of(&[upload_id(&call.head), path, etag]);
+    Change { once: Some((token, true)), ..Change::new(call, shard, path, conditions) }
+}
+
+/// Returns the tag of an upload's object, from the tags of its parts.
+fn etag_of(upload: &str, parts: &[&str]) -> String {
+    match parts.iter().map(|part| unhex(part)).collect::<Option<Vec<_>>>() {
+        Some(md5s) => format!("{}-{}", hex(&Md5::digest(md5s.concat())), parts.len()),
+        None => format!("put{}", digest_of(&[&[upload], parts].concat())),
+    }
 }
 
 fn completed(call: &Call, metadata: &Metadata) -> Answer {
@@ -121,11 +149,7 @@ async fn assemble(call: &Call, upload: &OpenUpload, request: &Bytes) -> Result<(
     let told: Option<u64> = number("x-amz-mp-object-size", call.head.header("x-amz-mp-object-size"))?;
     Code::InvalidRequest
         .unless(told.is_none_or(|told| told == sizes.iter().sum::<u64>()), "the parts have another size")?;
-    let md5s: Option<Vec<_>> = parts.iter().map(|part| unhex(&part.etag)).collect();
-    let etag = match md5s {
-        Some(md5s) => format!("{}-{}", hex(&Md5::digest(md5s.concat())), parts.len()),
-        None => format!("put{}", digest_of(&[&upload.id])),
-    };
+    let etag = etag_of(&upload.id, &Vec::from_iter(parts.iter().map(|part| part.etag.as_str())));
     let (checksum, id) = (checksum(call, upload, &parts)?, Some(upload.id.clone()));
     let metadata = Metadata { etag, checksum, upload: id, parts: sizes, ..upload.metadata.clone() };
     Ok((metadata, parts.into_iter().flat_map(|part| part.places).collect()))

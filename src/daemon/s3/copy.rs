@@ -13,7 +13,7 @@ use super::relay::{self, Content, Relayed};
 use super::wire::conditions::{self, Conditions, source_range};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::decode;
-use super::wire::metadata::Metadata;
+use super::wire::metadata::{Metadata, etag_of};
 use super::wire::names::path_of;
 use super::wire::xml::Xml;
 use super::{buckets, get, put};
@@ -40,6 +40,11 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
     Code::InvalidRequest.unless(changes, "a copy onto itself has to replace the metadata")?;
     let described = |old: Metadata| Metadata { headers: own.clone().unwrap_or(old.headers), ..old };
     let change = Change::new(call, shard, &path, &conditions);
+    if let Some(index) = change.earlier().await? {
+        // The source may have changed since. The tag is known only while the copy is the key's version.
+        let own = find(shard, &path).await.ok().flatten().filter(|found| found.id.index == index);
+        return Ok(copied(own.as_ref().map(etag_of).as_deref()));
+    }
     let metadata = if is_same_shard {
         let change = Change { has_own_condition: true, ..change };
         buckets::within(shard, &source.bucket, source.link(&change, described)).await?
@@ -49,19 +54,21 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
         let metadata = described(metadata);
         put::store(&change, &kept, &metadata).await.map(|()| metadata)?
     };
+    Ok(copied(Some(&metadata.etag)))
+}
+
+fn copied(etag: Option<&str>) -> Answer {
     let mut xml = Xml::new("CopyObjectResult");
-    xml.leaf("ETag", quoted(&metadata.etag)).leaf("LastModified", time_text(SystemTime::now()));
-    Ok(document(xml))
+    xml.maybe("ETag", etag.map(quoted)).leaf("LastModified", time_text(SystemTime::now()));
+    document(xml)
 }
 
 /// Blames the node, and not the client, for a source that ends early.
 pub(super) fn unread(error: Error) -> Error {
-    match error.code {
-        Code::IncompleteBody | Code::RequestTimeout => {
-            Code::ServiceUnavailable.because(format_args!("the source cannot be read: {}", error.message))
-        }
-        _ => error,
+    if !matches!(error.code, Code::IncompleteBody | Code::RequestTimeout) {
+        return error;
     }
+    Code::ServiceUnavailable.because(format_args!("the source cannot be read: {}", error.message))
 }
 
 impl<'a> Source<'a> {

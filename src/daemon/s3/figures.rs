@@ -56,7 +56,12 @@ struct Counts {
 }
 
 pub(super) fn follow(service: &Arc<Service>) {
-    lock().service = Arc::downgrade(service);
+    let mut state = lock();
+    state.service = Arc::downgrade(service);
+    // A rate needs a sample from before the first request.
+    for operation in [Operation::GetObject, Operation::PutObject] {
+        state.counts.entry(Some(operation)).or_default();
+    }
 }
 
 /// Counts a request. It has no operation if it was refused before that was known.

@@ -26,4 +26,4 @@ mod uploads;
 mod wire;
 
 pub(crate) use rules::{Key, Keys, Rules, Settings, Tls};
-pub(crate) use server::Server;
+pub(crate) use server::{REQUEST_LOG, Server};

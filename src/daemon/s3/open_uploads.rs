@@ -61,8 +61,8 @@ impl OpenUploads {
         self.lock().remove(id);
     }
 
-    pub(super) fn end_bucket(&self, bucket: &str) {
-        self.lock().retain(|_, upload| upload.bucket != bucket);
+    pub(super) fn end_bucket(&self, name: &str, id: u64) {
+        self.lock().retain(|_, upload| upload.bucket != name || !is_in_bucket(&upload.id, id));
     }
 
     pub(super) fn end_old(&self) {
@@ -73,7 +73,7 @@ impl OpenUploads {
 
     /// Returns the upload that a request names.
     pub(super) fn named(&self, head: &Head) -> Result<Arc<OpenUpload>> {
-        let found = self.lock().get(head.parameter("uploadId").unwrap_or_default()).cloned();
+        let found = self.lock().get(upload_id(head)).cloned();
         found.filter(|upload| upload.bucket == head.bucket && upload.key == head.key).ok_or_else(unknown)
     }
 
@@ -105,18 +105,28 @@ impl OpenUpload {
     }
 }
 
-/// Returns the id of an upload that begins now. The ids of a node sort by their times.
-pub(super) fn new_id(node: NodeId) -> String {
+/// Returns the id of an upload that begins now, in the bucket with this id. The ids of a node sort by their times.
+pub(super) fn new_id(node: NodeId, bucket: u64) -> String {
     let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-    format!("{micros:014x}-{node}-{}", ringway::admin::new_cluster_id())
+    format!("{micros:014x}-{node}-{}-{bucket}", ringway::admin::new_cluster_id())
+}
+
+pub(super) fn upload_id(head: &Head) -> &str {
+    head.parameter("uploadId").unwrap_or_default()
 }
 
 /// Returns the node that has begun the upload of a request.
 pub(super) fn node_of(head: &Head) -> Option<NodeId> {
-    head.parameter("uploadId")?.split('-').nth(1)?.parse().ok().map(NodeId)
+    upload_id(head).split('-').nth(1)?.parse().ok().map(NodeId)
+}
+
+/// Returns whether an upload has begun in the bucket with this id, and not in a deleted one of the same name.
+pub(super) fn is_in_bucket(upload: &str, bucket: u64) -> bool {
+    upload.rsplit('-').next().is_some_and(|own| own.parse() == Ok(bucket))
 }
 
 pub(super) fn unknown() -> Error {
-    Code::NoSuchUpload
-        .because("the upload was completed or aborted, is older than a day, or its node has restarted")
+    Code::NoSuchUpload.because(
+        "the upload was completed or aborted, is older than a day, or has lost its node or its bucket",
+    )
 }

@@ -21,7 +21,7 @@ use super::wire::head::number;
 use super::wire::signature::{UNSIGNED, unhex};
 
 /// Time after which a client that sends nothing is given up.
-const SILENCE: Duration = Duration::from_secs(30);
+pub(super) const SILENCE: Duration = Duration::from_secs(30);
 /// Largest put and part, as in S3.
 pub(super) const BYTES_MAX: u64 = 5 << 30;
 /// Bytes of one write to a file. A smaller body stays in memory.
@@ -97,7 +97,8 @@ impl Payload {
             UNSIGNED => {}
             "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => payload.chunks = Some(Chunks::new(None)),
             "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => {
-                payload.chunks = Some(Chunks::new(call.chain.clone()));
+                let unsigned = || Code::InvalidRequest.because("signed chunks need a signature of version 4");
+                payload.chunks = Some(Chunks::new(Some(call.chain.clone().ok_or_else(unsigned)?)));
             }
             other => {
                 let wrong = || {
@@ -109,6 +110,11 @@ impl Payload {
                 ));
             }
         }
+        let is_framed = head.header("content-encoding").is_some_and(|coding| coding.contains("aws-chunked"));
+        Code::InvalidRequest.unless(
+            payload.chunks.is_some() || !is_framed || head.header("x-amz-decoded-content-length").is_none(),
+            "a body in `aws-chunked` needs a word `STREAMING-…` in `x-amz-content-sha256`",
+        )?;
         let length = if payload.chunks.is_some() { "x-amz-decoded-content-length" } else { "content-length" };
         (payload.given.bytes, payload.bytes_max) = (number(length, head.header(length))?, BYTES_MAX);
         payload.check_size(payload.given.bytes.unwrap_or_default())?;

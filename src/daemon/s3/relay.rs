@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{Either, select};
-use http_body_util::BodyExt;
-use hyper::body::Bytes;
+use futures_util::stream;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Bytes, Incoming};
 use hyper::header::HeaderValue;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -22,7 +23,7 @@ use ringway::{Engine, Nanos, NodeId, ShardId};
 use rustls::{ClientConfig, RootCertStore};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, Body, With, body_of};
 use super::call::Call;
@@ -50,17 +51,19 @@ const JSON_BYTES_MAX: usize = 64 << 20;
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Relayed {
-    /// It answers the request, and does not pass it on.
+    /// Answers the request, and does not pass it on.
     Whole,
-    /// It tells the buckets of a shard, or its uploads.
+    /// Tells the buckets of a shard, or its uploads.
     Buckets(u32),
     Uploads,
-    /// It returns the source of a copy, or the content of its upload.
+    /// Returns the source of a copy, or the content of its upload.
     Source,
-    /// It commits the upload of a node.
+    /// Commits the upload of a node.
     Take(u64),
-    /// It answers the completion of an upload that has ended.
+    /// Answers the completion of an upload that has ended.
     Ended,
+    /// Ends the uploads in the deleted bucket with this id.
+    Deleted(u64),
 }
 
 /// Content for another node.
@@ -86,11 +89,13 @@ struct State {
 
 impl Relayed {
     /// Returns the task of a request, and its name. The secret key proves that it does not come from a presigned URL.
+    /// The holder of a key can sign a task too, so no task may do more than that key may.
     pub(super) fn of(head: &Head, key: &Key) -> Result<Option<(Self, String)>> {
         let Some(text) = head.header(TASK) else { return Ok(None) };
         let proven =
             text.rsplit_once(' ').filter(|(task, mac)| is_mac(&mac_key(key), &signed(head, task), mac));
-        let task = proven.and_then(|(task, _)| serde_json::from_str(task).ok());
+        let task = proven.and_then(|(task, _)| serde_json::from_str::<(Self, String)>(task).ok());
+        let task = task.filter(|(_, name)| name.bytes().all(|byte| byte.is_ascii_hexdigit()));
         task.map(Some)
             .ok_or_else(|| Code::AccessDenied.because("the task of a node is not signed, or is not known"))
     }
@@ -179,6 +184,12 @@ impl Peers {
         Ok(others.map(|member| NodeId(member.node)).collect())
     }
 
+    /// Returns whether a node is known to be no member.
+    pub(super) async fn is_stranger(&self, node: NodeId) -> bool {
+        !self.lock().urls.contains_key(&node)
+            && self.report().await.is_ok_and(|all| all.member(node).is_none())
+    }
+
     /// Returns the URL of a node's endpoint.
     async fn url(&self, node: NodeId) -> Result<String> {
         if let Some(url) = self.lock().urls.get(&node).filter(|url| !url.is_empty()) {
@@ -229,7 +240,7 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
         Code::InternalError.because(format_args!("node {node} has not answered: {why}"))
     };
     let answer = match select(pin!(sent), pin!(peers.until_silent(node))).await {
-        Either::Left((Ok(answer), _)) => answer.map(|body| body.map_err(io::Error::other).boxed_unsync()),
+        Either::Left((Ok(answer), _)) => answer.map(while_heard),
         Either::Left((Err(error), _)) if error.is_connect() => {
             return Err(unavailable(format!("node {node} at {url}: {}", causes(&error))));
         }
@@ -244,11 +255,8 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
 /// Gives a node a task with a body that is known.
 pub(super) async fn ask(call: &Call, node: NodeId, task: Relayed, body: Bytes) -> Result<Answer> {
     let done = send(call, node, task, body_of(body)).await.inspect_err(|_| call.service.peers.forget());
-    done.map_err(|error| match task {
-        Relayed::Take(_) => error,
-        _ if error.code == Code::InternalError => unavailable(error.message),
-        _ => error,
-    })
+    let is_harmless = |error: &Error| error.code == Code::InternalError && !matches!(task, Relayed::Take(_));
+    done.map_err(|error| if is_harmless(&error) { unavailable(error.message) } else { error })
 }
 
 /// Gives a task that only reads to a node with a shard. Returns `None` if this node has it.
@@ -271,6 +279,19 @@ pub(super) fn is_relayed(request: &hyper::HeaderMap) -> bool {
 /// Adds the error to the answer for another node. That of a HEAD has no body.
 pub(super) fn with_error(answer: Answer, error: &Error) -> Answer {
     answer.with(ERROR, STANDARD.encode(serde_json::to_vec(error).expect("an error serialises")))
+}
+
+/// Returns the body of another node's answer. It fails if that node freezes.
+fn while_heard(body: Incoming) -> Body {
+    let body = body.map_err(io::Error::other).boxed_unsync();
+    if hyper::body::Body::is_end_stream(&body) {
+        return body;
+    }
+    let frames = stream::try_unfold(body, async |mut body| {
+        let frame = timeout(payload::SILENCE, body.frame()).await?.transpose()?;
+        Ok(frame.map(|frame| (frame, body)))
+    });
+    StreamBody::new(frames).boxed_unsync()
 }
 
 fn client(tls: Option<&Tls>) -> Client<HttpsConnector<HttpConnector>, Body> {

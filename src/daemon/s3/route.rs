@@ -28,6 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Answer> {
+    let _place = call.place_for_document(&body)?;
     if let Some(task) = call.relayed {
         return perform(call, task, body).await;
     }
@@ -81,8 +82,11 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
         return at(call, node, Relayed::Whole, body()).await;
     }
     let done = match node_of(&call.head) {
-        Some(node) => at(call, Some(node).filter(|node| *node != own), Relayed::Whole, body()).await,
-        None => Err(unknown()),
+        Some(node) if node == own => at(call, None, Relayed::Whole, body()).await,
+        Some(node) if !call.service.peers.is_stranger(node).await => {
+            at(call, Some(node), Relayed::Whole, body()).await
+        }
+        Some(_) | None => Err(unknown()),
     };
     match done {
         Err(error)
@@ -93,7 +97,7 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
                 ) =>
         {
             let ended =
-                async { at(call, node_for(call, Capability::Query).await?, Relayed::Ended, body()).await };
+                async { at(call, node_for(call, Capability::Ingest).await?, Relayed::Ended, body()).await };
             ended.await.map_err(|later| if error.code == Code::NoSuchUpload { later } else { error })
         }
         done => done,
@@ -117,6 +121,7 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
     match (task, operation) {
         (Relayed::Buckets(_), Operation::ListBuckets) => buckets::list(call).await,
         (Relayed::Uploads, Operation::ListMultipartUploads) => Ok(uploads::tell(call)),
+        (Relayed::Deleted(bucket), Operation::DeleteBucket) => Ok(uploads::end_of_bucket(call, bucket)),
         (Relayed::Source, Operation::CopyObject | Operation::UploadPartCopy) => {
             Ok(Box::pin(Source::of(call).await?.open_here()).await?.into_answer())
         }
@@ -127,7 +132,7 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
             Box::pin(complete::take(call, &call.shard().await?, NodeId(from), body)).await
         }
         (Relayed::Ended, Operation::CompleteMultipartUpload) => {
-            complete::repeat(call, &call.shard().await?).await
+            Box::pin(complete::repeat(call, &call.shard().await?, body)).await
         }
         (Relayed::Whole, _) => Box::pin(operate(call, body)).await,
         _ => Err(Code::InvalidRequest.because("the task of a node does not belong to this request")),

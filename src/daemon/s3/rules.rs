@@ -68,8 +68,11 @@ impl Keys {
     /// Parses the text of a file. An error has no secret.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
-            let line = error.span().map_or(1, |span| text.bytes().take(span.start).filter(|byte| *byte == b'\n').count() + 1);
-            format!("line {line}: each `[[key]]` has the texts `id` and `secret`, and may have `read_only` and `buckets`")
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            let line = before.filter(|byte| *byte == b'\n').count() + 1;
+            let form =
+                "each `[[key]]` has the texts `id` and `secret`, and may have `read_only` and `buckets`";
+            format!("line {line}: {form}")
         })
     }
 

@@ -3,10 +3,11 @@
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::future::{Either, select};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -17,10 +18,11 @@ use ringway::Engine;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use tracing::field::{debug, display};
 
 use super::answer::{Answer, With, empty, refusal};
 use super::call::{Call, Service};
@@ -32,6 +34,10 @@ use super::{figures, relay, route};
 
 /// Path that load balancers ask. No bucket can have its name.
 const HEALTH: &str = "/-/ready";
+/// Target of the lines for requests. The log takes them at any level, because a setting of their own asks for them.
+pub(crate) const REQUEST_LOG: &str = "ringway::s3_requests";
+/// Level of the cluster that buckets need.
+const LEVEL: u32 = 15;
 const THREADS_MAX: usize = 8;
 /// Most connections that are served, and most further ones that are told so.
 const CONNECTIONS_MAX: usize = 2048;
@@ -58,7 +64,9 @@ pub(crate) struct Server {
 
 struct Shared {
     service: Arc<Service>,
-    in_progress: AtomicUsize,
+    /// Places of the connections that are served.
+    served: Arc<Semaphore>,
+    is_stopping: watch::Sender<bool>,
     health: Mutex<Option<(Instant, bool)>>,
 }
 
@@ -81,7 +89,8 @@ impl Server {
         figures::follow(&service);
         let shared = Arc::new(Shared {
             service: Arc::clone(&service),
-            in_progress: 0.into(),
+            served: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            is_stopping: watch::Sender::new(false),
             health: Mutex::default(),
         });
         runtime.spawn(async move {
@@ -109,8 +118,9 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.accepting.abort();
+        self.shared.is_stopping.send_replace(true);
         let began = Instant::now();
-        while self.shared.in_progress.load(Ordering::Relaxed) > 0 && began.elapsed() < STOP_TIME {
+        while self.shared.served.available_permits() < CONNECTIONS_MAX && began.elapsed() < STOP_TIME {
             std::thread::sleep(Duration::from_millis(10));
         }
         self.runtime.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(STOP_TIME));
@@ -118,8 +128,7 @@ impl Drop for Server {
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
-    let [served, turned_away] =
-        [CONNECTIONS_MAX, TURNED_AWAY_MAX].map(|count| Arc::new(Semaphore::new(count)));
+    let turned_away = Arc::new(Semaphore::new(TURNED_AWAY_MAX));
     loop {
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -129,10 +138,11 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
                 continue;
             }
         };
-        let place = Arc::clone(&served).try_acquire_owned();
-        let client = Client { shared: Arc::clone(&shared), peer, is_served: place.is_ok() };
+        let place = Arc::clone(&shared.served).try_acquire_owned();
+        let is_served = place.is_ok();
         if let Ok(place) = place.or_else(|_| Arc::clone(&turned_away).try_acquire_owned()) {
-            tokio::spawn(async move { (client.connect(stream).await, place) });
+            let client = Client { shared: Arc::clone(&shared), peer, is_served, _place: Arc::new(place) };
+            tokio::spawn(client.connect(stream));
         }
     }
 }
@@ -142,6 +152,8 @@ struct Client {
     shared: Arc<Shared>,
     peer: SocketAddr,
     is_served: bool,
+    /// Place of the connection. A request that outlasts its connection keeps it.
+    _place: Arc<OwnedSemaphorePermit>,
 }
 
 impl Client {
@@ -169,7 +181,15 @@ impl Client {
                 )
             }
         });
-        let _clients_leave = builder.serve_connection(TokioIo::new(&mut stream), answer).await;
+        let mut stopping = self.shared.is_stopping.subscribe();
+        {
+            let mut connection = pin!(builder.serve_connection(TokioIo::new(&mut stream), answer));
+            let stop = async { stopping.wait_for(|is_stopping| *is_stopping).await.is_ok() };
+            if let Either::Right(_) = select(connection.as_mut(), pin!(stop)).await {
+                connection.as_mut().graceful_shutdown();
+                return connection.await.map_err(io::Error::other);
+            }
+        }
         let linger =
             async { stream.shutdown().await.and(tokio::io::copy(&mut stream, &mut tokio::io::sink()).await) };
         timeout(LINGER, linger).await?.map(drop)
@@ -190,9 +210,7 @@ impl Client {
         let (method, uri, is_relayed) =
             (request.method().clone(), request.uri().clone(), relay::is_relayed(request.headers()));
         let mut asked = None;
-        self.shared.in_progress.fetch_add(1, Ordering::Relaxed);
         let done = Box::pin(self.perform(request, &id, &mut asked)).await;
-        self.shared.in_progress.fetch_sub(1, Ordering::Relaxed);
         let ((operation, key), error) = (asked.unzip(), done.as_ref().err().map(|error| error.code));
         let answer = done.unwrap_or_else(|error| match is_relayed {
             true => relay::with_error(refusal(&error, &id), &error),
@@ -204,8 +222,11 @@ impl Client {
         if self.shared.service.rules().settings.logs_requests {
             // The query is left out, because that of a presigned URL is a credential.
             let (path, status, millis) = (uri.path(), answer.status().as_u16(), began.elapsed().as_millis());
-            tracing::info!(peer = %self.peer, key, %method, ?path, ?operation, status, ?error, millis, id, "S3");
+            let (peer, operation, error) = (display(self.peer), operation.map(debug), error.map(debug));
+            tracing::info!(target: REQUEST_LOG, peer, key, %method, ?path, operation, status, error, millis, id, "S3");
         }
+        // A client without a key keeps no place.
+        let answer = if operation.is_none() { answer.with("connection", "close") } else { answer };
         answer.with("x-amz-request-id", id)
     }
 
@@ -234,6 +255,8 @@ impl Shared {
             return is_ready;
         }
         let is_ready = self.service.engine.status().await.is_ok_and(|status| status.ready);
-        health.insert((Instant::now(), is_ready && self.service.shards().await.is_ok())).1
+        // The route needs no signature, so it must not fix the shards for buckets.
+        let has_level = self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL);
+        health.insert((Instant::now(), is_ready && has_level)).1
     }
 }

@@ -5,13 +5,14 @@ use std::time::{Instant, SystemTime};
 
 use futures_util::future::join_all;
 use hyper::StatusCode;
+use hyper::body::Bytes;
 use ringway::{NodeId, Shard, Upload};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, owner, quoted, time_text};
 use super::call::Call;
 use super::copy::{Source, unread};
 use super::list::Selection;
-use super::open_uploads::{OpenUpload, Part, new_id};
+use super::open_uploads::{OpenUpload, Part, is_in_bucket, new_id};
 use super::payload::Payload;
 use super::relay::{self, Content, Relayed};
 use super::wire::checksum::Algorithm;
@@ -32,7 +33,7 @@ pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
     let head = &call.head;
     let is_drained = call.relayed.is_some() && call.service.engine.admin().is_drained().await == Ok(true);
     Code::ServiceUnavailable.unless(!is_drained, "a drained node begins no upload")?;
-    buckets::check(shard, &head.bucket).await?;
+    let bucket = buckets::id(shard, &head.bucket).await?;
     let (_, metadata) = (path_of(&head.bucket, &head.key)?, Metadata::of_request(head)?);
     let algorithm = head.header("x-amz-checksum-algorithm").map(Algorithm::named).transpose()?;
     let is_whole = match head.header("x-amz-checksum-type") {
@@ -41,7 +42,7 @@ pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
         Some("FULL_OBJECT") if algorithm.is_some_and(Algorithm::combines) => true,
         Some(_) => return Err(Code::InvalidRequest.because("the algorithm has no checksum of that type")),
     };
-    let id = new_id(call.service.engine.config().node);
+    let id = new_id(call.service.engine.config().node, bucket);
     call.service.uploads.add(OpenUpload {
         id: id.clone(),
         bucket: head.bucket.clone(),
@@ -93,6 +94,20 @@ pub(super) async fn abort(call: &Call) -> Result<Answer> {
     Ok(empty(StatusCode::NO_CONTENT))
 }
 
+/// Frees the uploads of a deleted bucket. A node that misses this keeps them for a day, but cannot complete them.
+pub(super) async fn end_everywhere(call: &Call, bucket: u64) {
+    call.service.uploads.end_bucket(&call.head.bucket, bucket);
+    let others = call.service.peers.others().await.unwrap_or_default();
+    join_all(others.into_iter().map(|node| relay::ask(call, node, Relayed::Deleted(bucket), Bytes::new())))
+        .await;
+}
+
+/// Does this node's part of `end_everywhere`.
+pub(super) fn end_of_bucket(call: &Call, bucket: u64) -> Answer {
+    call.service.uploads.end_bucket(&call.head.bucket, bucket);
+    empty(StatusCode::NO_CONTENT)
+}
+
 pub(super) fn list_parts(call: &Call) -> Result<Answer> {
     let (head, upload) = (&call.head, call.service.uploads.named(&call.head)?);
     let after = head.parameter("part-number-marker").filter(|marker| !marker.is_empty());
@@ -119,13 +134,14 @@ fn write_part(xml: &mut Xml, part: &Part) {
 /// Lists the uploads of all nodes that answer. Those of a dead node have ended.
 pub(super) async fn list(call: &Call, shard: &Shard) -> Result<Answer> {
     let (head, selection) = (&call.head, Selection::of(&call.head, "max-uploads")?);
-    buckets::check(shard, &head.bucket).await?;
+    let bucket = buckets::id(shard, &head.bucket).await?;
     let mut rows = own_rows(call);
     for theirs in
         join_all(call.service.peers.others().await?.into_iter().map(|node| rows_of(call, node))).await
     {
         rows.extend(theirs?);
     }
+    rows.retain(|(_, id, _)| is_in_bucket(id, bucket));
     rows.sort();
     let (after, after_id) =
         (head.parameter("key-marker").unwrap_or_default(), head.parameter("upload-id-marker"));
@@ -169,5 +185,5 @@ fn own_rows(call: &Call) -> Vec<Row> {
 }
 
 async fn rows_of(call: &Call, node: NodeId) -> Result<Vec<Row>> {
-    relay::json(relay::ask(call, node, Relayed::Uploads, hyper::body::Bytes::new()).await?).await
+    relay::json(relay::ask(call, node, Relayed::Uploads, Bytes::new()).await?).await
 }

@@ -4,7 +4,7 @@
 //! client has seen. So a swap without an answer has taken effect only if a read has seen its value, or a swap expects
 //! that value. Other such swaps are left out, which keeps the search short. A history has to end with a read.
 //!
-//! That chain breaks at a write without a condition, and at a deletion, which writes 0 again. Such a history keeps all
+//! A write without a condition breaks this chain, and so does a deletion, which writes 0. Such a history keeps all
 //! changes without an answer. Each of them takes effect in its place, or after the end of the history.
 
 use std::cell::Cell;

@@ -182,7 +182,7 @@ fn unanswered(answer: &Answer, text: &str) -> Vec<String> {
 #[ignore = "CI tier"]
 fn slow_dashboard_and_alerts_query_only_metrics_that_nodes_serve() {
     let Place { root, .. } = &Place::new();
-    let mut cluster = Cluster::start(root, &[]);
+    let mut cluster = Cluster::start(root, &["--s3"]);
     assert_eq!(cluster.report()["synced"], true);
     let answer = Answer::of(&admin(root, 2));
     assert_eq!(cluster.stop().code(), Some(0));

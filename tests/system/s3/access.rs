@@ -2,7 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::client::{Request, SECRET, Store, exchange};
+use ring::hmac;
+
+use super::store::{SECRET, Store};
+use support::binary::json;
+use support::s3::{Request, exchange, hex};
 
 #[test]
 fn a_request_without_the_right_signature_or_key_changes_and_shows_nothing() {
@@ -28,6 +32,15 @@ fn a_request_without_the_right_signature_or_key_changes_and_shows_nothing() {
             "403 AccessDenied",
         ),
         (put().with("x-ringway-task", "[\"whole\",\"a\"] 00").send(b"abc"), "403 AccessDenied"),
+        (put().with("if-none-match", "\"*\"").send(b"abc"), "412 PreconditionFailed"),
+        (put().with("if-none-match", "").send(b"abc"), "400 InvalidArgument"),
+        (
+            put()
+                .with("content-encoding", "aws-chunked")
+                .with("x-amz-decoded-content-length", 0)
+                .send(b"0\r\n\r\n"),
+            "400 InvalidRequest",
+        ),
         (put().with("x-amz-checksum-crc32", "AAAAAA==").send(b"abc"), "400 BadDigest"),
         (put().with("x-amz-meta-a", "b".repeat(2048)).send(b"abc"), "400 MetadataTooLarge"),
         (exchange(address, head.replace("length: 3", "length: 5368709121").as_bytes()), "400 EntityTooLarge"),
@@ -40,7 +53,44 @@ fn a_request_without_the_right_signature_or_key_changes_and_shows_nothing() {
     }
     assert_eq!(as_key("reader", "GET /data/a").send(b"").succeeded().body, b"");
     assert_eq!(as_key("other", "GET /").send(b"").all("Name"), ["other"]);
-    assert_eq!(exchange(address, b"GET /-/ready HTTP/1.1\r\nconnection: close\r\n\r\n").status, 200);
-    let metrics = support::binary::json(&store.fleet.run(1, &["status", "-o", "json"]))["s3"].to_string();
+    let metrics = json(&store.fleet.run(1, &["status", "-o", "json"]))["s3"].to_string();
     assert!(metrics.contains(r#"{"code":"SignatureDoesNotMatch","count":1}"#), "{metrics}");
+}
+
+/// The holder of a key signed a node's task, and saw the names of all buckets. Another name caused a panic.
+#[test]
+fn a_task_that_a_client_signs_has_only_the_rights_of_its_key() {
+    let store = Store::found(1, "1");
+    ["PUT /data", "PUT /other"].iter().for_each(|line| drop(store.done(1, line, b"")));
+    store.set_keys(&format!("[[key]]\nid = 'other'\nsecret = '{SECRET}'\nbuckets = ['other']\n"));
+    assert!(store.fleet.run(1, &["reload"]).status.success());
+    let forge = |name: &str| {
+        let (task, key) = (format!(r#"[{{"buckets":0}},"{name}"]"#), format!("ringway-task{SECRET}"));
+        let key = hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes());
+        let mac = hex(hmac::sign(&key, format!("{task}\nGET\n/\n").as_bytes()).as_ref());
+        let request = Request { key: ("other", SECRET), ..store.request(1, "GET /") };
+        request.with("x-ringway-task", format!("{task} {mac}")).send(b"")
+    };
+    let names = forge("a1").succeeded().text();
+    assert!(names.contains("other") && !names.contains("data"), "{names}");
+    assert_eq!(forge("\\u007f").error(), "403 AccessDenied");
+}
+
+/// The probe of a load balancer fixed the shards for good. The log of requests stayed empty at the default level.
+#[test]
+fn the_health_route_changes_nothing_and_the_log_has_requests_as_text() {
+    let mut store = Store::found(1, "1");
+    let probe = b"GET /-/ready HTTP/1.1\r\nconnection: close\r\n\r\n";
+    store.fleet.wait("it is ready", |_| exchange(store.addresses[0], probe).status == 200);
+    let fixed =
+        |store: &Store| json(&store.fleet.run(1, &["cluster", "-o", "json"]))["bucket_shards"].to_string();
+    assert_eq!(fixed(&store), "[]");
+    store.fleet.stop(1);
+    store.configure("log_requests = true\n");
+    store.fleet.start_with(1, |command| _ = command.env("RUST_LOG", "warn"));
+    store.fleet.all_ready();
+    assert_eq!(store.request(1, "GET /data/a%0Ab").send(b"").error(), "404 NoSuchBucket");
+    assert_eq!(fixed(&store), "[0]");
+    let line = r#"path="/data/a%0Ab" operation=GetObject status=404 error=NoSuchBucket"#;
+    store.fleet.wait("the log has the request", |fleet| fleet.log(1).contains(line));
 }

@@ -1,15 +1,10 @@
 //! Tests requests whose shard, writer or upload is on another node, and a restore into another cluster.
 
-use super::client::{Store, upload};
-use crate::cluster::fleet::Fleet;
+use super::store::{Store, upload};
 use crate::processes::config;
 use support::binary::{content, errors, run};
 
 const BUCKETS: [&str; 6] = ["one", "two", "three", "four", "five", "six"];
-
-fn command(fleet: &Fleet, line: &str) {
-    fleet.wait(line, |fleet| fleet.run(2, &Vec::from_iter(line.split(' '))).status.success());
-}
 
 #[test]
 #[ignore = "CI tier"]
@@ -33,6 +28,7 @@ fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
     }
     for node in 1..=3 {
         assert!(store.done(node, "GET /six/a", b"").body == bytes);
+        store.done(node, "GET /six/a?x-amz-checksum-mode=ENABLED", b"");
         assert_eq!(store.request(node, "HEAD /six/b").send(b"").status, 404);
     }
 }
@@ -41,14 +37,14 @@ fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
 #[ignore = "CI tier"]
 fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
     let (mut store, bytes) = (Store::found(3, "1"), content(3, (5 << 20) + 9));
-    command(&store.fleet, "cluster lease writer --mode automatic");
-    command(&store.fleet, "cluster hand-over writer --to 1");
+    store.command("cluster lease writer --mode automatic");
+    store.command("cluster hand-over writer --to 1");
     store.done(2, "PUT /data", b"");
     let (line, parts) = upload(&store, 2, "/data/a", &[&bytes[..5 << 20], &bytes[5 << 20..]]);
     let (lost, lost_parts) = upload(&store, 2, "/data/b", &[b"b"]);
     let drained = store.fleet.run(1, &["drain", "--within", "3"]);
     assert!(errors(&drained).contains("clients of S3 still use"), "{}", errors(&drained));
-    command(&store.fleet, "cluster hand-over writer --to 3");
+    store.command("cluster hand-over writer --to 3");
     store.done(2, &line, &parts);
     assert!(store.done(1, "GET /data/a", b"").body == bytes);
     store.fleet.kill(1);

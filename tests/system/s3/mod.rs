@@ -1,6 +1,9 @@
-//! Tests of the endpoint for S3, on real processes. `client` signs the requests.
+//! Tests of the endpoint for S3, on real processes. `store` starts them, and `support::s3` signs the requests.
 
 mod access;
-mod client;
 mod elsewhere;
+mod limits;
 mod objects;
+mod operations;
+mod repeats;
+mod store;

@@ -1,10 +1,14 @@
 //! Tests objects, lists and conditions.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 use std::{fs, thread};
 
-use super::client::Store;
-use support::binary::content;
+use super::store::Store;
+use crate::processes::{Cluster, Place};
+use support::binary::{content, write};
+use support::s3::Request;
+use support::wait::until_some;
 
 #[test]
 fn a_put_is_a_plain_file_on_every_node_and_a_deleted_bucket_takes_no_key() {
@@ -22,7 +26,7 @@ fn a_put_is_a_plain_file_on_every_node_and_a_deleted_bucket_takes_no_key() {
             .numbers()
             .all(|node| fs::read(fleet.segments(node).join("data/a/b c")).is_ok_and(|found| found == bytes))
     });
-    for key in ["a", "a//b", ".ringway/b"] {
+    for key in ["a", "a//b", ".ringway/b", "%EF%BF%BF"] {
         assert_eq!(store.request(1, &format!("PUT /data/{key}")).send(b"").error(), "400 InvalidArgument");
         assert_eq!(store.request(1, &format!("GET /data/{key}")).send(b"").error(), "404 NoSuchKey");
     }
@@ -30,11 +34,35 @@ fn a_put_is_a_plain_file_on_every_node_and_a_deleted_bucket_takes_no_key() {
     store.done(1, "DELETE /data/a/b%20c", b"");
     store.done(2, "DELETE /data", b"");
     assert_eq!(store.request(3, "PUT /data/late").send(b"").error(), "404 NoSuchBucket");
+    store.fleet.wait("no node has the folder", |fleet| {
+        fleet.numbers().all(|node| fleet.segments(node).join("data").is_file())
+    });
     store.done(1, "PUT /data", b"");
     assert_eq!(
         store.done(3, "PUT /data/a", b"hello").header("etag"),
         Some("\"5d41402abc4b2a76b9719d911017c592\"")
     );
+}
+
+#[test]
+fn up_leads_from_nothing_to_a_bucket_beside_a_watched_directory() {
+    let Place { root, source, .. } = &Place::new();
+    write(source, "file", b"file");
+    let mut cluster =
+        Cluster::start(root, &["--s3", "--nodes", "1", "--watch", source.to_str().expect("UTF-8")]);
+    assert_eq!(cluster.report()["synced"], true);
+    let text = until_some("it tells the key", || fs::read_to_string(root.join("s3.env")).ok());
+    let value =
+        |name| text.lines().find_map(|line| line.strip_prefix(&format!("export {name}="))).expect(name);
+    let address =
+        value("AWS_ENDPOINT_URL").trim_matches('\'').trim_start_matches("http://").parse().expect("one");
+    let (key, time) = ((value("AWS_ACCESS_KEY_ID"), value("AWS_SECRET_ACCESS_KEY")), SystemTime::now());
+    let send = |line, body| Request { address, line, headers: Vec::new(), key, time }.send(body).succeeded();
+    send("PUT /data", b"");
+    send("PUT /data/a", b"hello");
+    assert_eq!(send("GET /data/a", b"").text(), "hello");
+    assert!(!source.join("data").exists());
+    assert_eq!(cluster.stop().code(), Some(0));
 }
 
 #[test]

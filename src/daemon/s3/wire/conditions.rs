@@ -30,9 +30,17 @@ impl Conditions {
             text(name).map(|text| seconds(text).ok_or_else(wrong)).transpose()
         };
         let (modified_since, unmodified_since) = (time("modified-since")?, time("unmodified-since")?);
+        let tags = |name| match text(name) {
+            Some(tags) if tags.trim_matches([' ', ',', '"']).is_empty() => {
+                Err(Code::InvalidArgument.because(format_args!("`{before}if-{name}` has no tag")))
+            }
+            // Some clients quote the star. As a tag, it would let every racer win.
+            Some(tags) if has_tag(&tags, "*") => Ok(Some("*".to_owned())),
+            tags => Ok(tags),
+        };
         Ok(Self {
-            matches: text("match"),
-            none_matches: text("none-match"),
+            matches: tags("match")?,
+            none_matches: tags("none-match")?,
             modified_since,
             unmodified_since,
         })

@@ -50,6 +50,7 @@ pub(crate) fn path_of(bucket: &str, key: &str) -> Result<String> {
             "." | ".." => "has `.` or `..` between its slashes",
             _ if name.len() > NAME_BYTES_MAX => "has more than 255 bytes between two slashes",
             _ if name.contains(char::is_control) => "has a control character",
+            _ if name.contains(['\u{fffe}', '\u{ffff}']) => "has a character that XML lacks",
             _ if RESERVED.iter().any(|start| name.starts_with(start)) => {
                 "has a name that begins with `.ringway` or `ringlog-`"
             }

@@ -74,6 +74,7 @@ impl Write for Escaping<'_> {
                 '>' => self.0.push_str("&gt;"),
                 '&' => self.0.push_str("&amp;"),
                 '"' => self.0.push_str("&quot;"),
+                '\u{fffe}' | '\u{ffff}' => self.0.push(char::REPLACEMENT_CHARACTER),
                 _ if one.is_control() => write!(self.0, "&#x{:X};", u32::from(one))?,
                 _ => self.0.push(one),
             }
