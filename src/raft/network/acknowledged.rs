@@ -23,11 +23,12 @@ struct Known {
 impl Acknowledged {
     /// Notes a member's answer to the leader of `vote`. If the member no longer has the last entry that it
     /// acknowledged, returns that entry. Only the term of one leader counts: entries of an earlier one may have been
-    /// replaced.
+    /// replaced. `before` is the member's last acknowledgement when the request was sent. A refusal says nothing about
+    /// later ones, because requests overtake each other.
     pub(super) fn note(
         &self,
         member: RaftId,
-        vote: Vote,
+        (vote, before): (Vote, LogPosition),
         reply: &AppendResult<Types>,
     ) -> Option<LogPosition> {
         let mut all = self.0.borrow_mut();
@@ -47,9 +48,9 @@ impl Acknowledged {
                 }
                 None
             }
-            Err(AppendError::Conflict { log_id, .. }) => {
-                (LogPosition::of(Some(log_id)) <= known.last).then(|| std::mem::take(&mut known.last))
-            }
+            Err(AppendError::Conflict { log_id, .. }) => (LogPosition::of(Some(log_id))
+                <= known.last.min(before))
+            .then(|| std::mem::take(&mut known.last)),
             Err(AppendError::HigherVote(_)) => None,
         }
     }
@@ -57,6 +58,12 @@ impl Acknowledged {
     /// Notes why a member refuses entries or a snapshot. The reason is kept until the member acknowledges more.
     pub(super) fn set_refusal(&self, member: RaftId, why: Option<String>) {
         self.0.borrow_mut().entry(member).or_default().refusal = why;
+    }
+
+    /// Returns the last entry that a member has acknowledged to the leader of `vote`.
+    pub(super) fn last(&self, member: RaftId, vote: Vote) -> LogPosition {
+        let all = self.0.borrow();
+        all.get(&member).filter(|known| known.vote == Some(vote)).map(|known| known.last).unwrap_or_default()
     }
 
     /// Returns the reason for which a member refuses entries or a snapshot.
@@ -78,10 +85,14 @@ mod tests {
     fn a_member_that_lacks_what_it_acknowledged_is_told_from_one_that_lags() {
         let (all, member, vote) =
             (Acknowledged::default(), RaftId::of(2), Vote::new_committed(3, RaftId::of(1)));
-        let has = |vote, last| all.note(member, vote, &Ok(at(last).log_id()));
+        let has = |vote, last| all.note(member, (vote, at(0)), &Ok(at(last).log_id()));
         let lacks = |vote, index| {
             let log_id = at(index).log_id().expect("an entry");
-            all.note(member, vote, &Err(AppendError::Conflict { log_id, hint: None }))
+            all.note(
+                member,
+                (vote, all.last(member, vote)),
+                &Err(AppendError::Conflict { log_id, hint: None }),
+            )
         };
         assert_eq!(lacks(vote, 9), None, "it never had entry 9");
         assert_eq!([has(vote, 10), has(vote, 8)], [None, None]);
@@ -92,5 +103,17 @@ mod tests {
         assert_eq!(has(vote, 2), None, "a late answer");
         assert_eq!(lacks(later, 5), Some(at(6)));
         assert_eq!(lacks(later, 4), None, "told once");
+    }
+
+    /// Under 500 clients, the leader logged that its followers had lost entries.
+    #[test]
+    fn a_refusal_that_an_acknowledgement_has_overtaken_is_no_loss() {
+        let (all, member, vote) =
+            (Acknowledged::default(), RaftId::of(2), Vote::new_committed(3, RaftId::of(1)));
+        let sent = (vote, all.last(member, vote));
+        let refusal = Err(AppendError::Conflict { log_id: at(7).log_id().expect("an entry"), hint: None });
+        assert_eq!(all.note(member, sent, &Ok(at(7).log_id())), None);
+        assert_eq!(all.note(member, sent, &refusal), None);
+        assert_eq!(all.note(member, (vote, all.last(member, vote)), &refusal), Some(at(7)));
     }
 }

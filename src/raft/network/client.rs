@@ -23,7 +23,7 @@ use crate::raft::rpc::{
 };
 use crate::raft::runtime::{CoreRuntime, nanos};
 use crate::raft::snapshot::SnapshotFile;
-use crate::raft::types::{Leader, LogId, Member, Membership, RaftId, Types, Vote};
+use crate::raft::types::{Leader, LogId, LogPosition, Member, Membership, RaftId, Types, Vote};
 use crate::wire::CodecError;
 
 use super::channel::RpcChannel;
@@ -48,12 +48,15 @@ pub(super) struct Sent {
     previous: Option<LogId>,
     /// Last entry that the member has after a success.
     last: Option<LogId>,
+    /// Last entry that the member had acknowledged by then.
+    acknowledged: LogPosition,
 }
 
 impl Sent {
-    pub(super) fn of(request: &AppendEntriesRequest<Types>) -> Self {
+    pub(super) fn of(request: &AppendEntriesRequest<Types>, client: &Client) -> Self {
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        Self { vote: request.vote, previous: request.prev_log_id, last }
+        let acknowledged = client.pool.acknowledged(client.to, request.vote);
+        Self { vote: request.vote, previous: request.prev_log_id, last, acknowledged }
     }
 }
 
@@ -137,7 +140,7 @@ impl Client {
         if let Err(AppendError::HigherVote(vote)) = &mut reply {
             *vote = believed(*vote, sent.vote);
         }
-        self.pool.answered((self.to, &self.member), sent.vote, &reply);
+        self.pool.answered((self.to, &self.member), (sent.vote, sent.acknowledged), &reply);
         Ok(reply)
     }
 
@@ -165,7 +168,7 @@ impl RaftNetworkV2<Types> for Client {
         let kind = RPCTypes::AppendEntries;
         let length = if request.entries.is_empty() { soft(&option) } else { APPEND_TIMEOUT };
         let bytes = write_append(self.pool.replica().group, &request);
-        let sent = Sent::of(&request);
+        let sent = Sent::of(&request, self);
         let answer = self.call(self.purpose, (Call::Append, bytes), kind, length).await?;
         self.answered(&sent, &answer).map_err(|error| self.failed(&error, kind))
     }

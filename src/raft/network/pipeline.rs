@@ -77,7 +77,7 @@ where
         let channel = self.channel.as_ref().map_err(CallError::clone)?;
         let bytes = write_append(self.client.group(), request);
         self.waiting.push_back(OnTheWay {
-            sent: Sent::of(request),
+            sent: Sent::of(request, self.client),
             answer: channel.start(Call::Append, bytes)?,
             patience: Box::pin(sleep(self.patience)),
         });

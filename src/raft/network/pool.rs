@@ -117,10 +117,20 @@ impl RpcPool {
         self.0.acknowledged.refusal(RaftId::of(node.0))
     }
 
+    /// Returns the last entry that a member has acknowledged to the leader of `vote`.
+    pub(super) fn acknowledged(&self, to: RaftId, vote: Vote) -> LogPosition {
+        self.0.acknowledged.last(to, vote)
+    }
+
     /// Notes the answer to an append or a snapshot of the leader of `vote`. A member that lost what it had acknowledged
     /// is told, so that it gives no vote.
-    pub(super) fn answered(&self, (to, member): (RaftId, &Member), vote: Vote, reply: &AppendResult<Types>) {
-        let lost = self.0.acknowledged.note(to, vote, reply);
+    pub(super) fn answered(
+        &self,
+        (to, member): (RaftId, &Member),
+        (vote, before): (Vote, LogPosition),
+        reply: &AppendResult<Types>,
+    ) {
+        let lost = self.0.acknowledged.note(to, (vote, before), reply);
         if let Some(lost) = lost.filter(|_| !broken::is(Broken::ReversionIgnored)) {
             self.tell_reverted((to, member.clone()), vote, lost);
         }

@@ -8,7 +8,7 @@ use crate::raft::rpc::{
     OfferReply, SnapshotOffer, read_number, read_offer_reply, read_one_vote, write_offer, write_piece,
 };
 use crate::raft::snapshot::SnapshotFile;
-use crate::raft::types::{Member, RaftId, Vote};
+use crate::raft::types::{LogPosition, Member, RaftId, Vote};
 use crate::uring::Buffer;
 use crate::wire::CodecError;
 
@@ -50,7 +50,7 @@ pub(super) async fn send_snapshot(
     let reply = call(Call::SnapshotEnd, write_offer(&offer), SNAPSHOT_INSTALL_TIMEOUT).await?;
     let known = believed(read_one_vote(&reply).map_err(CallError::Answer)?, vote);
     if known == vote {
-        pool.answered(target, vote, &Ok(snapshot.head.point.log_id()));
+        pool.answered(target, (vote, LogPosition::START), &Ok(snapshot.head.point.log_id()));
     }
     Ok(known)
 }
