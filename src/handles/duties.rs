@@ -6,7 +6,7 @@ use super::router::RouteError;
 use super::shard::Shard;
 use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule, WriterOffer};
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::control::duties::change::{change_duties, fix_bucket_shards};
+use crate::node::control::duties::change::{bucket_shards, change_duties, fix_bucket_shards};
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
 use crate::node::state::request::{Request, ask, ask_control, ask_shard, read_control};
@@ -171,8 +171,16 @@ impl EngineAdmin<'_> {
         })
     }
 
-    /// Returns the shards among which the hash of a bucket's name chooses. The first call in a cluster fixes them for
-    /// good: to these, or to all without an engine's directory. Needs level 15 of the cluster.
+    /// Returns the shards among which the hash of a bucket's name chooses. There are none until they are fixed.
+    pub fn bucket_shards(self, timeout: impl Into<Nanos>) -> Reply<Vec<ShardId>, DutyError> {
+        let timeout = timeout.into();
+        ask_control(self.engine.first_core(), async move |control| {
+            Box::pin(bucket_shards(control, timeout)).await
+        })
+    }
+
+    /// Returns the shards for buckets. The first call in a cluster fixes them for good: to these, or to all without an
+    /// engine's directory. Needs level 15 of the cluster.
     pub fn fix_bucket_shards(
         self,
         shards: Option<Vec<ShardId>>,

@@ -11,9 +11,13 @@ use crate::node::calls::change::commit_error;
 use crate::types::batch::Batch;
 use crate::types::change::{ChangeError, Condition, NewSegment};
 use crate::types::content::{Content, NewFile};
+use crate::types::error::LocateError;
 
 /// Time-out of each wait in which no bytes move.
 const WITHIN: Nanos = Nanos::from_secs(30);
+/// Folder with the records of S3's buckets, and label of the file that a deleted one leaves (docs/formats.md).
+const BUCKET_RECORDS: &str = ".ringway-buckets/";
+const DELETED_BUCKET: &str = "s3.deleted-bucket";
 
 /// Files that a restore has brought to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -53,9 +57,10 @@ impl Shard {
     /// The errors of a commit. `NoMajority` names a registered file too.
     #[doc(hidden)]
     pub fn finish_restore(&self, files: &RestoredFiles) -> Result<(), ChangeError> {
-        if let Some(first) = files.objects.first() {
-            let mut batch = Batch::new().once(format!("{}-{}", first.staged, files.objects.len()));
-            for object in &files.objects {
+        let objects = self.within(WITHIN).make_way_for_buckets(&files.objects)?;
+        if let Some(first) = objects.first() {
+            let mut batch = Batch::new().once(format!("{}-{}", first.staged, objects.len()));
+            for object in objects {
                 let condition = match object.replaces.as_deref().and_then(SegmentId::parse) {
                     Some(id) => Condition::segment(&object.path, id),
                     None => Condition::not_registered(&object.path),
@@ -71,6 +76,33 @@ impl Shard {
         let paths = files.registered.clone();
         self.ask(async move |shard| shard.wait_for_majority(&paths, WITHIN).await.map_err(commit_error))
             .wait()
+    }
+
+    /// Returns the objects to put. A bucket of S3 must not meet the file that its deletion has left, which refuses all
+    /// keys. So that file goes when the bucket returns, and does not return while the bucket exists.
+    fn make_way_for_buckets<'a>(
+        &self,
+        objects: &'a [RestoredObject],
+    ) -> Result<Vec<&'a RestoredObject>, ChangeError> {
+        let is_left = |labels: &[(String, String)]| labels.iter().any(|(name, _)| name == DELETED_BUCKET);
+        let find = |path: &str| match self.get(path).wait() {
+            Ok(found) => Ok(Some(found.info().clone())),
+            Err(LocateError::NotFound) => Ok(None),
+            Err(_) => Err(ChangeError::NoMajority { path: path.to_owned() }),
+        };
+        let mut wanted = Vec::new();
+        for object in objects {
+            let left = object.path.strip_prefix(BUCKET_RECORDS).map(find).transpose()?.flatten();
+            if let Some(left) = left.filter(|left| is_left(&left.labels)) {
+                self.commit(Batch::new().require(Condition::segment(&left.path, left.id)).delete(left.path))
+                    .wait()?;
+            }
+            let record = || format!("{BUCKET_RECORDS}{}", object.path);
+            let is_needless = is_left(&object.labels)
+                && (objects.iter().any(|one| one.path == record()) || find(&record())?.is_some());
+            wanted.extend((!is_needless).then_some(object));
+        }
+        Ok(wanted)
     }
 
     /// Gives the staged file of an object the name of a private file.

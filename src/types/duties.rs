@@ -30,7 +30,7 @@ pub struct ClusterReport {
     /// shards have the cluster's.
     #[cfg_attr(feature = "serde", serde(default))]
     pub shard_leases: Vec<LeaseStatus>,
-    /// Shards for the buckets of S3. Empty until the first request of S3 has fixed them.
+    /// Shards for the buckets of S3. Empty until the first bucket has fixed them.
     #[cfg_attr(feature = "serde", serde(default))]
     pub bucket_shards: Vec<u32>,
     /// Warnings for the operator.

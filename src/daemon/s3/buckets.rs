@@ -1,12 +1,14 @@
 //! Buckets. One exists while its record does. A deleted one leaves an empty file under its folder's name, so the
 //! manifest itself refuses further keys.
 
+use std::future::ready;
+use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
 use hyper::StatusCode;
-use ringway::{Batch, ChangeError, Condition, Shard, ShardId};
+use ringway::{Batch, ChangeError, Condition, NodeId, Shard, ShardId};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_text};
 use super::call::Call;
@@ -21,6 +23,8 @@ use super::wire::xml::{Element, Xml};
 /// Label of the file that a deleted bucket leaves.
 const DELETED: &str = "s3.deleted-bucket";
 const LISTED_MAX: usize = 10_000;
+/// Most files that one batch adopts. With the longest paths and labels, that fits into an entry of the log.
+const ADOPTED_MAX: usize = 32;
 
 /// Checks that a bucket exists now.
 pub(super) async fn check(shard: &Shard, bucket: &str) -> Result<()> {
@@ -71,6 +75,9 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
         let left = find(shard, bucket).await?;
         let is_ours = left.as_ref().is_none_or(|file| file.labels.iter().any(|(name, _)| name == DELETED));
         Code::BucketAlreadyExists.unless(is_ours, &folder)?;
+        if call.rules.settings.adopts_folders {
+            adopt(shard, bucket).await?;
+        }
         let batch = || async {
             let batch = Batch::new().require(Condition::not_registered(&record));
             let batch = match &left {
@@ -93,6 +100,18 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
         }
     }
     Err(conflict())
+}
+
+/// Makes objects of the registered files in a bucket's folder. Their origin would keep them after a deletion.
+async fn adopt(shard: &Shard, bucket: &str) -> Result<()> {
+    let registered = shard.list(format!("{bucket}/")).try_filter(|info| ready(info.origin != NodeId(0)));
+    let mut batches = pin!(registered.try_chunks(ADOPTED_MAX));
+    while let Some(some) = batches.try_next().await.map_err(|failed| failed.1)? {
+        let batch =
+            || ready(Ok(some.iter().fold(Batch::new(), |batch, one| batch.rename(&one.path, &one.path))));
+        commit(shard, None, batch).await?;
+    }
+    Ok(())
 }
 
 fn created(bucket: &str) -> Answer {
@@ -131,7 +150,7 @@ pub(super) async fn list(call: &Call) -> Result<Answer> {
         found.retain(|(name, _)| call.key.may_use(name));
         return Ok(Answer::new(body_of(serde_json::to_vec(&found).expect("names and numbers serialise"))));
     }
-    let (head, shards) = (&call.head, call.service.shards().await?);
+    let (head, shards) = (&call.head, call.service.shards(false).await?);
     let (prefix, first) =
         (head.parameter("prefix"), head.parameter("continuation-token").unwrap_or_default());
     let most = head.number("max-buckets")?.unwrap_or(LISTED_MAX).clamp(1, LISTED_MAX);

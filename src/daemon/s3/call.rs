@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use hyper::body::{Body as _, Bytes};
 use ring::digest::{SHA256, digest};
-use ringway::{Engine, Shard, ShardId};
+use ringway::{Engine, Nanos, Shard, ShardId};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
@@ -20,6 +20,8 @@ use super::wire::names::{check_bucket, place_of};
 use super::wire::operation::Operation;
 use super::wire::signature::{Chain, Claim, UNSIGNED, hex};
 
+/// Time-out of each wait in which no bytes move. A write may wait three times, and clients give up after 30 s.
+const WITHIN: Nanos = Nanos::from_secs(8);
 /// Largest body that is read for its signature, if no header tells its SHA-256.
 const UNTOLD_BYTES_MAX: usize = 1 << 20;
 /// Most such bodies that are read at a time.
@@ -73,17 +75,18 @@ impl Service {
         Arc::clone(&self.rules.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Returns the shards for buckets. The first node that needs them fixes them in the cluster.
-    pub(super) async fn shards(&self) -> Result<&[ShardId]> {
+    /// Returns the shards for buckets. There are none until the first bucket `fixes` them.
+    pub(super) async fn shards(&self, fixes: bool) -> Result<&[ShardId]> {
         if let Some(shards) = self.shards.get() {
             return Ok(shards);
         }
         let wanted =
             self.rules().settings.shards.as_ref().map(|all| all.iter().copied().map(ShardId).collect());
-        let fixed = self.engine.admin().fix_bucket_shards(wanted, ringway::Nanos::from_secs(5)).await;
-        let fixed = fixed
-            .map_err(|why| Code::ServiceUnavailable.because(format_args!("no shards for buckets: {why}")))?;
-        Ok(self.shards.get_or_init(|| fixed))
+        let admin = self.engine.admin();
+        let known = if fixes { admin.fix_bucket_shards(wanted, WITHIN) } else { admin.bucket_shards(WITHIN) };
+        let unknown = |why| Code::ServiceUnavailable.because(format_args!("no shards for buckets: {why}"));
+        let known = known.await.map_err(unknown)?;
+        Ok(if known.is_empty() { &[] } else { self.shards.get_or_init(|| known) })
     }
 
     /// Reads a body before its signature is checked. Anyone can send one, so its time and memory are limited.
@@ -96,13 +99,14 @@ impl Service {
         read.map_err(explain_untold)
     }
 
-    pub(super) async fn shard_of(&self, bucket: &str) -> Result<Shard> {
-        let shards = self.shards().await?;
+    pub(super) async fn shard_of(&self, bucket: &str, creates: bool) -> Result<Shard> {
+        let shards = self.shards(creates).await?;
+        Code::NoSuchBucket.unless(!shards.is_empty(), "the bucket does not exist")?;
         self.shard(shards[place_of(bucket, shards.len())])
     }
 
     pub(super) fn shard(&self, id: ShardId) -> Result<Shard> {
-        self.engine.shard(id).map_err(|why| Code::ServiceUnavailable.because(why))
+        Ok(self.engine.shard(id).map_err(|why| Code::ServiceUnavailable.because(why))?.within(WITHIN))
     }
 }
 
@@ -180,7 +184,7 @@ impl Call {
 
     /// Returns the shard of the request's bucket.
     pub(super) async fn shard(&self) -> Result<Shard> {
-        self.service.shard_of(&self.head.bucket).await
+        self.service.shard_of(&self.head.bucket, self.operation == Operation::CreateBucket).await
     }
 }
 

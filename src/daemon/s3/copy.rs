@@ -82,7 +82,7 @@ impl<'a> Source<'a> {
         call.check_bucket(bucket)?;
         let path = path_of(bucket, key).map_err(|_| Error::from(LocateError::NotFound))?;
         let (shard, conditions) =
-            (call.service.shard_of(bucket).await?, Conditions::of(&call.head, "x-amz-copy-source-")?);
+            (call.service.shard_of(bucket, false).await?, Conditions::of(&call.head, "x-amz-copy-source-")?);
         Ok(Self { call, shard, bucket: bucket.to_owned(), path, conditions })
     }
 

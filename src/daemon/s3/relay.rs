@@ -146,11 +146,12 @@ impl Peers {
         {
             return Ok(Some(*node));
         }
-        let found = self.router.for_shard(shard).route(work).await;
-        let Route::There { node, client_address } =
-            found.map_err(|why| unavailable(format!("shard {shard}: {why}")))?
-        else {
-            return Ok(None);
+        let (node, client_address) = match self.router.for_shard(shard).route(work).await {
+            Ok(Route::There { node, client_address }) => (node, client_address),
+            Ok(_) => return Ok(None),
+            // A shard goes on while the cluster's own group has no majority. It refuses a node that may not write.
+            Err(_) if self.has_open(shard).await => return Ok(None),
+            Err(why) => return Err(unavailable(format!("shard {shard}: {why}"))),
         };
         let mut state = self.lock();
         state.urls.insert(node, client_address);
@@ -202,6 +203,11 @@ impl Peers {
             url.ok_or_else(|| unavailable(format!("node {node} does not answer, or has no section `[s3]`")))?;
         self.lock().urls.insert(node, url.clone());
         Ok(url)
+    }
+
+    async fn has_open(&self, shard: ShardId) -> bool {
+        let Ok(shard) = self.engine.shard(shard) else { return false };
+        shard.check_open().await.is_ok()
     }
 
     async fn report(&self) -> Result<ClusterReport> {

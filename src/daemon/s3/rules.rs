@@ -86,8 +86,12 @@ impl Keys {
                 return Err(format!("two keys have the id {:?}", key.id));
             }
         }
-        let none =
-            || format!("there is no access key; set `s3.keys_file`, or {}", KEY_VARIABLES.join(" and "));
+        let none = || {
+            format!(
+                "there is no access key; put a `[[key]]` into the file of `s3.keys_file`, or set {}",
+                KEY_VARIABLES.join(" and ")
+            )
+        };
         Some(keys).filter(|keys| !keys.key.is_empty()).ok_or_else(none)
     }
 

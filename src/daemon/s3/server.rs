@@ -255,7 +255,6 @@ impl Shared {
             return is_ready;
         }
         let is_ready = self.service.engine.status().await.is_ok_and(|status| status.ready);
-        // The route needs no signature, so it must not fix the shards for buckets.
         let has_level = self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL);
         health.insert((Instant::now(), is_ready && has_level)).1
     }

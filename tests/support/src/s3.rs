@@ -107,12 +107,10 @@ impl Reply {
     /// Returns the texts of all elements with this name.
     pub fn all(&self, name: &str) -> Vec<String> {
         let text = self.text();
-        let values = text
-            .split(&format!("<{name}>"))
+        text.split(&format!("<{name}>"))
             .skip(1)
             .filter_map(|rest| Some(rest.split_once("</")?.0.to_owned()))
-            .collect();
-        values
+            .collect()
     }
 
     /// Returns the status and the code of an error.

@@ -76,20 +76,21 @@ fn a_task_that_a_client_signs_has_only_the_rights_of_its_key() {
     assert_eq!(forge("\\u007f").error(), "403 AccessDenied");
 }
 
-/// The probe of a load balancer fixed the shards for good. The log of requests stayed empty at the default level.
+/// A probe or a read fixed the shards for good. The log of requests stayed empty at the default level.
 #[test]
-fn the_health_route_changes_nothing_and_the_log_has_requests_as_text() {
+fn only_a_bucket_fixes_the_shards_and_the_log_has_requests_as_text() {
     let mut store = Store::found(1, "1");
     let probe = b"GET /-/ready HTTP/1.1\r\nconnection: close\r\n\r\n";
     store.fleet.wait("it is ready", |_| exchange(store.addresses[0], probe).status == 200);
     let fixed =
         |store: &Store| json(&store.fleet.run(1, &["cluster", "-o", "json"]))["bucket_shards"].to_string();
-    assert_eq!(fixed(&store), "[]");
     store.fleet.stop(1);
     store.configure("log_requests = true\n");
     store.fleet.start_with(1, |command| _ = command.env("RUST_LOG", "warn"));
     store.fleet.all_ready();
     assert_eq!(store.request(1, "GET /data/a%0Ab").send(b"").error(), "404 NoSuchBucket");
+    assert_eq!((store.done(1, "GET /", b"").all("Name").len(), fixed(&store)), (0, "[]".to_owned()));
+    store.done(1, "PUT /data", b"");
     assert_eq!(fixed(&store), "[0]");
     let line = r#"path="/data/a%0Ab" operation=GetObject status=404 error=NoSuchBucket"#;
     store.fleet.wait("the log has the request", |fleet| fleet.log(1).contains(line));

@@ -47,9 +47,10 @@ fn a_put_is_a_plain_file_on_every_node_and_a_deleted_bucket_takes_no_key() {
 #[test]
 fn up_leads_from_nothing_to_a_bucket_beside_a_watched_directory() {
     let Place { root, source, .. } = &Place::new();
-    write(source, "file", b"file");
+    write(source, "meta.json", b"a");
+    let watched = source.to_str().expect("UTF-8");
     let mut cluster =
-        Cluster::start(root, &["--s3", "--nodes", "1", "--watch", source.to_str().expect("UTF-8")]);
+        Cluster::start(root, &["--s3", "--nodes", "1", "--watch", watched, "--engine", "tantivy"]);
     assert_eq!(cluster.report()["synced"], true);
     let text = until_some("it tells the key", || fs::read_to_string(root.join("s3.env")).ok());
     let value =

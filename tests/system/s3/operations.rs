@@ -12,6 +12,12 @@ use support::binary::{content, errors, json, run, write};
 use support::s3::Request;
 use support::wait::{PATIENCE, until};
 
+/// Returns the nodes that may have the only shard.
+fn holders(store: &Store) -> Vec<u64> {
+    let holds = |node: &u64| store.fleet.status(*node).is_none_or(|one| !one["shards"][0].is_null());
+    store.fleet.numbers().filter(holds).collect()
+}
+
 /// Does some work while a client creates keys through all nodes in turn. Checks each acknowledged key at the end.
 /// The work gets a function that waits for further acknowledgements.
 fn beside_a_client(store: &mut Store, work: impl FnOnce(&mut Store, &dyn Fn())) {
@@ -71,10 +77,6 @@ fn slow_a_rolling_restart_of_the_writers_loses_no_put() {
 #[ignore = "CI tier"]
 fn slow_a_bucket_and_its_upload_go_on_while_the_shard_moves() {
     let mut store = Store::found(3, "1\ncopies = 1");
-    let holders = |store: &Store| {
-        let holds = |node: &u64| store.fleet.status(*node).is_none_or(|one| !one["shards"][0].is_null());
-        Vec::from_iter(store.fleet.numbers().filter(holds))
-    };
     until("one node has the shard", || holders(&store).len() == 1);
     store.done(1, "PUT /data", b"");
     let (from, bytes) = (holders(&store)[0], content(1, (5 << 20) + 9));
@@ -89,20 +91,65 @@ fn slow_a_bucket_and_its_upload_go_on_while_the_shard_moves() {
     assert!(store.done(from, "GET /data/large", b"").body == bytes);
 }
 
+/// The file that a bucket's deletion leaves stayed beside the restored bucket, which then refused all keys.
 #[test]
-fn the_trash_brings_a_deleted_key_back_with_its_metadata() {
+fn the_trash_and_a_backup_bring_a_deleted_bucket_back_with_its_metadata() {
     let store = Store::found(1, "1");
     store.done(1, "PUT /data", b"");
     store.request(1, "PUT /data/a").with("x-amz-meta-note", "kept").send(b"one").succeeded();
-    let before = store.done(1, "GET /data/a", b"");
-    store.done(1, "DELETE /data/a", b"");
-    store.fleet.wait("the key is restored", |fleet| {
-        let restore = fleet.run(1, &["trash", "restore", "--since", "1h", "-o", "json"]);
-        restore.status.success() && json(&restore)["restored"] == 1
-    });
-    let after = store.done(1, "GET /data/a", b"");
-    assert_eq!((after.text(), after.header("x-amz-meta-note")), ("one".to_owned(), Some("kept")));
-    assert_eq!(after.header("etag"), before.header("etag"));
+    let (before, backups) = (store.done(1, "GET /data/a", b""), store.fleet.root.join("backups"));
+    let (backups, node) = (backups.display().to_string(), config(&store.fleet.root, 1).display().to_string());
+    assert!(store.fleet.run(1, &["backup", "create", &backups]).status.success());
+    let from_trash = || store.fleet.run(1, &["trash", "restore", "--since", "1h"]);
+    let from_backup = || run(&["backup", "restore", &backups, "--config", &node]);
+    for restore in [&from_backup as &dyn Fn() -> _, &from_trash] {
+        ["DELETE /data/a", "DELETE /data"].iter().for_each(|line| drop(store.done(1, line, b"")));
+        store.fleet.wait("the key is restored", |_| {
+            restore().status.success() && store.request(1, "HEAD /data/a").send(b"").status == 200
+        });
+        let after = store.done(1, "GET /data/a", b"");
+        assert_eq!((after.text(), after.header("x-amz-meta-note")), ("one".to_owned(), Some("kept")));
+        assert_eq!(after.header("etag"), before.header("etag"));
+    }
+    store.done(1, "PUT /data/b", b"");
+}
+
+/// An adopted file stayed on the node that had registered it, and blocked a later key there.
+#[test]
+fn a_bucket_adopts_a_folder_only_by_its_setting_and_then_owns_its_files() {
+    let store = Store::found(1, "1");
+    write(&store.fleet.segments(1), "data/old/a", b"one");
+    assert!(store.fleet.register_by_command(1, "data/old/a", 60).status.success());
+    assert_eq!(store.request(1, "PUT /data").send(b"").error(), "409 BucketAlreadyExists");
+    store.configure("adopt_folders = true\n");
+    assert!(store.fleet.run(1, &["reload"]).status.success());
+    store.done(1, "PUT /data", b"");
+    assert_eq!(store.done(1, "GET /data/old/a", b"").text(), "one");
+    store.done(1, "DELETE /data/old/a", b"");
+    store.fleet.wait("the file goes", |fleet| !fleet.segments(1).join("data/old/a").exists());
+}
+
+/// A writer refused what its shard could take, because the cluster's own group had no majority. A put without any
+/// majority was not answered for 90 s.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_shard_takes_puts_while_it_has_a_majority_and_refuses_them_without() {
+    let mut store = Store::found(3, "1\ncopies = 1");
+    until("one node has the shard", || holders(&store).len() == 1);
+    store.command("cluster lease writer --mode automatic");
+    store.fleet.wait("it has a writer", |_| store.request(1, "PUT /data").send(b"").status == 200);
+    let holder = holders(&store)[0];
+    store.done(holder, "PUT /data/a", b"a");
+    store.fleet.others(holder).for_each(|node| store.fleet.kill(node));
+    for _ in 0..40 {
+        store.done(holder, "PUT /data/b", b"b");
+        thread::sleep(std::time::Duration::from_millis(200));
+    }
+    let mut store = Store::found(3, "1");
+    store.done(1, "PUT /data", b"");
+    [2, 3].into_iter().for_each(|node| store.fleet.kill(node));
+    let put = store.request(1, "PUT /data/a").with("if-none-match", "*").try_send(b"a", PATIENCE / 2);
+    assert!([500, 503].contains(&put.expect("it is answered").status));
 }
 
 #[test]

@@ -38,8 +38,10 @@ fn text(seed: u64, pieces: &[&str]) -> String {
     chosen.map(|byte| pieces[usize::from(*byte) % pieces.len()]).collect()
 }
 
+type Trailer = Vec<(String, String)>;
+
 /// Decodes a body that arrives in pieces of this size.
-fn decoded(body: &[u8], chain: Option<Chain>, piece: usize) -> Result<(Vec<u8>, Vec<(String, String)>)> {
+fn decoded(body: &[u8], chain: Option<Chain>, piece: usize) -> Result<(Vec<u8>, Trailer)> {
     let (mut chunks, mut content) = (Chunks::new(chain), Vec::new());
     for mut input in body.chunks(piece).map(Bytes::copy_from_slice) {
         while let Some(found) = chunks.next(&mut input)? {

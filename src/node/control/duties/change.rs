@@ -159,6 +159,15 @@ async fn choose_writer(
     has_lease.then_some(()).ok_or_else(|| refused(format!("the hand-over to node {to} was withdrawn")))
 }
 
+/// Returns the shards for buckets. A leader confirms it if there are none.
+pub(crate) async fn bucket_shards(control: &Control, within: Nanos) -> Result<Vec<ShardId>, DutyError> {
+    let (group, machine) = (&control.group, control.group.machine());
+    if machine.borrow().bucket_shards().is_empty() {
+        group.read_barrier(within).await.map_err(|_| DutyError::NoLeader { last: group.leader() })?;
+    }
+    Ok(machine.borrow().bucket_shards().to_vec())
+}
+
 /// Returns the shards for buckets. Proposes these, if this node knows none.
 pub(crate) async fn fix_bucket_shards(
     control: &Control,

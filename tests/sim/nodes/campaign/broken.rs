@@ -115,7 +115,7 @@ faults! {
     slow_puts_that_take_the_last_block_are_found: "full_disks", ReserveIgnored, 13, [Store];
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
-    slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 1, [Buckets, SlowLink];
+    slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
 }
 
 #[test]
