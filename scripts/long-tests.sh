@@ -19,12 +19,13 @@ layers            simulated disks, connections, transfers and consensus; formats
 real              unit tests, the kernel, executors, the public API, and the quick and slow tests of real processes
 large             large clusters of real processes, and the status page in a browser
 proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
+proof-of-s3       the same for clients of S3
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB
 object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
 cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
-s3                eleven clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes'
+s3                eleven clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes; a fuzzer'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
@@ -61,10 +62,11 @@ run_part() {
             each cargo test --lib --bin ringway -- --ignored ::long_
             ;;
         proof)
-            each scripts/prove.sh
+            each scripts/prove.sh --only library
             each scripts/prove.sh --broken flushes --pulls 0
             each scripts/prove.sh --broken barrier --pulls 0 --calls 5000 --faults 5 --power-cuts 1
             ;;
+        proof-of-s3) each scripts/prove.sh --only s3 ;;
         without-io-uring)
             each cargo optimised-examples
             each cargo optimised --test system -- --ignored --nocapture without_io_uring::long_
@@ -103,6 +105,8 @@ run_part() {
         s3)
             each scripts/s3-clients.sh
             each scripts/s3-clients.sh --faults
+            each cargo clippy --package ringway-fuzz -- -D warnings
+            each scripts/fuzz-s3.sh 120
             ;;
     esac
 }

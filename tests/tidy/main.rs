@@ -392,6 +392,7 @@ fn every_dependency_has_its_reason() {
         "examples/rocksdb",
         "examples/slatedb",
         "object-store",
+        "tests/fuzz",
         "tests/support",
     ] {
         let found = dependencies(&read(&format!("{package}/Cargo.toml")));
