@@ -1,6 +1,6 @@
 //! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
-//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, and 13 is a1e0b5a6. Every root opens with all of its content, and its nodes
-//! continue from their last state.
+//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, and 14 is 473b00ed. Every root opens with all of its content,
+//! and its nodes continue from their last state.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -23,8 +23,8 @@ use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
 /// Levels of the roots in `ONE`.
-const LEVELS: [u32; 9] = [1, 5, 6, 8, 9, 10, 11, 12, 13];
-const ONE: [&[u8]; 9] = [
+const LEVELS: [u32; 10] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14];
+const ONE: [&[u8]; 10] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
@@ -34,8 +34,9 @@ const ONE: [&[u8]; 9] = [
     include_bytes!("roots/11/one.roots"),
     include_bytes!("roots/12/one.roots"),
     include_bytes!("roots/13/one.roots"),
+    include_bytes!("roots/14/one.roots"),
 ];
-const THREE: [&[u8]; 9] = [
+const THREE: [&[u8]; 10] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
@@ -45,8 +46,9 @@ const THREE: [&[u8]; 9] = [
     include_bytes!("roots/11/three.roots"),
     include_bytes!("roots/12/three.roots"),
     include_bytes!("roots/13/three.roots"),
+    include_bytes!("roots/14/three.roots"),
 ];
-const PULL: [&[u8]; 9] = [
+const PULL: [&[u8]; 10] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
@@ -56,14 +58,16 @@ const PULL: [&[u8]; 9] = [
     include_bytes!("roots/11/pull.roots"),
     include_bytes!("roots/12/pull.roots"),
     include_bytes!("roots/13/pull.roots"),
+    include_bytes!("roots/14/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 6] = [
+const UNFLUSHED: [&[u8]; 7] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
     include_bytes!("roots/11/unflushed.roots"),
     include_bytes!("roots/12/unflushed.roots"),
     include_bytes!("roots/13/unflushed.roots"),
+    include_bytes!("roots/14/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
@@ -142,8 +146,8 @@ fn opens_whole(packed: &[u8], released: u32) {
     let node = scene.path().join("node-1");
     let names = fs::read_dir(node.join("shard-0000/raft")).expect("readable").flatten();
     assert!(names.into_iter().any(|name| name.file_name().to_string_lossy().starts_with("snapshot-")));
-    // Nineteen of these are in the manifest. Three were deleted just before the kill.
-    sound(&node, 0, 22);
+    // Nineteen of these are in the manifest. Three were deleted just before the kill, and level 14 had removed them.
+    sound(&node, 0, if released < 14 { 22 } else { 19 });
     sound(&node, 1, 1);
     assert!(!node.join("shard-0000/segments/base/07").exists(), "its pin is all that there is");
 

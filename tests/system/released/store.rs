@@ -1,10 +1,12 @@
-//! Opens the objects, the `Log`, the cuts, the trash and the backup that a1e0b5a6 has stored, and goes on with them.
+//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 and 14 have stored.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use ringway::engine::{Backups, Log, LogError, LogPosition, RestoreOptions, Shard, block_on};
+use ringway::engine::{
+    Backups, DutyError, Engine, Log, LogError, LogPosition, RestoreOptions, Shard, block_on,
+};
 use ringway::ids::ShardId;
 use ringway::testing::TestCluster;
 
@@ -59,7 +61,21 @@ fn is_engines(directory: &Path, commit: usize) -> bool {
 
 #[test]
 fn objects_tokens_and_the_log_are_whole_on_every_node_and_go_on() {
-    let scene = scene();
+    objects_go_on(&scene());
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_14_go_on_too_and_their_shard_can_get_buckets() {
+    let scene = Unpacked::new(include_bytes!("roots/14/store.roots"), 3);
+    let engines = objects_go_on(&scene);
+    let fixed = || engines[0].admin().fix_bucket_shards(Some(vec![ShardId(0)]), PATIENCE).wait();
+    assert_eq!(fixed(), Err(DutyError::LevelTooLow));
+    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
+    assert_eq!(fixed(), Ok(vec![ShardId(0)]));
+}
+
+fn objects_go_on(scene: &Unpacked) -> [Engine; 3] {
     let engines = embed(scene.path());
     let shards = engines.each_ref().map(|engine| shard(engine, 0).within(PATIENCE));
     for shard in &shards {
@@ -68,11 +84,12 @@ fn objects_tokens_and_the_log_are_whole_on_every_node_and_go_on() {
     }
     let repeated = shards[1].commit(swap()).wait().expect("the token is known");
     assert_eq!(repeated.index.to_string(), scene.noted("swapped"));
-    has_records(&scene, &shards[1], RECORDS).append(&record(RECORDS + 1)).wait().expect("it goes on");
-    has_records(&scene, &shards[2], RECORDS + 1);
+    has_records(scene, &shards[1], RECORDS).append(&record(RECORDS + 1)).wait().expect("it goes on");
+    has_records(scene, &shards[2], RECORDS + 1);
     shards[2].put("a/large", "another").wait().expect("a majority runs");
     let copy = shards[0].get("a/copied").wait().expect("it stays").read(..).wait().expect("readable");
     assert!(copy == content("a/large", copy.len()) && copy.len() == OBJECTS[0].2);
+    engines
 }
 
 #[test]
