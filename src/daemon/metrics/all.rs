@@ -31,7 +31,7 @@ mod tests {
         let mut names = std::collections::BTreeSet::new();
         for Family { name, help, kind, .. } in all() {
             assert!(names.insert(name), "{name} twice");
-            let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte == b'_';
+            let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
             assert!(name.starts_with("ringway_") && name.bytes().all(is_plain), "{name}");
             assert_eq!(*kind == Kind::Counter, name.ends_with("_total"), "{name}");
             assert!(*kind != Kind::Histogram || name.ends_with("_seconds"), "{name}");
