@@ -98,7 +98,8 @@ impl Answer {
                 let bound = if bound == "+Inf" { f64::INFINITY } else { bound.parse().expect("a number") };
                 series.entry(of).or_default().push((bound, bucket.value));
             }
-            assert!(!series.is_empty(), "{name} has buckets");
+            let is_off = name.starts_with("ringway_s3_") && self.all("ringway_s3_uploads").next().is_none();
+            assert_eq!(series.is_empty(), is_off, "{name} has buckets, unless the node serves no S3");
             for (of, buckets) in series {
                 assert!(buckets.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{name} {of:?}: {buckets:?}");
                 let count = self.all(&format!("{name}_count")).find(|count| count.labels == of);
