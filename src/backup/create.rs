@@ -175,7 +175,7 @@ fn create(
         // All versions are held before the first segment is copied, so that they are as close in time as possible.
         let done = in_parallel(shards.len(), HOLDERS, |copier, at| {
             let mut given_up = Vec::new();
-            let held = hold_with_growing(source, (shards[at], options), (&writer, copier), &mut given_up)?;
+            let held = hold_with_growing(source, shards[at], options, &writer, copier, &mut given_up)?;
             Ok((held.map(|one| drop(slots[at].set(one))).err(), given_up))
         })?;
         for (gap, entries) in done {
@@ -215,8 +215,10 @@ fn create(
 /// of no use. The inner error is the reason why the backup lacks the shard.
 fn hold_with_growing<'a>(
     source: &'a dyn BackupSource,
-    (shard, options): (ShardId, &BackupOptions),
-    (writer, copier): (&Writer, usize),
+    shard: ShardId,
+    options: &BackupOptions,
+    writer: &Writer,
+    copier: usize,
     given_up: &mut Vec<Entry>,
 ) -> Result<Result<Held<'a>, BackupGap>, BackupError> {
     let mut versions = 0;

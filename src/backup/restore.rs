@@ -240,7 +240,7 @@ impl<'a> Restore<'a> {
         for part in &document.shards {
             for entry in options.files(part) {
                 let path = named(part, entry);
-                let Some(sha256) = self.bring((&mut placer, dir), part.shard, &path, entry)? else {
+                let Some(sha256) = self.bring(&mut placer, dir, part.shard, &path, entry)? else {
                     continue;
                 };
                 // A backslash begins the line of a name with signs that had to be escaped.
@@ -272,7 +272,8 @@ impl<'a> Restore<'a> {
     /// Puts an entry of an unfolded document into a directory. Returns the SHA-256 of a file, if that is known.
     fn bring(
         &mut self,
-        (placer, dir): (&mut FilePlacer, &Path),
+        placer: &mut FilePlacer,
+        dir: &Path,
         shard: u32,
         path: &str,
         entry: &Entry,
@@ -288,7 +289,7 @@ impl<'a> Restore<'a> {
         let digested =
             self.backups.digested(entry).map_err(|why| self.fail(shard, entry, GapKind::Damaged, why));
         let Ok(entry) = digested else { return Ok(None) };
-        let placed = self.write((shard, dir, path), &entry, |of, from| placer.place_with(path, of, from))?;
+        let placed = self.write(shard, dir, path, &entry, |of, from| placer.place_with(path, of, from))?;
         if let Some(placed) = placed {
             self.report.files_present += usize::from(placed == Placed::Present);
             self.count(shard, &entry);
@@ -367,7 +368,7 @@ impl<'a> Restore<'a> {
             return Err(NodeError::Refused(why).into());
         }
         let (heads, rest): (Vec<&Entry>, Vec<&Entry>) = files.iter().partition(|entry| is_head(&entry.path));
-        let filled = self.fill(target, (shard, &known), &rest);
+        let filled = self.fill(target, shard, &known, &rest);
         let Some(cut) = cut else { return filled };
         if let Err(BackupError::Node(NodeError::Refused(why))) = &filled {
             // No node gets the lease of an empty shard by itself.
@@ -387,14 +388,15 @@ impl<'a> Restore<'a> {
         {
             return Err(refused("the cut is not complete, so no node gets its files").into());
         }
-        self.fill(target, (shard, &known), &heads)
+        self.fill(target, shard, &known, &heads)
     }
 
     /// Puts files into the directory of a shard that the node holds, and registers them.
     fn fill(
         &mut self,
         target: &dyn RestoreTarget,
-        (shard, known): (ShardId, &BTreeMap<String, String>),
+        shard: ShardId,
+        known: &BTreeMap<String, String>,
         files: &[&Entry],
     ) -> Result<(), BackupError> {
         let dir = target.node_config().segments_dir(shard);
@@ -416,9 +418,9 @@ impl<'a> Restore<'a> {
                     self.fail(shard.0, entry, GapKind::Occupied, why);
                 } else if makes_objects && entry.put_at.is_some() && !known.contains_key(&entry.path) {
                     let file =
-                        self.write((shard.0, &dir, &entry.path), entry, |of, from| placer.stage(of, from))?;
+                        self.write(shard.0, &dir, &entry.path, entry, |of, from| placer.stage(of, from))?;
                     staged.extend(file.map(|file| (*entry, file)));
-                } else if self.place((&mut placer, &dir), shard.0, &entry.path, entry)? {
+                } else if self.place(&mut placer, &dir, shard.0, &entry.path, entry)? {
                     placed.push(*entry);
                 }
             }
@@ -439,7 +441,7 @@ impl<'a> Restore<'a> {
         }
         for entry in growing {
             if !target.growing(shard)?.contains(&entry.path) {
-                if !self.place((&mut placer, &dir), shard.0, &entry.path, entry)? {
+                if !self.place(&mut placer, &dir, shard.0, &entry.path, entry)? {
                     continue;
                 }
                 placer.flush().map_err(BackupError::disk(&dir))?;
@@ -495,20 +497,23 @@ impl<'a> Restore<'a> {
     /// Gives a path the content of an entry. Returns whether the path has it, and notes the reason otherwise.
     fn place(
         &mut self,
-        (placer, dir): (&mut FilePlacer, &Path),
+        placer: &mut FilePlacer,
+        dir: &Path,
         shard: u32,
         path: &str,
         entry: &Entry,
     ) -> Result<bool, BackupError> {
         let placed =
-            self.write((shard, dir, path), entry, |wanted, from| placer.place_with(path, wanted, from));
+            self.write(shard, dir, path, entry, |wanted, from| placer.place_with(path, wanted, from));
         Ok(placed?.is_some())
     }
 
     /// Has the content of an entry written for a path. Returns `None` after it has noted a failure.
     fn write<T>(
         &mut self,
-        (shard, dir, path): (u32, &Path, &str),
+        shard: u32,
+        dir: &Path,
+        path: &str,
         entry: &Entry,
         write: impl FnOnce((Digest, Option<Attributes>), &mut dyn Read) -> Result<T, PlaceError>,
     ) -> Result<Option<T>, BackupError> {

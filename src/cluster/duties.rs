@@ -174,7 +174,7 @@ impl ClusterState {
             Ok(CommandV5::SetPlan { node, plan, seen }) => self.set_plan(index, node, plan, seen),
             Ok(CommandV5::SetLease { lease, rule }) => self.set_lease(lease, rule),
             Ok(CommandV5::Grant { lease, to, seen, by_silence }) => {
-                self.grant(lease.into(), to, (seen, self.last_epoch(lease) + 1), by_silence)
+                self.grant(lease.into(), to, seen, self.last_epoch(lease) + 1, by_silence)
             }
             Ok(CommandV5::HandOver { lease, to, seen }) => self.hand_over(lease.into(), to, seen, false),
         };

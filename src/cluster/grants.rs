@@ -249,7 +249,7 @@ impl ClusterState {
             let epoch = epochs[lease.kind as usize];
             let changed = match way {
                 _ if !self.has_shard(lease) || seen >= epoch => Err(Refusal::Undecodable),
-                Way::Grant { by_silence } => self.grant(lease, to, (seen, epoch), by_silence),
+                Way::Grant { by_silence } => self.grant(lease, to, seen, epoch, by_silence),
                 Way::HandOver { is_chosen } => self.hand_over(lease, Some(to), seen, is_chosen),
             };
             if changed == Ok(true) || outcome == Ok(false) {
@@ -313,7 +313,8 @@ impl ClusterState {
         &mut self,
         id: LeaseId,
         to: NodeId,
-        (seen, epoch): (u64, u64),
+        seen: u64,
+        epoch: u64,
         by_silence: bool,
     ) -> Result<bool, Refusal> {
         self.check_lease(id, Some(to), seen)?;

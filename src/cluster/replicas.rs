@@ -388,12 +388,7 @@ impl ClusterState {
     }
 
     /// Follows a node whose role has changed. A node that never votes holds every shard and has no replicas here.
-    pub(super) fn role_changed_in_placement(
-        &mut self,
-        index: LogIndex,
-        node: NodeId,
-        (from, to): (Role, Role),
-    ) {
+    pub(super) fn role_changed_in_placement(&mut self, index: LogIndex, node: NodeId, from: Role, to: Role) {
         for replicas in self.placements.shards_mut().values_mut() {
             if to == Role::NonVoter {
                 replicas.remove(&node);

@@ -323,7 +323,7 @@ impl ClusterState {
         let now = Node { record: record.clone(), joined, changed: index };
         let before = self.nodes.insert(node, now).expect("the node is known").record;
         self.nodes_changed = index;
-        self.role_changed_in_placement(index, node, (before.role, record.role));
+        self.role_changed_in_placement(index, node, before.role, record.role);
         if !returns {
             return Ok(Some(Change::Altered { now: record, before }));
         }

@@ -99,7 +99,7 @@ impl ClusterState {
         } else {
             let items = self
                 .shards()
-                .map(|shard| self.item(shard, (&all, conditions), copies, &mut obstacles))
+                .map(|shard| self.item(shard, &all, conditions, copies, &mut obstacles))
                 .collect();
             let nodes: Vec<(NodeId, &str)> = all.iter().map(|one| (one.node, &*one.plan.zone)).collect();
             spread(&nodes, items, copies).into_iter().map(BTreeSet::from_iter).collect()
@@ -138,7 +138,8 @@ impl ClusterState {
     fn item(
         &self,
         shard: ShardId,
-        (all, conditions): (&[Candidate], &Conditions),
+        all: &[Candidate],
+        conditions: &Conditions,
         copies: usize,
         obstacles: &mut Vec<(ShardId, NodeId, PinObstacle)>,
     ) -> Item {

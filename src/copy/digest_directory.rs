@@ -158,7 +158,7 @@ impl Scanner {
                     let read = || Some(Acl::denied_to_group(Acl::at(&self.root.join(&seen.path))));
                     digest.denied_to_group = same.and_then(|known| known.denied_to_group).or_else(read);
                 }
-                lock(&done).note((&self.root, seen), digested, known, tell);
+                lock(&done).note(&self.root, seen, digested, known, tell);
             }
         };
         thread::scope(|scope| {
@@ -221,7 +221,8 @@ impl Done {
     /// Records the result of one file. `known` is the file's digest from the previous scan.
     fn note(
         &mut self,
-        (root, seen): (&Path, &Seen),
+        root: &Path,
+        seen: &Seen,
         digested: Result<Option<FileDigest>, LeftOutReason>,
         known: Option<FileDigest>,
         tell: Tell<'_>,

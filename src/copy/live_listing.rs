@@ -211,7 +211,8 @@ pub(crate) fn scan_when_asked(
     mut scanner: Scanner,
     requests: &Receiver<Ticket>,
     scans: &MailSender<Scanned>,
-    (bytes_done, is_over): (&AtomicU64, &(dyn Fn() -> bool + Sync)),
+    bytes_done: &AtomicU64,
+    is_over: &(dyn Fn() -> bool + Sync),
 ) {
     let tell = |progress: DigestProgress| bytes_done.store(progress.bytes_done, Ordering::Relaxed);
     while !is_over() {

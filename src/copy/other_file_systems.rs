@@ -47,7 +47,7 @@ pub(crate) fn places(dest: &Path, listed: &[Listed], entries: &Entries) -> Place
         // A `.ringway` without a project takes the files of all projects (kernel-notes/inheritance.md).
         let private = place.root.join(PRIVATE_FOLDER);
         let project = project(if private.exists() { &private } else { &place.root });
-        finder.search(&place.root, &place.prefix, (device, project));
+        finder.search(&place.root, &place.prefix, device, project);
         next += 1;
     }
     finder.places
@@ -84,7 +84,7 @@ struct Finder<'a> {
 impl Finder<'_> {
     /// Searches a folder and those below it on the same file system. A folder that cannot be read has no place: its
     /// files fail one by one, with the reason.
-    fn search(&mut self, dir: &Path, prefix: &str, (device, quota): (u64, Option<u32>)) {
+    fn search(&mut self, dir: &Path, prefix: &str, device: u64, quota: Option<u32>) {
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             let (Ok(kind), Ok(name)) = (entry.file_type(), entry.file_name().into_string()) else { continue };
             let (at, inner) = (dir.join(&name), format!("{prefix}{name}/"));
@@ -100,7 +100,7 @@ impl Finder<'_> {
             let is_other = fs::metadata(&at).is_ok_and(|facts| facts.dev() != device)
                 || (quota.is_some() && project(&at) != quota);
             if !is_other && !self.mounts.contains(&at) {
-                self.search(&at, &inner, (device, quota));
+                self.search(&at, &inner, device, quota);
             } else if self.is_needed(&at, &inner) {
                 self.places.found.push(Place { root: at, prefix: inner });
             }

@@ -105,7 +105,7 @@ impl Pull {
         let mut listing = self.list().await?;
         self.request.options.dest = resolve(&self.request.options.dest, listing.root_mode())?;
         let (mut dests, refused) = self.compare(&mut listing).await?;
-        let mut done = self.change(&listing, (&mut dests, refused), is_last).await;
+        let mut done = self.change(&listing, &mut dests, refused, is_last).await;
         // Folders get their modes back after a failure too.
         for tree in dests.iter_mut().filter_map(|dest| dest.tree.as_mut()) {
             let finished = tree.finish().await;
@@ -126,7 +126,8 @@ impl Pull {
     async fn change(
         &self,
         listing: &Listing,
-        (dests, refused): (&mut [Destination], Option<String>),
+        dests: &mut [Destination],
+        refused: Option<String>,
         is_last: bool,
     ) -> Result<(PullOutcome, bool), PullError> {
         let deletes = self.request.options.delete || self.request.delete_all;

@@ -140,7 +140,7 @@ impl Surveyor {
                 Ok(_) if name == RESERVED_COMPONENT && (depth == 0 || self.rules == Rules::Served) => {}
                 Ok(_) if name == CUTS_FOLDER && depth == 0 && self.rules == Rules::Served => {}
                 Ok(_) if depth == 0 && name.to_str().is_some_and(is_put_file) => {}
-                Ok(facts) => self.visit(folder, (&dir.join(&name), raw), (&name, &facts), depth),
+                Ok(facts) => self.visit(folder, &dir.join(&name), raw, &name, &facts, depth),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => self.fail(&dir.join(&name), raw, &error),
             }
@@ -150,8 +150,10 @@ impl Surveyor {
     fn visit(
         &mut self,
         folder: &Folder,
-        (at_path, raw): (&Path, Vec<u8>),
-        (name, facts): (&OsStr, &Metadata),
+        at_path: &Path,
+        raw: Vec<u8>,
+        name: &OsStr,
+        facts: &Metadata,
         depth: usize,
     ) {
         let kind = facts.file_type();

@@ -60,7 +60,7 @@ impl<H: Host> Keeper<H> {
                 self.memory.note(&path, &stat, entry.lineage().map(|lineage| Known { lineage, is_linked }));
                 self.compare(path);
             } else {
-                self.repair(head, (path, entry, stat), true).await?;
+                self.repair(head, path, entry, stat, true).await?;
             }
         }
         self.may_be_moved = false;
@@ -94,7 +94,7 @@ impl<H: Host> Keeper<H> {
             let is_linked = self.memory.known(&path, &stat).is_some_and(|known| known.is_linked);
             if is_damaged || (is_replica && is_linked) {
                 let next = mem::take(&mut self.verify_at);
-                self.repair(head, (path, entry, stat), is_damaged).await?;
+                self.repair(head, path, entry, stat, is_damaged).await?;
                 self.verify_at = next;
             }
         }
@@ -105,7 +105,9 @@ impl<H: Host> Keeper<H> {
     async fn repair(
         &mut self,
         head: Head,
-        (path, entry, stat): (String, Entry, Stat),
+        path: String,
+        entry: Entry,
+        stat: Stat,
         is_damaged: bool,
     ) -> Result<(), Trouble> {
         self.unlinked = (!is_damaged).then(|| path.clone());

@@ -83,7 +83,7 @@ impl<H: Host> Keeper<H> {
                 parent(&to).clone_into(&mut folder);
                 make_private(self.host.disk(), &folder).map_err(on(&path))?;
             }
-            match self.stage(head, (&path, wanted[&path].clone()), may_append).await {
+            match self.stage(head, &path, wanted[&path].clone(), may_append).await {
                 Err(Trouble::Outdated) => {
                     // A first copy takes longer than the writer keeps a cut, so the next attempt goes on from here.
                     remove_private(self.host.disk(), &to).map_err(on(&path))?;
@@ -104,7 +104,8 @@ impl<H: Host> Keeper<H> {
     async fn stage(
         &mut self,
         head: Head,
-        (path, entry): (&str, Entry),
+        path: &str,
+        entry: Entry,
         may_append: bool,
     ) -> Result<Option<Staged>, Trouble> {
         let (to, class) = (staged_path(path), self.rules.class(path));

@@ -121,7 +121,7 @@ fn serve_boxed(
     let serving = Serving { first, requests, scans, bytes_done };
     thread::scope(|scope| {
         let is_over = &is_over;
-        scope.spawn(move || scan_when_asked(scanner, &asked, &results, (&theirs, is_over)));
+        scope.spawn(move || scan_when_asked(scanner, &asked, &results, &theirs, is_over));
         let done = drive(&core, serve::run(serving, options.listen, secrets, renewals, ready), stop);
         over.store(true, Ordering::Relaxed);
         done.unwrap_or(Ok(()))

@@ -174,7 +174,7 @@ impl Object {
                 let why = format!("{bytes} bytes do not fit in memory; read a smaller range");
                 return Err(LocateError::File { why });
             }
-            shard.read_object(&got.version, (range, &mut out), within, is_given_up).await.map_err(unread)?;
+            shard.read_object(&got.version, range, &mut out, within, is_given_up).await.map_err(unread)?;
             Ok(out)
         })
     }

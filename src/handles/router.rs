@@ -242,7 +242,7 @@ impl Router {
     fn ranked<'a>(&self, report: &'a ClusterReport, work: Capability) -> Vec<&'a ClusterMember> {
         let mut state = self.lock();
         state.turn = state.turn.wrapping_add(1);
-        rank(report, work, (self.strategy, &|node| self.may(node, work)), (state.turn, &state.stats.active))
+        rank(report, work, self.strategy, &|node| self.may(node, work), state.turn, &state.stats.active)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -254,8 +254,10 @@ impl Router {
 fn rank<'a>(
     report: &'a ClusterReport,
     work: Capability,
-    (strategy, may): (Strategy, &dyn Fn(NodeId) -> bool),
-    (turn, active): (usize, &BTreeMap<NodeId, u64>),
+    strategy: Strategy,
+    may: &dyn Fn(NodeId) -> bool,
+    turn: usize,
+    active: &BTreeMap<NodeId, u64>,
 ) -> Vec<&'a ClusterMember> {
     let others = report.able(work).filter(|member| member.node != report.node);
     let mut all: Vec<&ClusterMember> = others.filter(|member| may(NodeId(member.node))).collect();
@@ -326,7 +328,7 @@ mod tests {
         let active = BTreeMap::from([(NodeId(4), 5)]);
         let may =
             |node| work != Capability::Ingest || report.primary().is_some_and(|one| NodeId(one.node) == node);
-        rank(report, work, (strategy, &may), (turn, &active)).into_iter().map(|member| member.node).collect()
+        rank(report, work, strategy, &may, turn, &active).into_iter().map(|member| member.node).collect()
     }
 
     #[test]

@@ -233,8 +233,8 @@ impl Tail {
         }
         let ((path, epoch), len) = (self.id(), self.advanced.get());
         self.shard.ask(async move |shard| {
-            let durable = shard.wait_tail_durable((&path, epoch), len, replicas, timeout);
-            try_join(shard.check_given((&path, epoch), len), durable).await.map(|((), count)| count)
+            let durable = shard.wait_tail_durable(&path, epoch, len, replicas, timeout);
+            try_join(shard.check_given(&path, epoch, len), durable).await.map(|((), count)| count)
         })
     }
 

@@ -161,7 +161,7 @@ impl FilePlacer {
         match replaces {
             true => renameat(&staged.folder, &staged.name, &folder, name)
                 .map_err(|errno| refused(errno.into()))?,
-            false => rename_new((&staged.folder, &staged.name), (&folder, name)).map_err(refused)?,
+            false => rename_new(&staged.folder, &staged.name, &folder, name).map_err(refused)?,
         }
         self.note_changed(above);
         Ok(Placed::Written)
@@ -421,7 +421,7 @@ fn remove_unfinished(private: &File) -> io::Result<()> {
 }
 
 /// Renames a file unless the new name exists.
-fn rename_new((from, old): (&File, &str), (to, new): (&File, &str)) -> io::Result<()> {
+fn rename_new(from: &File, old: &str, to: &File, new: &str) -> io::Result<()> {
     match renameat_with(from, old, to, new, RenameFlags::NOREPLACE) {
         // Network file systems do not know the flag.
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {

@@ -17,7 +17,7 @@ pub async fn replace<B: AsRef<[u8]>>(
     let options = OpenOptions { write: true, create: true, exclusive: true, ..OpenOptions::default() };
     let file = dir.open(&new, options).await?;
     let bytes = make(&file).await?;
-    finish(dir, (&new, &file), name, bytes.as_ref()).await
+    finish(dir, &new, &file, name, bytes.as_ref()).await
 }
 
 /// Replaces a file without which a full disk could not be freed. On a full disk, the new file comes from the ballast.
@@ -32,10 +32,10 @@ pub async fn replace_needed(dir: &Dir, name: &str, bytes: &[u8]) -> Result<(), E
     }
     let file = dir.open(&new, OpenOptions { write: true, ..OpenOptions::default() }).await?;
     file.truncate(len).await?;
-    finish(dir, (&new, &file), name, bytes).await
+    finish(dir, &new, &file, name, bytes).await
 }
 
-async fn finish(dir: &Dir, (new, file): (&str, &File), name: &str, bytes: &[u8]) -> Result<(), Errno> {
+async fn finish(dir: &Dir, new: &str, file: &File, name: &str, bytes: &[u8]) -> Result<(), Errno> {
     file.write_at(Buffer::from_bytes(bytes), 0..bytes.len(), 0).await.0?;
     file.sync_data().await?;
     dir.rename(new, dir, name).await?;

@@ -223,7 +223,7 @@ impl State {
                 self.admit(index, ticket, |state| effect(index, Ok(state.growing.end(&path, index))))
             }
             Ok(CommandV10::Move { path, seen, voters, survives_on }) => {
-                effect(index, self.growing.move_file(index, (&path, seen), voters, survives_on))
+                effect(index, self.growing.move_file(index, &path, seen, voters, survives_on))
             }
             Ok(CommandV10::Aim(voters)) => effect(index, self.growing.set_aim(index, voters)),
             Ok(CommandV10::Seal { .. }) | Err(_) => effect(index, Err(Refusal::Undecodable)),
@@ -273,13 +273,7 @@ impl State {
 
     /// Lists a file whose first opening, at `id`, the log of a recovery lacks. The file replaces an earlier growing one
     /// of its path, and is left out if anything else is in its way. `recover_growing` has to follow.
-    pub fn list_recovered(
-        &mut self,
-        path: &str,
-        id: LogIndex,
-        (epoch, writer): (u64, NodeId),
-        is_owned: bool,
-    ) {
+    pub fn list_recovered(&mut self, path: &str, id: LogIndex, epoch: u64, writer: NodeId, is_owned: bool) {
         let is_free = self.growing(path).map_or_else(|| self.check_new(path).is_ok(), |file| file.id < id);
         if is_free && id.0 < EPOCH_MAX && epoch < EPOCH_MAX {
             let (path, epoch, voters) = (path.to_owned(), epoch.max(id.0 + 1), Vec::new());
@@ -425,7 +419,8 @@ impl Growing {
     fn move_file(
         &mut self,
         index: LogIndex,
-        (path, seen): (&str, LogIndex),
+        path: &str,
+        seen: LogIndex,
         voters: Voters,
         survives_on: Option<u32>,
     ) -> Result<bool, Refusal> {

@@ -61,7 +61,7 @@ pub(crate) async fn watch(node: Rc<CoreNode>) {
             let until = Core::current().now().plus(QUERY_TIMEOUT);
             let peer = Peer { node: Some(member), address };
             if let Ok(standing) = ask(&transport, peer, until).await {
-                judge(&node, (member, &transport, peer), standing).await;
+                judge(&node, member, &transport, peer, standing).await;
             }
         }
         note_other_founding(&node, control, &mut is_noted).await;
@@ -95,11 +95,7 @@ fn own_founding(node: &CoreNode) -> Option<ClusterId> {
     node.control.as_ref()?.group.machine().borrow().founding()
 }
 
-async fn judge(
-    node: &Rc<CoreNode>,
-    (member, transport, peer): (NodeId, &Transport, Peer),
-    standing: Standing,
-) {
+async fn judge(node: &Rc<CoreNode>, member: NodeId, transport: &Transport, peer: Peer, standing: Standing) {
     let (generation, cluster) = (&node.generation, node.parts.config.cluster);
     if standing.cluster != cluster {
         return;

@@ -19,7 +19,8 @@ use crate::uring::{SendError, SocketOptions};
 /// Returns the transport of a core.
 pub(crate) fn transport(
     parts: &CoreParts,
-    (identity, lineage): (&Identity, &Lineage),
+    identity: &Identity,
+    lineage: &Lineage,
     admission: &Rc<PeerAdmission>,
     hooks: &Hooks,
 ) -> Transport {

@@ -131,13 +131,13 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let lock = lock_root(&parts, &root).await?;
     let addresses: Addresses = Rc::new(RefCell::new(config.members.clone()));
     let admission = Rc::new(PeerAdmission::new(config.members.keys().copied().collect()));
-    let transport = transport(&parts, (&identity, &lineage), &admission, hooks);
+    let transport = transport(&parts, &identity, &lineage, &admission, hooks);
     remember_tls_peers(&root, &transport).await;
     let serve_limiter = Rc::<ServeLimiter>::default();
     let shards =
         Rc::new(OpenShards::new(GenerationGuard::new(root.clone(), lineage.wire_id(config.cluster)).await));
     let shared = (&transport, &addresses, &serve_limiter, trash.as_ref(), &*shards);
-    open_shards(&parts, &root, (&identity, &admission), shared, hooks).await?;
+    open_shards(&parts, &root, &identity, &admission, shared, hooks).await?;
     release_after_large_start(&shards);
     let own = Rc::clone(&shards);
     let fetches = move || own.values().any(|shard| shard.is_fetching());

@@ -27,7 +27,8 @@ impl<M: Machine> Group<M> {
     /// `CallError`.
     pub async fn tell_address(
         &self,
-        (node, member): (NodeId, &Member),
+        node: NodeId,
+        member: &Member,
         address: SocketAddr,
         within: Nanos,
     ) -> Result<(), CallError> {

@@ -108,7 +108,8 @@ pub(super) fn write_append(group: GroupId, request: &AppendEntriesRequest<Types>
 
 /// Decodes an append. The commands of its entries share `memory`.
 pub(super) fn read_append(
-    (group, own): (GroupId, &OwnLog),
+    group: GroupId,
+    own: &OwnLog,
     memory: &Rc<AlignedVec<16>>,
     range: Range<usize>,
 ) -> Result<AppendEntriesRequest<Types>, CodecError> {
@@ -398,7 +399,7 @@ mod tests {
     fn an_append_reads_back_and_its_commands_are_aligned() {
         let bytes = write_append(GROUP, &append());
         let memory = memory(&bytes);
-        let read = read_append((GROUP, &OwnLog::NOBODY), &memory, 16..memory.len()).expect("whole");
+        let read = read_append(GROUP, &OwnLog::NOBODY, &memory, 16..memory.len()).expect("whole");
         assert_eq!(read.entries, append().entries);
         assert_eq!(
             (read.vote, read.prev_log_id, read.leader_commit),
@@ -414,7 +415,7 @@ mod tests {
         for length in 0..bytes.len() {
             let memory = memory(&bytes[..length]);
             assert!(
-                read_append((GROUP, &OwnLog::NOBODY), &memory, 16..memory.len()).is_err(),
+                read_append(GROUP, &OwnLog::NOBODY, &memory, 16..memory.len()).is_err(),
                 "cut to {length}"
             );
         }
@@ -422,11 +423,11 @@ mod tests {
             let mut bad = bytes.clone();
             bad[at] ^= 0x80;
             let memory = memory(&bad);
-            let _no_panic = read_append((GROUP, &OwnLog::NOBODY), &memory, 16..memory.len());
+            let _no_panic = read_append(GROUP, &OwnLog::NOBODY, &memory, 16..memory.len());
         }
         let memory = memory(&bytes);
         assert!(
-            read_append((GroupId(5), &OwnLog::NOBODY), &memory, 16..memory.len()).is_err(),
+            read_append(GroupId(5), &OwnLog::NOBODY, &memory, 16..memory.len()).is_err(),
             "another group's entries"
         );
     }
@@ -444,16 +445,13 @@ mod tests {
             let mut append = append();
             spoil(&mut append);
             let memory = memory(&write_append(GROUP, &append));
-            assert!(read_append((GROUP, &OwnLog::NOBODY), &memory, 16..memory.len()).is_err(), "{number}");
+            assert!(read_append(GROUP, &OwnLog::NOBODY, &memory, 16..memory.len()).is_err(), "{number}");
         }
         let mut first = append();
         first.prev_log_id = None;
         first.entries = vec![Entry::new(id(0, 1), EntryPayload::Membership(members()))];
         let memory = memory(&write_append(GROUP, &first));
-        assert!(
-            read_append((GROUP, &OwnLog::NOBODY), &memory, 16..memory.len()).is_ok(),
-            "a log begins at 0"
-        );
+        assert!(read_append(GROUP, &OwnLog::NOBODY, &memory, 16..memory.len()).is_ok(), "a log begins at 0");
     }
 
     #[test]

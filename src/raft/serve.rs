@@ -187,7 +187,7 @@ impl<M: Machine> Server<M> {
         };
         match call {
             Call::Append => {
-                let request = rpc::read_append((self.0.group, &self.0.own), &argument.memory, argument.range);
+                let request = rpc::read_append(self.0.group, &self.0.own, &argument.memory, argument.range);
                 let request = request.map_err(misread)?;
                 own(&request.vote)?;
                 self.append(request).await

@@ -78,7 +78,7 @@ impl<M: Machine> StateMachineStore<M> {
         hook: Option<Hook<M>>,
         changed: Rc<Notify>,
     ) -> Result<Self, SnapshotFault> {
-        let (machine, current) = match snapshot::latest::<M>(&dir, (group, &own)).await? {
+        let (machine, current) = match snapshot::latest::<M>(&dir, group, &own).await? {
             Some(Loaded { machine, file }) => (machine, Some(file)),
             None => (M::empty(), None),
         };
@@ -209,7 +209,7 @@ impl<M: Machine> StateMachineStore<M> {
         head: &SnapshotHead,
     ) -> Result<SnapshotFile, SnapshotFault> {
         let loaded =
-            snapshot::load::<M>(file, (self.0.group, &self.0.own), name, Some(Rc::clone(name))).await?;
+            snapshot::load::<M>(file, self.0.group, &self.0.own, name, Some(Rc::clone(name))).await?;
         if loaded.file.head != *head {
             return Err(SnapshotFault::OtherPoint { due: head.point, found: loaded.file.head.point });
         }
@@ -286,7 +286,7 @@ impl<M: Machine> StateMachineStore<M> {
             Some(loaded) => loaded,
             None => {
                 let name = file.unsettled.as_deref().unwrap_or("that is installed").to_owned();
-                snapshot::load::<M>(file.file, (*group, own), &name, file.unsettled).await?
+                snapshot::load::<M>(file.file, *group, own, &name, file.unsettled).await?
             }
         };
         if file.head != head {

@@ -138,7 +138,7 @@ impl Store {
             Err(error) => return absent::<()>(error.errno, Doing::Open, path.as_str()).map(drop),
         };
         let Some((folder, found)) = self.named_growing(&file, path, None).await? else { return Ok(()) };
-        self.move_grown_to_trash(path, found.bytes, (&folder, path.name())).await;
+        self.move_grown_to_trash(path, found.bytes, &folder, path.name()).await;
         self.remove_growing(&file, path).await?;
         folder.sync().await.map_err(failed(Doing::SyncFolder, path))
     }
@@ -214,7 +214,8 @@ impl Store {
     pub async fn land_grown(
         &self,
         want: &Want,
-        (tails, name): (&Dir, &str),
+        tails: &Dir,
+        name: &str,
         chunks: Option<ChunkList>,
     ) -> Result<Landed, LandGrownError> {
         let options = OpenOptions { write: true, ..OpenOptions::default() };

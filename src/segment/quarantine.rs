@@ -323,7 +323,7 @@ impl Inner {
             return staging.remove(&name).await.map_err(failed(Doing::Unlink, &name));
         }
         let whence = self.path_of(gone.version().id);
-        self.set_aside_from((staging, &name), &whence, &found, &Why::Unknown(found)).await
+        self.set_aside_from(staging, &name, &whence, &found, &Why::Unknown(found)).await
     }
 
     /// Returns the path that a segment has or was about to get, for people.
@@ -343,13 +343,14 @@ impl Inner {
         found: &Identity,
         why: &Why,
     ) -> Result<(), DiskError> {
-        self.set_aside_from((folder, path.name()), path.as_str(), found, why).await
+        self.set_aside_from(folder, path.name(), path.as_str(), found, why).await
     }
 
     /// Moves a file into `quarantine/` that has another name by now. `whence` is the path that it had before.
     pub(super) async fn set_aside_from(
         &self,
-        (folder, at): (&Dir, &str),
+        folder: &Dir,
+        at: &str,
         whence: &str,
         found: &Identity,
         why: &Why,

@@ -170,7 +170,9 @@ impl Inner {
     pub(super) async fn leave_fenced(
         &self,
         session: SessionId,
-        (refusal, refused_at, is_first): (Refusal, LogIndex, bool),
+        refusal: Refusal,
+        refused_at: LogIndex,
+        is_first: bool,
         until: Nanos,
     ) -> ProposalError {
         let is_applied = || (self.group().machine().borrow().applied() >= refused_at).then_some(());
@@ -183,11 +185,7 @@ impl Inner {
     /// Looks up what became of the earlier attempts at a proposal whose session a fence has ended. Returns the outcome
     /// of the attempt that was performed, or the refusal as a first answer if none was. The answer stays as it is if
     /// this node has the fence from a snapshot only.
-    pub(super) async fn before_fence(
-        &self,
-        (session, number): (SessionId, u64),
-        answered: Answered,
-    ) -> Answered {
+    pub(super) async fn before_fence(&self, session: SessionId, number: u64, answered: Answered) -> Answered {
         if answered.is_first || !matches!(answered.outcome, Outcome::Refused(Refusal::Fenced { .. })) {
             return answered;
         }

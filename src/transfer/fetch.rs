@@ -171,7 +171,7 @@ impl Fetcher {
         let received = if others.is_empty() {
             self.receive_own(&mut receiving, WHOLE, asked).await
         } else {
-            self.receive_spread(&mut receiving, own, asked, (others, tell)).await
+            self.receive_spread(&mut receiving, own, asked, others, tell).await
         };
         drop((asker, answers, turn));
         match received {
@@ -225,7 +225,7 @@ impl Fetcher {
                 }
                 Ok(())
             };
-            let receive = self.receive_chunks(answers, source, landing, (&within, expected));
+            let receive = self.receive_chunks(answers, source, landing, &within, expected);
             let ((), is_damaged) = try_join(ask, receive).await?;
             if is_damaged {
                 return Err(Failure::Corrupt);
@@ -241,7 +241,8 @@ impl Fetcher {
         answers: &mut Answers,
         source: NodeId,
         landing: &Landing,
-        (within, mut expected): (&Range<u32>, u32),
+        within: &Range<u32>,
+        mut expected: u32,
     ) -> Result<bool, Failure> {
         let segment = landing.want().id;
         let mut writer = landing.writer(WRITES_MAX);
@@ -262,7 +263,7 @@ impl Fetcher {
                 Ok(verified) => writer.write(verified).await.map_err(|error| unwritten(segment, &error))?,
                 Err((error, payload)) => {
                     self.stats.bytes_refetched.add(payload.filled().len() as u64);
-                    self.count_damaged((segment, source), &error);
+                    self.count_damaged(segment, source, &error);
                     is_corrupt = true;
                 }
             }
@@ -287,7 +288,7 @@ impl Fetcher {
     }
 
     /// Counts a chunk with a wrong digest.
-    pub(super) fn count_damaged(&self, (segment, source): (SegmentId, NodeId), error: &dyn fmt::Display) {
+    pub(super) fn count_damaged(&self, segment: SegmentId, source: NodeId, error: &dyn fmt::Display) {
         if self.damage_told.is_due(Core::current().now()) {
             tracing::warn!(%error, %source, %segment, "a chunk arrived damaged");
         }

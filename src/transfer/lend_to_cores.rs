@@ -264,7 +264,7 @@ impl Fetcher {
                 ask(&std::mem::take(&mut unasked)).await?;
                 ask(&following).await
             };
-            let receive = self.receive_chunks(answers, source, landing, (&within, expected));
+            let receive = self.receive_chunks(answers, source, landing, &within, expected);
             let ((), damaged) = try_join(ask, receive).await?;
             count += expected;
             is_damaged |= damaged;

@@ -86,14 +86,15 @@ impl Fetcher {
         from: &mut Receiving<'_>,
         own: Range<u32>,
         asked: Range<u32>,
-        (others, tell): (&[Share], Tell<'_>),
+        others: &[Share],
+        tell: Tell<'_>,
     ) -> Result<(), Failure> {
         let (landing, work) = (from.landing, from.work);
         let (begun, is_late) = (Core::current().now(), Cell::new(false));
         let count = lacking(landing, &own);
         if count > 0 {
             let own = pin!(self.receive_own(from, own, asked));
-            let shares = pin!(self.receive_shares((others, work), landing, (tell, &is_late)));
+            let shares = pin!(self.receive_shares(others, work, landing, tell, &is_late));
             match select(own, shares).await {
                 Either::Left((done, shares)) => {
                     done?;
@@ -110,13 +111,15 @@ impl Fetcher {
     /// Receives the shares of all nodes other than the source at once.
     async fn receive_shares(
         &self,
-        (shares, work): (&[Share], Work),
+        shares: &[Share],
+        work: Work,
         landing: &Landing,
-        (tell, is_late): (Tell<'_>, &Cell<bool>),
+        tell: Tell<'_>,
+        is_late: &Cell<bool>,
     ) {
         let one = async |share: &Share| {
             let asked = Asked::of(share.part.node, tell, is_late);
-            let told = match self.receive_share((share, work), landing).await {
+            let told = match self.receive_share(share, work, landing).await {
                 Ok(()) => Told::Came,
                 Err(failure) => {
                     let (segment, node) = (landing.want().id, share.part.node);
@@ -137,7 +140,7 @@ impl Fetcher {
 
     /// Receives one share. A replica may learn of the segment later than this node, so it is asked again for a while.
     /// Each time uses a new request: a refused request may receive more refusals, one for each range.
-    async fn receive_share(&self, (share, work): (&Share, Work), landing: &Landing) -> Result<(), Failure> {
+    async fn receive_share(&self, share: &Share, work: Work, landing: &Landing) -> Result<(), Failure> {
         let Share { part, peer } = share;
         let once = async || {
             let request = self.sessions.request((part.node, Lane::Share, work), *peer).await?;

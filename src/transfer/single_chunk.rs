@@ -58,7 +58,8 @@ impl Driver {
     pub async fn fetch_chunk(
         &self,
         source: NodeId,
-        (want, index): (&Want, u32),
+        want: &Want,
+        index: u32,
         list: Option<Rc<VerifiedChunks>>,
     ) -> Result<SingleChunk, Failure> {
         let (fetcher, peer) = (self.fetcher(), self.peer(source).ok_or(Failure::Unreachable)?);
@@ -76,7 +77,7 @@ impl Driver {
         // The shard's own counter tells the progress of landings.
         fetcher.stats.peers.count(source, |peer| peer.bytes_fetched.add(payload.filled().len() as u64));
         if let Err(error) = list.check(fetcher.store.kernel(), index, payload.filled()) {
-            fetcher.count_damaged((want.id, source), &error);
+            fetcher.count_damaged(want.id, source, &error);
             return Err(Failure::Corrupt);
         }
         // The payload's buffer belongs to the connections.

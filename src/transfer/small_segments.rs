@@ -195,7 +195,7 @@ impl Fetcher {
             Ok(chunks) => Ok(WholeSegment { want, chunks, digest, content }),
             Err(error) => {
                 self.stats.bytes_refetched.add(want.len);
-                self.count_damaged((want.id, source), &error);
+                self.count_damaged(want.id, source, &error);
                 Err(Failure::Corrupt)
             }
         }

@@ -174,7 +174,7 @@ impl Inner {
         let core = self.options.core_of(proven.group);
         let permit = match self.take_permit(&proven.peer, from, core) {
             Ok(permit) => permit,
-            Err(code) => return self.turn_away((&proven.socket, proven.tls), from, code).await,
+            Err(code) => return self.turn_away(&proven.socket, proven.tls, from, code).await,
         };
         let Proven { socket, tls, ahead, session, peer, class, .. } = proven;
         if let Some(known) = self.tls().filter(|_| tls.is_some()) {
@@ -203,7 +203,7 @@ impl Inner {
             Err(back) => {
                 let HandOver(Cargo::Accepted(back)) = *back else { return };
                 let Accepted { loose, tls, .. } = *back;
-                self.turn_away((&Socket::adopt(loose), tls), from, RefusedCode::NoCore).await;
+                self.turn_away(&Socket::adopt(loose), tls, from, RefusedCode::NoCore).await;
             }
         }
     }
@@ -225,12 +225,7 @@ impl Inner {
         self.permits.take(peer.who(from), &self.options.caps).ok_or(RefusedCode::Busy)
     }
 
-    async fn turn_away(
-        &self,
-        (socket, tls): (&Socket, Option<TlsSession>),
-        from: SocketAddr,
-        code: RefusedCode,
-    ) {
+    async fn turn_away(&self, socket: &Socket, tls: Option<TlsSession>, from: SocketAddr, code: RefusedCode) {
         self.count_refused(code, from);
         let (_, mut outbound) = halves(socket, tls, CONTROL_RECORDS);
         // The time-out closes the socket of a peer that does not read its refusal.

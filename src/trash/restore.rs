@@ -82,7 +82,7 @@ impl EngineAdmin<'_> {
             Vec::from_iter(unasked.iter().map(|one| one.node)),
         );
         let shapes =
-            watched_by.is_empty().then(|| deleted_shapes(self.engine, (id, &silent), selection, &names));
+            watched_by.is_empty().then(|| deleted_shapes(self.engine, id, &silent, selection, &names));
         let shapes = shapes.transpose()?.unwrap_or_default();
         let unmatched = selection.unmatched(&names, &shapes);
         let mut done = TrashRestored { unasked, watched_by, ..TrashRestored::default() };
@@ -108,7 +108,7 @@ impl EngineAdmin<'_> {
         let mut placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
         let has_cuts = has_cuts(&shard)?;
         if self.engine.duties().admit(id, false).is_ok() {
-            place_shapes(&mut placer, shard.directory(), (&shapes, files.is_empty()), &mut done);
+            place_shapes(&mut placer, shard.directory(), &shapes, files.is_empty(), &mut done);
             placer.flush().map_err(TrashError::failed)?;
         } else if files.is_empty() {
             shapes.0.into_keys().for_each(|path| done.fail(path, "ask the node with the writer lease"));

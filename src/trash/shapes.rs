@@ -23,7 +23,8 @@ pub(super) fn is_outline(file: &TrashedFile) -> bool {
 /// Returns the deleted folders and links that a selection has, and the folders above these files.
 pub(super) fn deleted_shapes<S: TrashSource + ?Sized>(
     source: &S,
-    (shard, skipped): (ShardId, &[u64]),
+    shard: ShardId,
+    skipped: &[u64],
     selection: &TrashSelection,
     files: &[String],
 ) -> Result<Outline, TrashError> {
@@ -81,7 +82,8 @@ fn read<S: TrashSource + ?Sized>(source: &S, file: &TrashedFile) -> Option<Outli
 pub(super) fn place_shapes(
     placer: &mut FilePlacer,
     directory: &Path,
-    (shapes, counts): (&Outline, bool),
+    shapes: &Outline,
+    counts: bool,
     done: &mut TrashRestored,
 ) {
     for (path, shape) in &shapes.0 {
@@ -105,8 +107,8 @@ pub fn restore_folders(engine: &Engine, shard: ShardId, files: &[String]) -> Res
     // The other members may be down, and this node has made the outlines.
     let others = Vec::from_iter(others.filter(|node| *node != engine.config().node.0));
     let nothing = TrashSelection { since: Some(u64::MAX), ..TrashSelection::default() };
-    let shapes = deleted_shapes(engine, (shard, &others), &nothing, files)?;
+    let shapes = deleted_shapes(engine, shard, &others, &nothing, files)?;
     let mut placer = FilePlacer::open(&directory).map_err(TrashError::failed)?;
-    place_shapes(&mut placer, &directory, (&shapes, false), &mut TrashRestored::default());
+    place_shapes(&mut placer, &directory, &shapes, false, &mut TrashRestored::default());
     placer.flush().map_err(TrashError::failed)
 }

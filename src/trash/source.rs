@@ -80,7 +80,7 @@ pub trait TrashSource {
             Vec::from_iter(files.iter().map(TrashedFile::name)),
             Vec::from_iter(unasked.iter().map(|one| one.node)),
         );
-        let shapes = deleted_shapes(self, (shard, &silent), selection, &names)?;
+        let shapes = deleted_shapes(self, shard, &silent, selection, &names)?;
         let mut done = TrashRestored { unasked, ..TrashRestored::default() };
         selection.unmatched(&names, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
         if files.is_empty() && shapes.0.is_empty() {
@@ -89,7 +89,7 @@ pub trait TrashSource {
         let refused = |error: io::Error| TrashError::failed(format!("{}: {error}", directory.display()));
         let opened = std::fs::create_dir_all(directory).and_then(|()| FilePlacer::open(directory));
         let mut placer = opened.map_err(refused)?;
-        place_shapes(&mut placer, directory, (&shapes, files.is_empty()), &mut done);
+        place_shapes(&mut placer, directory, &shapes, files.is_empty(), &mut done);
         for file in &files {
             match place(&mut placer, file, selection.overwrite, &|node| {
                 Box::new(Pieces::new(self, file, node))

@@ -78,7 +78,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
         }
         DeletionsCommand::Discard { to: Some(to), .. } => {
             let kept = listed()?.cuts.pop().ok_or_else(|| no_cut(shard))?;
-            let report = DeletionsReport::of(kept_cut::copy(&endpoint, (shard, &kept.head), to)?);
+            let report = DeletionsReport::of(kept_cut::copy(&endpoint, shard, &kept.head, to)?);
             let (files, cut) = (count(report.files, "file"), kept.cut);
             let report = DeletionsReport { cuts: vec![kept], ..report };
             return print(output, &report, |out| {

@@ -47,13 +47,14 @@ pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
 }
 
 fn fetch(args: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
-    fetch_segment(&cluster_client(&args.node)?, (args.shard.id, &args.path), args.from, out)
+    fetch_segment(&cluster_client(&args.node)?, args.shard.id, &args.path, args.from, out)
 }
 
 /// Writes the content of a segment from an offset on. No byte is written before its chunk was verified.
 pub(super) fn fetch_segment(
     endpoint: &Endpoint,
-    (shard, path): (u32, &str),
+    shard: u32,
+    path: &str,
     from: u64,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
@@ -68,7 +69,7 @@ pub(super) fn fetch_segment(
     let first = u32::try_from(from / size).unwrap_or(u32::MAX);
     let mut skipped = usize::try_from(from % size).expect("less than a chunk");
     for chunk in first..chunks.count() {
-        let content = chunk_of(endpoint, &chunks, (shard, chunk))?;
+        let content = chunk_of(endpoint, &chunks, shard, chunk)?;
         let written = out.write_all(&content[skipped..]);
         written.map_err(Failure::failed)?;
         skipped = 0;
@@ -82,11 +83,7 @@ fn read(report: &ChunksReport) -> Option<SegmentChunks> {
 }
 
 /// Returns the verified content of a chunk. A damaged answer is asked for again.
-fn chunk_of(
-    endpoint: &Endpoint,
-    chunks: &SegmentChunks,
-    (shard, chunk): (u32, u32),
-) -> Result<Vec<u8>, Failure> {
+fn chunk_of(endpoint: &Endpoint, chunks: &SegmentChunks, shard: u32, chunk: u32) -> Result<Vec<u8>, Failure> {
     let body = ContentBody { shard, segment: chunks.id().to_string(), chunk, view: None };
     for _ in 0..CHUNK_ATTEMPTS {
         let content = again(|| endpoint.post_for_bytes("/v1/content", &body))?;

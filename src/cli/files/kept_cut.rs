@@ -15,16 +15,10 @@ use crate::cli::process::exit::{Exit, Failure};
 
 /// Copies the cut with this head to a directory that is empty or missing. Returns the paths of its files. The copy goes
 /// on after a file that no node has, and then fails.
-pub(super) fn copy(
-    endpoint: &Endpoint,
-    (shard, head): (u32, &str),
-    to: &Path,
-) -> Result<Vec<String>, Failure> {
+pub(super) fn copy(endpoint: &Endpoint, shard: u32, head: &str, to: &Path) -> Result<Vec<String>, Failure> {
     let read = |path: &str| {
         let mut bytes = Vec::new();
-        fetch_segment(endpoint, (shard, path), 0, &mut bytes)
-            .map(|()| bytes)
-            .map_err(|failure| failure.message)
+        fetch_segment(endpoint, shard, path, 0, &mut bytes).map(|()| bytes).map_err(|failure| failure.message)
     };
     let cut = StoredCut::read([head].into_iter(), &read).map_err(|why| Failure::new(Exit::Failed, why))?;
     let cut = cut.ok_or_else(|| Failure::new(Exit::Failed, "the node's answer names no cut"))?;
@@ -52,9 +46,7 @@ pub(super) fn copy(
                     .mode(0o600)
                     .open(&place)
                     .map_err(at(&place))?;
-                match pieces
-                    .iter()
-                    .try_for_each(|piece| fetch_segment(endpoint, (shard, piece), 0, &mut file))
+                match pieces.iter().try_for_each(|piece| fetch_segment(endpoint, shard, piece, 0, &mut file))
                 {
                     Ok(()) => seal(&file, attributes).map(|()| files.push(path.to_owned())),
                     Err(failure) => {

@@ -90,7 +90,7 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         let tls = format!(
             "tls = \"require\"\nauthority_file = \"authority.pem\"\ncertificate_file = \"node-{node}.pem\"\n"
         );
-        let text = text(args, &made.cluster, (node, *port), if has_tls { &tls } else { "" })?;
+        let text = text(args, &made.cluster, node, *port, if has_tls { &tls } else { "" })?;
         let s3 = s3_ports.get(node - 1).map(|port| s3_section(*port, has_tls));
         write_new(&path, &(text + &s3.unwrap_or_default()))?;
         made.files.push(path.display().to_string());
@@ -167,7 +167,7 @@ fn s3_section(port: u16, has_tls: bool) -> String {
     format!("\n[s3]\nlisten = \"{host}:{port}\"\nkeys_file = \"{KEYS_FILE}\"\n{tls}")
 }
 
-fn text(args: &Init, cluster: &str, (node, port): (usize, u16), tls: &str) -> Result<String, Failure> {
+fn text(args: &Init, cluster: &str, node: usize, port: u16, tls: &str) -> Result<String, Failure> {
     let own = args.member[node - 1].given();
     let root = match share_a_host(&args.member) {
         true => format!("{}-{node}", args.root.display()),

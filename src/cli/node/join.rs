@@ -168,7 +168,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     }
     let number = args.node.or(former).unwrap_or(invitation.node.0);
     let guards_reads = seeds.iter().any(guards_reads);
-    write(config, &config_text(args, (&invitation, number), previous.is_some(), guards_reads)?)
+    write(config, &config_text(args, &invitation, number, previous.is_some(), guards_reads)?)
 }
 
 /// Returns the number of the member with this node's address. The node is that member, which may have lost its disk.
@@ -265,7 +265,8 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 
 fn config_text(
     args: &Join,
-    (invitation, number): (&Invitation, u64),
+    invitation: &Invitation,
+    number: u64,
     has_previous: bool,
     guards_reads: bool,
 ) -> Result<String, Failure> {

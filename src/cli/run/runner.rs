@@ -137,7 +137,7 @@ impl Runner {
             let mut engine = self.start(link, &lock, terminal.as_ref()).inspect_err(|failure| {
                 link.tell(Report::Ended { state: RunState::Failed, why: failure.message.clone() });
             })?;
-            let end = self.watch(&mut engine, (link, of), permit);
+            let end = self.watch(&mut engine, link, of, permit);
             let why = match &end {
                 End::Finished => None,
                 End::Refused(why) => Some(why.as_str()),
@@ -191,12 +191,7 @@ impl Runner {
     }
 
     /// Waits until the engine has to stop.
-    fn watch(
-        &mut self,
-        engine: &mut ProcessGroup,
-        (link, of): (&mut Link, &WatchedShard),
-        permit: u64,
-    ) -> End {
+    fn watch(&mut self, engine: &mut ProcessGroup, link: &mut Link, of: &WatchedShard, permit: u64) -> End {
         loop {
             self.rest(LOOK, Some(engine));
             check_token(link, of);

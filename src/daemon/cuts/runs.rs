@@ -153,7 +153,7 @@ impl Runs {
             let count = if length < PROOF_MAX { failures.count.saturating_add(1) } else { 1 };
             *failures = Failures { count, longest_run, last_at: now.steady, why: why.clone() };
         }
-        self.record(shard, epoch, (state, why), now);
+        self.record(shard, epoch, state, why, now);
     }
 
     /// Notes that an operator has stopped a runner that waited. The last one ends the wait for an interrupted engine.
@@ -162,7 +162,7 @@ impl Runs {
         if let Some(epoch) = self.last.get(&shard).filter(is_awaited).map(|run| run.epoch)
             && self.on(shard).runners <= 1
         {
-            self.record(shard, epoch, (RunState::Finished, "`ringway run` was stopped".to_owned()), now);
+            self.record(shard, epoch, RunState::Finished, "`ringway run` was stopped".to_owned(), now);
         }
     }
 
@@ -185,7 +185,8 @@ impl Runs {
                     self.record(
                         shard,
                         run.epoch,
-                        (RunState::Finished, "the section was removed".to_owned()),
+                        RunState::Finished,
+                        "the section was removed".to_owned(),
                         now,
                     );
                 }
@@ -196,7 +197,8 @@ impl Runs {
                     self.record(
                         shard,
                         run.epoch,
-                        (RunState::Interrupted, "the node has restarted".to_owned()),
+                        RunState::Interrupted,
+                        "the node has restarted".to_owned(),
                         now,
                     );
                 }
@@ -208,7 +210,7 @@ impl Runs {
             }
             let (told, why) = ((epoch, RunState::Running, local.is_failing(now)), local.failures.why.clone());
             if own.is_none_or(|run| (run.epoch, run.state, run.is_failing) != told) {
-                self.record(shard, epoch, (RunState::Running, why), Now { wall: began.wall, ..now });
+                self.record(shard, epoch, RunState::Running, why, Now { wall: began.wall, ..now });
             }
         }
     }
@@ -255,7 +257,7 @@ impl Runs {
     }
 
     /// Replaces the record of a shard, unless that is of a later epoch.
-    fn record(&mut self, shard: u32, epoch: u64, (state, why): (RunState, String), now: Now) {
+    fn record(&mut self, shard: u32, epoch: u64, state: RunState, why: String, now: Now) {
         let (known, serial) = self.last.get(&shard).map_or((0, 0), |run| (run.epoch, run.serial));
         if known <= epoch {
             let is_failing = self.local.get(&shard).is_some_and(|local| local.is_failing(now));

@@ -85,7 +85,7 @@ impl Server {
         let listening = TcpStream::from(OwnedFd::from(listener.try_clone()?));
         let stopping = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&stopping);
-        let body = move || accept_all(&listener, &told, &names, (&tls, &serve));
+        let body = move || accept_all(&listener, &told, &names, &tls, &serve);
         let thread = Some(Builder::new().name("ringway-admin".to_owned()).spawn(body)?);
         Ok(Self { address, listening, stopping, thread })
     }
@@ -110,7 +110,8 @@ fn accept_all(
     listener: &TcpListener,
     stopping: &AtomicBool,
     names: &[String],
-    (tls, serve): (&impl Tls, &impl Serve),
+    tls: &impl Tls,
+    serve: &impl Serve,
 ) {
     let (table, refused) = (Table::new(CONNECTIONS_MAX), Table::new(REFUSED_MAX));
     thread::scope(|scope| {
@@ -128,7 +129,7 @@ fn accept_all(
             let thread = Builder::new().name("ringway-asker".to_owned());
             let started = match (table.admit(&stream), tls()) {
                 (Some(permit), tls) => {
-                    thread.spawn_scoped(scope, move || converse(&permit, tls, (deadline, names), serve))
+                    thread.spawn_scoped(scope, move || converse(&permit, tls, deadline, names, serve))
                 }
                 (None, Some(tls)) => {
                     let Some(permit) = refused.admit(&stream) else { continue };
@@ -179,12 +180,13 @@ fn turn_away(mut stream: &TcpStream, answer: Answer) {
 fn converse(
     permit: &Permit<'_>,
     tls: Option<Arc<ServerConfig>>,
-    (deadline, names): (Instant, &[String]),
+    deadline: Instant,
+    names: &[String],
     serve: &impl Serve,
 ) {
     let mut received = Vec::new();
     let (stream, begun) = Stream::begin(&permit.stream, tls, deadline);
-    let answer = match begun.and_then(|()| read_head((permit, &stream), &mut received, deadline, names)) {
+    let answer = match begun.and_then(|()| read_head(permit, &stream, &mut received, deadline, names)) {
         Ok(Some(mut request)) => {
             if request.is_whole && !permit.enter(Phase::Answering) {
                 return;
@@ -272,7 +274,8 @@ impl Request<'_> {
 
 /// Reads the head of a request. Returns `None` if the client closed the connection without sending anything.
 fn read_head<'a>(
-    (permit, stream): (&'a Permit<'a>, &'a Stream<'a>),
+    permit: &'a Permit<'a>,
+    stream: &'a Stream<'a>,
     bytes: &mut Vec<u8>,
     deadline: Instant,
     names: &[String],

@@ -98,7 +98,7 @@ pub(super) async fn repeat(call: &Call, shard: &Shard, body: Body) -> Result<Ans
     if let Some(own) = found.filter(|found| found.upload.as_deref() == Some(id) && found.etag == etag) {
         return Ok(completed(call, &own));
     }
-    change(call, shard, (&path, &conditions), &etag).earlier().await?.ok_or_else(unknown)?;
+    change(call, shard, &path, &conditions, &etag).earlier().await?.ok_or_else(unknown)?;
     Ok(completed(call, &Metadata { etag, ..Metadata::default() }))
 }
 
@@ -107,7 +107,7 @@ async fn store(call: &Call, shard: &Shard, kept: &Kept, metadata: &Metadata) -> 
     let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
     let bucket = buckets::id(shard, &head.bucket).await?;
     is_in_bucket(upload_id(head), bucket).then_some(()).ok_or_else(unknown)?;
-    let change = change(call, shard, (&path, &conditions), &metadata.etag);
+    let change = change(call, shard, &path, &conditions, &metadata.etag);
     buckets::within(shard, &head.bucket, put::store(&change, kept, metadata)).await?;
     Ok(completed(call, metadata))
 }
@@ -116,7 +116,8 @@ async fn store(call: &Call, shard: &Shard, kept: &Kept, metadata: &Metadata) -> 
 fn change<'a>(
     call: &Call,
     shard: &'a Shard,
-    (path, conditions): (&'a str, &'a Conditions),
+    path: &'a str,
+    conditions: &'a Conditions,
     etag: &str,
 ) -> Change<'a> {
     let token = digest_of(&[upload_id(&call.head), path, etag]);

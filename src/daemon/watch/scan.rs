@@ -125,7 +125,7 @@ impl Scanner {
         // A failing disk or a lack of descriptors ends without a notification.
         let mut is_lasting = !self.listing.has_unreadable();
         is_lasting &= self.leave_growing(&mut scan, problems)? == 0;
-        self.leave_displaced(&mut scan, (&mounts, known), problems)?;
+        self.leave_displaced(&mut scan, &mounts, known, problems)?;
         scan.shapes.retain(|path, _| !folders(path).chain([&**path]).any(|part| scan.opaque.contains(part)));
         is_lasting &= self.mounts.is_stored();
         // The node opens a directory that was removed and made again.
@@ -242,7 +242,8 @@ impl Scanner {
     fn leave_displaced(
         &mut self,
         scan: &mut Scan,
-        (points, known): (&MountPoints, &Known),
+        points: &MountPoints,
+        known: &Known,
         problems: &mut Vec<Problem>,
     ) -> Option<()> {
         let found = |path: &str, (bytes, _, modified): (u64, u64, i128)| {

@@ -67,7 +67,7 @@ pub(crate) fn find_in(
     };
     let (VersionPage { entries, has_more }, after): (_, fn(&Entry) -> After) = match filter {
         SegmentFilter::Label { name, value } => {
-            (shard.version_labelled(index, (name, value), after_id), |entry| After::Id(entry.id))
+            (shard.version_labelled(index, name, value, after_id), |entry| After::Id(entry.id))
         }
         SegmentFilter::All | SegmentFilter::Prefix(_) => {
             let prefix = if let SegmentFilter::Prefix(prefix) = filter { prefix.as_str() } else { "" };

@@ -116,10 +116,10 @@ fn candidates(shard: &Shard, request: &PageRequest, index: LogIndex) -> Option<V
     let from = prefix.max(from.as_str());
     let entries = match (filter, listing) {
         (SegmentFilter::Label { name, value }, Some(listing)) => {
-            shard.listed_with_label(listing, (name, value), *after, *count)?
+            shard.listed_with_label(listing, name, value, *after, *count)?
         }
         (SegmentFilter::Label { name, value }, None) => {
-            shard.version_labelled(index, (name, value), *after).entries
+            shard.version_labelled(index, name, value, *after).entries
         }
         (_, Some(listing)) => shard.listed_from(listing, from, *count)?,
         (_, None) => {

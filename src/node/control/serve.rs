@@ -33,7 +33,8 @@ pub(super) fn serve_questions(keeper: &Rc<DutyKeeper>) {
 /// Queues a request, and waits for its answer.
 async fn answered(
     queue: &RequestQueue,
-    (work, from): (Capability, NodeId),
+    work: Capability,
+    from: NodeId,
     bytes: Vec<u8>,
 ) -> Result<Vec<u8>, String> {
     let (answer, answered) = reply::<_, NoAnswer>();
@@ -79,9 +80,9 @@ impl DutyKeeper {
                 if !duty.can(*work) {
                     return Err(format!("the duty of this node is {duty}, which does not include {work}"));
                 }
-                answered(&self.requests, (*work, peer), bytes).await
+                answered(&self.requests, *work, peer, bytes).await
             }
-            Question::Read(bytes) => answered(&self.reads, (Capability::Query, peer), bytes).await,
+            Question::Read(bytes) => answered(&self.reads, Capability::Query, peer, bytes).await,
             Question::Trash(bytes) => {
                 let answer = ask_core(&self.cores[0], async move |node| answer_question(node, &bytes).await);
                 answer.await.map_err(|error| error.to_string())

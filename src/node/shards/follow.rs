@@ -224,7 +224,7 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         let has_log = shard.group().figures().last.index > LogIndex(0);
         let has_returned = has_files && has_log && now.level >= Level::HOLDINGS;
         match replica.or(has_returned.then_some(none)) {
-            Some(replica) if !may_delete(node, shard, (now, replica), inquiry) => return true,
+            Some(replica) if !may_delete(node, shard, now, replica, inquiry) => return true,
             // The node has joined with segments of its own, which no other node may have.
             None if has_files => {
                 let remedy = "register the files that are still needed on a holder of the shard";
@@ -280,7 +280,8 @@ async fn open(node: &CoreNode, id: ShardId) -> bool {
 fn may_delete(
     node: &CoreNode,
     shard: &Shard,
-    (now, replica): (&Placement, Replica),
+    now: &Placement,
+    replica: Replica,
     inquiry: &mut Inquiry,
 ) -> bool {
     if broken::is(Broken::CopiesUnasked) {

@@ -45,7 +45,8 @@ type Shared<'a> = (&'a Transport, &'a Addresses, &'a Rc<ServeLimiter>, Option<&'
 pub(crate) async fn open_shards(
     parts: &CoreParts,
     root: &Dir,
-    (identity, admission): (&Identity, &Rc<PeerAdmission>),
+    identity: &Identity,
+    admission: &Rc<PeerAdmission>,
     shared @ (.., shards): Shared<'_>,
     hooks: &Hooks,
 ) -> Result<(), OpenError> {
@@ -266,7 +267,7 @@ async fn open_shard(
     };
     shards.return_pins(&shard);
     let stored = stored.map_err(OpenError::group(&path))?;
-    start_shard(&shard, (options, stored), &path).await?;
+    start_shard(&shard, options, stored, &path).await?;
     Ok(shard)
 }
 
@@ -286,7 +287,8 @@ async fn lock_store(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<Loc
 /// Opens a shard's group and starts the shard. After a failure, both are stopped.
 async fn start_shard(
     shard: &Shard,
-    (options, stored): (GroupOptions<State>, StoredGroup<State>),
+    options: GroupOptions<State>,
+    stored: StoredGroup<State>,
     path: &Path,
 ) -> Result<(), OpenError> {
     let error = match Group::open_stored(options, stored).await {

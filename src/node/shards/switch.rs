@@ -104,7 +104,7 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
         } else if has_files {
             let present = present_copies(node, id, &now, latest).await?;
             offer_files(node, id, &now)?;
-            leave(node, id, (latest.kept_of(own), latest.start.1), &present).await?;
+            leave(node, id, latest.kept_of(own), latest.start.1, &present).await?;
         }
         node.shards.guard.enter(id, latest.id).await.map_err(text)?;
         tracing::info!(shard = %id, generation = %latest.id, "this node follows the recovery of the shard");
@@ -150,7 +150,7 @@ async fn close(node: &CoreNode, id: ShardId) -> Result<(), String> {
 async fn open_closed(node: &CoreNode, id: ShardId) -> Result<Rc<Store>, String> {
     close(node, id).await?;
     let options = node.store_options(id).map_err(text)?;
-    open_store((&node.parts.config, &node.root), id, options, node.trash.as_ref()).await.map_err(text)
+    open_store(&node.parts.config, &node.root, id, options, node.trash.as_ref()).await.map_err(text)
 }
 
 /// Writes the new group from this node's log, or empty.
@@ -168,7 +168,7 @@ async fn found(
     // The old mark would call the new log incomplete.
     let mark = LogMark { incarnation, ..LogMark::default() };
     if end.index == LogIndex(0) {
-        leave(node, id, (TakenLog::default(), at.index), &[]).await?;
+        leave(node, id, TakenLog::default(), at.index, &[]).await?;
     } else {
         let store = open_closed(node, id).await?;
         let stopped = read_group::<State>(&above.join(name), group).await.map_err(text)?;
@@ -190,7 +190,7 @@ async fn found(
         state.recover_growing(config.node, incarnation);
     }
     mark.store(&node.root, group).await.map_err(text)?;
-    write_group(config, (group, at), state, &own).await.map_err(text)
+    write_group(config, group, at, state, &own).await.map_err(text)
 }
 
 /// Returns the copies of growing files that the latest generation has. Fails unless one of its holders answers: this
@@ -235,7 +235,8 @@ fn offer_files(node: &CoreNode, shard: ShardId, now: &Placement) -> Result<(), S
 async fn leave(
     node: &CoreNode,
     id: ShardId,
-    (kept, start): (TakenLog, LogIndex),
+    kept: TakenLog,
+    start: LogIndex,
     present: &[Extent],
 ) -> Result<(), String> {
     let (config, group) = (&node.parts.config, id.group());

@@ -87,7 +87,7 @@ impl Plan {
         }
         let mut files = BTreeMap::new();
         for (path, copies) in copies {
-            let mut planned = choose((shard, &path), &copies, end, state);
+            let mut planned = choose(shard, &path, &copies, end, state);
             for copy in copies {
                 let extent = Extent::of(shard, &copy);
                 let is_further = is_further(&extent, planned.taken.as_ref(), end, Some(state));
@@ -154,17 +154,12 @@ impl Plan {
 }
 
 /// Chooses the file that a path has in the new generation, and its furthest copy.
-fn choose(
-    (shard, path): (ShardId, &str),
-    copies: &[StoppedCopy],
-    end: LogIndex,
-    state: &mut State,
-) -> Planned {
+fn choose(shard: ShardId, path: &str, copies: &[StoppedCopy], end: LogIndex, state: &mut State) -> Planned {
     let unknown = copies.iter().filter(|copy| copy.id().is_some_and(|id| id > end));
     if let Some(copy) = unknown.max_by_key(|copy| (copy.id(), copy.record.copy.promised)) {
         let Ballot { epoch, node } = copy.record.copy.promised;
         let Listing { id, is_owned, .. } = copy.record.listing.unwrap_or_default();
-        state.list_recovered(path, id, (epoch, node), is_owned);
+        state.list_recovered(path, id, epoch, node, is_owned);
     }
     let id = state.growing(path).map(|file| file.id);
     let is_candidate = |copy: &&StoppedCopy| match copy.id() {

@@ -110,7 +110,8 @@ pub(super) async fn only_here(
 
 /// Gives the objects of such shards their files, before the logs are set aside. No engine has a file of them.
 pub(super) async fn land_objects(
-    (config, root): (&NodeConfig, &Dir),
+    config: &NodeConfig,
+    root: &Dir,
     stored: &RootGeneration,
     secrets: SecretSet,
     locks: &mut Vec<File>,
@@ -125,7 +126,7 @@ pub(super) async fn land_objects(
         let Some(log) = open_if_there(&path).await? else { continue };
         // The store takes its own lock. The last lock is that of the root, and stays.
         *locks = Vec::from_iter(locks.pop());
-        let store = open_store((config, root), shard, stopped_store_options(config, shard)?, None).await?;
+        let store = open_store(config, root, shard, stopped_store_options(config, shard)?, None).await?;
         let transport = asking_transport(secrets.clone());
         let landed =
             land_logged_files((shard, config.node), (&store, &transport), (&log, LogPosition::START), &state)

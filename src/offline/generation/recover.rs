@@ -134,7 +134,7 @@ pub(crate) async fn recover_root(
     let stored = stored.map_err(|error| RecoverError::Generation { why: error.to_string() })?;
     if let Some(stored) = stored.clone().filter(|stored| stored.phase == Phase::Next) {
         if request.confirmed {
-            Box::pin(land_objects((config, &root), &stored, secrets, &mut locks)).await?;
+            Box::pin(land_objects(config, &root, &stored, secrets, &mut locks)).await?;
         }
         return join_late(&request, &root, identity, stored).await;
     }
@@ -170,7 +170,7 @@ pub(crate) async fn recover_root(
         // From now on no node starts on the root. Each shard's files are locked again while they are written.
         drop(locks);
         let transport = asking_transport(secrets);
-        let done = take_over((&request, &transport), &root, identity, begun, &groups).await;
+        let done = take_over(&request, &transport, &root, identity, begun, &groups).await;
         transport.shut_down();
         done?;
     }
@@ -453,7 +453,8 @@ fn begin(config: &NodeConfig, lineage: Option<Lineage>, groups: &[Found]) -> Roo
 
 /// Writes every group anew, and then the root's identity and generation.
 async fn take_over(
-    (request, transport): (&RecoverRequest, &Transport),
+    request: &RecoverRequest,
+    transport: &Transport,
     root: &Dir,
     identity: Identity,
     begun: RootGeneration,
@@ -477,8 +478,7 @@ async fn take_over(
             if end.index == LogIndex(0) {
                 forget_segments(config, shard, end.index..LogIndex(u64::MAX)).await?;
             }
-            let store =
-                open_store((config, root), shard, stopped_store_options(config, shard)?, None).await?;
+            let store = open_store(config, root, shard, stopped_store_options(config, shard)?, None).await?;
             for path in &found.logs {
                 let log = (&open(path).await?, LogPosition::START);
                 let landed = land_logged_files((shard, config.node), (&store, transport), log, &state).await;
@@ -488,11 +488,11 @@ async fn take_over(
             growing.extend(plan.carry_out().await?);
             if found.last < at {
                 state.recover_growing(config.node, incarnation);
-                write_group(config, (found.group, at), state, &own).await?;
+                write_group(config, found.group, at, state, &own).await?;
             }
         } else if found.last < at {
             cluster.begin_anew(at.index, config.node, incarnation);
-            write_group(config, (found.group, at), cluster.clone(), &own).await?;
+            write_group(config, found.group, at, cluster.clone(), &own).await?;
         }
         let mark = LogMark { incarnation, ..LogMark::default() };
         mark.store(root, found.group).await.map_err(disk("mark the new log in", &config.root))?;

@@ -28,7 +28,8 @@ pub(crate) async fn read_group<M: Machine>(
 /// Writes a group that goes on after `at` with this node alone. It takes the place of the old one only if it opens.
 pub(crate) async fn write_group<M: Machine>(
     config: &NodeConfig,
-    (group, at): (GroupId, LogPosition),
+    group: GroupId,
+    at: LogPosition,
     machine: M,
     own: &Member,
 ) -> Result<(), RootError> {
@@ -38,7 +39,7 @@ pub(crate) async fn write_group<M: Machine>(
     for left in to.list().await.map_err(&failed)? {
         to.remove(&String::from_utf8_lossy(&left.bytes)).await.map_err(&failed)?;
     }
-    let written = begin_anew(machine, &to, (group, at), (config.node, own.clone())).await;
+    let written = begin_anew(machine, &to, group, at, config.node, own.clone()).await;
     written.map_err(|error| group_error(&path, &error))?;
     to.sync().await.map_err(disk("flush the new log in", &above))?;
     read_group::<M>(&path, group).await?;
@@ -88,7 +89,8 @@ pub(super) fn stopped_store_options(config: &NodeConfig, shard: ShardId) -> Resu
 
 /// Opens the segments of a shard that does not run.
 pub(crate) async fn open_store(
-    (config, root): (&NodeConfig, &Dir),
+    config: &NodeConfig,
+    root: &Dir,
     shard: ShardId,
     options: StoreOptions,
     trash: Option<&Trash>,

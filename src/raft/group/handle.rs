@@ -94,8 +94,7 @@ impl<M: Machine> Group<M> {
             config.openraft(group).map_err(|error| OpenError::Config { why: error.to_string() })?;
         let StoredGroup { own, state_store, log, changed } = stored;
         state_store.set_hook(hook);
-        let log =
-            Log::open_stored(log, dir, (group, own.clone()), (scheduler, config.log_file_bytes)).await?;
+        let log = Log::open_stored(log, dir, group, own.clone(), scheduler, config.log_file_bytes).await?;
         state_store.follows(&log);
         let (purged, snapshot) = (log.ends().0, state_store.applied());
         // The log has a task from here on, which a failed opening must not leave behind.

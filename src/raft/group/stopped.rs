@@ -75,8 +75,10 @@ impl<M: Machine> StoppedGroup<M> {
 pub async fn begin_anew<M: Machine>(
     machine: M,
     to: &Dir,
-    (group, at): (GroupId, LogPosition),
-    (node, member): (NodeId, Member),
+    group: GroupId,
+    at: LogPosition,
+    node: NodeId,
+    member: Member,
 ) -> Result<(), OpenError> {
     let id = RaftId::of(node.0);
     let members = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));

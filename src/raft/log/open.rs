@@ -87,16 +87,17 @@ impl Log {
         (group, own): (GroupId, OwnLog),
         (scheduler, file_bytes): (Option<WriteScheduler>, u64),
     ) -> Result<Self, LogOpenError> {
-        Self::open_stored(StoredLog::read(&dir, group).await?, dir, (group, own), (scheduler, file_bytes))
-            .await
+        Self::open_stored(StoredLog::read(&dir, group).await?, dir, group, own, scheduler, file_bytes).await
     }
 
     /// Opens a log that was read from `dir`.
     pub(in crate::raft) async fn open_stored(
         StoredLog(mut replay): StoredLog,
         dir: Dir,
-        (group, own): (GroupId, OwnLog),
-        (scheduler, file_bytes): (Option<WriteScheduler>, u64),
+        group: GroupId,
+        own: OwnLog,
+        scheduler: Option<WriteScheduler>,
+        file_bytes: u64,
     ) -> Result<Self, LogOpenError> {
         if broken::is(Broken::VoteForgotten) {
             replay.vote = None;

@@ -132,12 +132,12 @@ impl RpcPool {
     ) {
         let lost = self.0.acknowledged.note(to, (vote, before), reply);
         if let Some(lost) = lost.filter(|_| !broken::is(Broken::ReversionIgnored)) {
-            self.tell_reverted((to, member.clone()), vote, lost);
+            self.tell_reverted(to, member.clone(), vote, lost);
         }
     }
 
     /// Tells a member that its log lacks the entry `lost`, which it acknowledged to the leader of `vote`.
-    fn tell_reverted(&self, (to, member): (RaftId, Member), vote: Vote, lost: LogPosition) {
+    fn tell_reverted(&self, to: RaftId, member: Member, vote: Vote, lost: LogPosition) {
         let (group, pool) = (self.0.replica.group, self.clone());
         tracing::error!(%group, node = %to, %lost, "a member has lost entries that it had acknowledged");
         drop(Core::current().spawn(Priority::Urgent, async move {

@@ -31,7 +31,8 @@ pub(super) fn number(name: &[u8]) -> Option<u64> {
 /// Loads the latest snapshot in `dir`, if there is one, and removes incomplete ones.
 pub(in crate::raft) async fn latest<M: Machine>(
     dir: &Dir,
-    (group, own): (GroupId, &OwnLog),
+    group: GroupId,
+    own: &OwnLog,
 ) -> Result<Option<Loaded<M>>, SnapshotFault> {
     let names = dir.list().await;
     let names = names.map_err(|errno| SnapshotFault::Disk { doing: "list", file: String::new(), errno })?;
@@ -46,14 +47,15 @@ pub(in crate::raft) async fn latest<M: Machine>(
     let file = dir.open(name, OpenOptions::default()).await;
     let file = file.map_err(|errno| SnapshotFault::Disk { doing: "open", file: name.to_owned(), errno })?;
     file.close_aside();
-    let loaded = load::<M>(file, (group, own), name, None).await?;
+    let loaded = load::<M>(file, group, own, name, None).await?;
     Ok(Some(loaded))
 }
 
 /// Loads a whole snapshot file into a state. `unsettled` is its temporary name, if it has no final one yet.
 pub(in crate::raft) async fn load<M: Machine>(
     file: File,
-    (group, own): (GroupId, &OwnLog),
+    group: GroupId,
+    own: &OwnLog,
     name: &str,
     unsettled: Option<Rc<str>>,
 ) -> Result<Loaded<M>, SnapshotFault> {

@@ -122,7 +122,8 @@ impl Inner {
     pub(in crate::segment) async fn land_engine_file(
         &self,
         before: &Record,
-        (file, ours): (&File, Identity),
+        file: &File,
+        ours: Identity,
         folder: &Dir,
     ) -> Result<(), DiskError> {
         let (version, path) = (before.version(), &before.path);

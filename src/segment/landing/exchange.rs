@@ -93,7 +93,7 @@ impl Inner {
             return Err(failed(Doing::Rename, path)(Errno::IS_A_DIRECTORY));
         }
         let found = Identity::from(stat);
-        self.set_aside_from((staging, from), path.as_str(), &found, &Why::Unknown(found)).await
+        self.set_aside_from(staging, from, path.as_str(), &found, &Why::Unknown(found)).await
     }
 
     /// Completes an exchange that was refused, undone or interrupted. The action depends on the file that has the
@@ -123,6 +123,6 @@ impl Inner {
             return staging.unlink(&name).await.map_err(failed(Doing::Unlink, &name));
         }
         let whence = self.path_of(version.id);
-        self.set_aside_from((staging, &name), &whence, &found, &Why::Unknown(found)).await
+        self.set_aside_from(staging, &name, &whence, &found, &Why::Unknown(found)).await
     }
 }

@@ -233,7 +233,7 @@ impl Inner {
         let folder = flight.folder.as_ref().expect("the folder was opened or the flight has failed");
         if let Some(before) = self.left_to_engine(&flight.engine, &flight.record(), folder).await? {
             let ours = flight.record().identity;
-            Box::pin(self.land_engine_file(&before, (&flight.staging.file, ours), folder)).await?;
+            Box::pin(self.land_engine_file(&before, &flight.staging.file, ours, folder)).await?;
             flight.owner = Ownership::Engine;
             return Ok(());
         }
@@ -256,7 +256,7 @@ impl Inner {
                 set.map_err(failed(Doing::SetAttributes, &want.path))?;
                 if !flight.staging.is_unnamed || !flight.staging.link_unnamed(folder).await? {
                     let ours = flight.record().identity;
-                    self.give_name((want.version(), &ours), folder, &want.path).await?;
+                    self.give_name(want.version(), &ours, folder, &want.path).await?;
                 }
             }
         }

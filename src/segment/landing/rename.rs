@@ -59,7 +59,8 @@ impl Inner {
     /// quarantine. The caller holds the name's lock, and keeps the staged file open.
     pub(in crate::segment) async fn give_name(
         &self,
-        (version, ours): (SegmentVersion, &Identity),
+        version: SegmentVersion,
+        ours: &Identity,
         folder: &Dir,
         path: &RelativePath,
     ) -> Result<(), DiskError> {

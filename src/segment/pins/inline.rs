@@ -154,7 +154,8 @@ impl Store {
     pub async fn set_torn_aside(
         &self,
         want: &Want,
-        (inode, modified): (u64, UnixNanos),
+        inode: u64,
+        modified: UnixNanos,
     ) -> Result<(), DiskError> {
         let path = &want.path;
         let _name = self.0.names.lock(path.clone()).await;

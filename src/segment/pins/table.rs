@@ -79,7 +79,7 @@ impl Store {
             if self.0.is_unflushed(&identity) {
                 Box::pin(self.0.check_unflushed(path, name.as_deref(), identity)).await?;
             }
-            self.hash_kept((&file, direct), path, identity, with_flat).await
+            self.hash_kept(&file, direct, path, identity, with_flat).await
         };
         let hashed = hashed.await;
         let (chunks, flat) = match hashed {
@@ -249,7 +249,8 @@ impl Store {
 
     async fn hash_kept(
         &self,
-        (file, direct): (&File, bool),
+        file: &File,
+        direct: bool,
         path: &RelativePath,
         expected: Identity,
         with_flat: bool,
@@ -332,7 +333,7 @@ impl Inner {
             self.pin_replaced(older.version(), &folder, &want.path).await;
             self.pin_awaited(older.version(), &folder).await?;
         }
-        self.give_name((version, &draft.identity), &folder, &want.path).await?;
+        self.give_name(version, &draft.identity, &folder, &want.path).await?;
         self.sync_folder(want.path.folder()).await?;
         self.inventory.append(vec![Change::Put(record)]).await?;
         if is_taken {

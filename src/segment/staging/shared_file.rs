@@ -150,7 +150,7 @@ impl LentFile {
         let (index, buffer) = (chunk.index(), chunk.into_buffer());
         let spans = spans(chunks, *direct, index);
         let _permit = scheduler.bulk(spans.1).await;
-        let (result, buffer) = write_chunk(&self.file, (spans, *holes), (index, buffer)).await;
+        let (result, buffer) = write_chunk(&self.file, spans, *holes, index, buffer).await;
         let failed = |errno| failed_at(Doing::Write, path, chunk_offset(index))(errno).into();
         (result.map_err(failed), buffer)
     }

@@ -139,7 +139,7 @@ impl Staging {
     ) -> WithBuffer<WriteError> {
         self.store.hooks.reach(Step::Written, Edge::Before).await;
         let holes = self.leaves_holes();
-        let (result, buffer) = write_chunk(&self.file, (self.spans(index), holes), (index, buffer)).await;
+        let (result, buffer) = write_chunk(&self.file, self.spans(index), holes, index, buffer).await;
         if result.is_ok() {
             self.state.borrow_mut().written.insert(index);
             self.progressed();
@@ -271,8 +271,10 @@ pub(in crate::segment) fn spans(chunks: &VerifiedChunks, direct: bool, index: u3
 /// of the scheduler.
 pub(in crate::segment) async fn write_chunk(
     file: &File,
-    ((bytes, span), holes): ((usize, usize), bool),
-    (index, mut buffer): (u32, Buffer),
+    (bytes, span): (usize, usize),
+    holes: bool,
+    index: u32,
+    mut buffer: Buffer,
 ) -> (Result<(), Errno>, Buffer) {
     buffer.memory_mut()[bytes..span].fill(0); // nothing of an earlier use of the buffer reaches the disk
     let part = if holes { content_of(&buffer.memory()[..bytes], span) } else { 0..span };

@@ -122,7 +122,8 @@ impl Trash {
         &self,
         shard: ShardId,
         version: SegmentVersion,
-        (from, name): (&Dir, &str),
+        from: &Dir,
+        name: &str,
     ) -> Result<(), DiskError> {
         // A write in progress may have this note, so the look comes after the lock.
         let turn = self.0.writing.lock(shard).await;

@@ -56,7 +56,7 @@ impl Store {
 
     /// Moves the first `len` bytes of a growing file's copy to the trash, because the node gives its shard up. Such a
     /// file has no segment, so its id in the trash has the log index 0, and the checksum of its path as the ordinal.
-    pub async fn move_grown_to_trash(&self, path: &RelativePath, len: u64, (tails, name): (&Dir, &str)) {
+    pub async fn move_grown_to_trash(&self, path: &RelativePath, len: u64, tails: &Dir, name: &str) {
         let Some((trash, shard)) = &self.0.trash else { return };
         let hashed = async {
             let options = OpenOptions { write: true, ..OpenOptions::default() };
@@ -231,7 +231,7 @@ async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, (from, nam
         }
         note
     };
-    let moved = trash.move_in(shard, version, (from, name)).await;
+    let moved = trash.move_in(shard, version, from, name).await;
     let mut table = trash.index().lock();
     let now_known = table.item(shard, version).cloned();
     match (moved, now_known) {

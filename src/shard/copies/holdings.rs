@@ -99,14 +99,15 @@ impl Shard {
     /// Returns the files of a node, this one included, or `None` if it does not answer.
     pub(in crate::shard) async fn holding_of(
         &self,
-        (node, member): (NodeId, &Member),
+        node: NodeId,
+        member: &Member,
         question: &HoldingQuestion,
     ) -> Option<HoldingAnswer> {
         if (node, member.incarnation) == (self.0.node, self.0.incarnation) {
             return self.own_holding(question).await;
         }
         if !self.has_exact_holdings() {
-            let holding = self.0.announced_holding((node, member), question.index?).await?;
+            let holding = self.0.announced_holding(node, member, question.index?).await?;
             return Some(HoldingAnswer { holding, may_change: false, growing: Vec::new() });
         }
         let files = self.group().machine().borrow().len() as u64;
@@ -121,7 +122,7 @@ impl Shard {
         let question =
             HoldingQuestion { index: ids.iter().map(|id| id.index).max(), ..HoldingQuestion::default() };
         let ask = async |one: MemberState| {
-            let holding = self.holding_of((one.node, &one.member), &question).await?.holding;
+            let holding = self.holding_of(one.node, &one.member, &question).await?.holding;
             ids.iter().all(|id| holding.has(*id) == Has::Good).then_some(one.node)
         };
         let (good, sets) =
@@ -243,7 +244,7 @@ impl Inner {
     }
 
     /// Returns the files of a node by its latest announcement, if the node gives a sign of life.
-    async fn announced_holding(&self, (node, member): (NodeId, &Member), index: LogIndex) -> Option<Holding> {
+    async fn announced_holding(&self, node: NodeId, member: &Member, index: LogIndex) -> Option<Holding> {
         self.group().answers((node, member), ROUND_TRIP).await.then_some(())?;
         let latest = || {
             let told =

@@ -115,7 +115,7 @@ impl Shard {
         listed: &mut BTreeSet<String>,
     ) -> CopyVerdict {
         let question = HoldingQuestion { index: None, looks, remaining: Vec::new() };
-        let asked = holders.iter().map(|(node, member)| self.holding_of((*node, member), &question));
+        let asked = holders.iter().map(|(node, member)| self.holding_of(*node, member, &question));
         let answers = join_all(asked).await;
         let silent = holders.keys().zip(&answers).filter(|(_, answer)| answer.is_none());
         let silent: Vec<NodeId> = silent.map(|(node, _)| *node).collect();
@@ -159,7 +159,7 @@ impl Shard {
         (is_told && matches!(question.departure, Departure::Leave | Departure::Move)).then_some(())?;
         let leaving = self.group().members().into_iter().find(|member| member.node == question.node)?;
         let without_files = HoldingQuestion { index: Some(LogIndex(0)), ..HoldingQuestion::default() };
-        match self.holding_of((leaving.node, &leaving.member), &without_files).await {
+        match self.holding_of(leaving.node, &leaving.member, &without_files).await {
             Some(answer) => answer.may_change.then_some(Obstacle::Busy),
             None => (question.departure == Departure::Leave).then_some(Obstacle::Silent),
         }
@@ -195,7 +195,7 @@ impl Shard {
                 _ => Vec::new(),
             };
             let asked = HoldingQuestion { index: Some(index), looks, remaining };
-            Some((member.node, self.holding_of((member.node, &member.member), &asked).await?))
+            Some((member.node, self.holding_of(member.node, &member.member, &asked).await?))
         };
         join_all(members.iter().map(&ask)).await.into_iter().flatten().collect()
     }

@@ -75,7 +75,8 @@ impl Inner {
     pub(super) async fn prepare(
         &self,
         asked: &[Change],
-        (captured, objects): (&[String], Objects<'_>),
+        captured: &[String],
+        objects: Objects<'_>,
         drafts: &mut Vec<(RelativePath, Digest)>,
         keeping: &mut Vec<Keeping>,
     ) -> Result<Prepared, ProposalError> {
@@ -180,7 +181,7 @@ impl Inner {
             Change::Update(new) => (true, new),
         };
         // Boxed, to keep the future small for a change without a file.
-        let digested = Box::pin(self.digest(path, (content, flat.is_some()), drafts)).await?;
+        let digested = Box::pin(self.digest(path, content, flat.is_some(), drafts)).await?;
         let Identity { inode, bytes, modified, .. } = digested.identity;
         if facts.is_some_and(|facts| !facts.describes(bytes, inode, modified)) {
             return Err(ProposalError::Changed { path: path.clone() });
@@ -214,7 +215,8 @@ impl Inner {
     async fn digest(
         &self,
         path: &str,
-        (content, with_flat): (Content<'_>, bool),
+        content: Content<'_>,
+        with_flat: bool,
         drafts: &mut Vec<(RelativePath, Digest)>,
     ) -> Result<Digested, ProposalError> {
         let relative = check_path(path)?;

@@ -98,7 +98,7 @@ impl Shard {
         let (mut drafts, lost_before) = (Vec::new(), inner.rights_lost());
         let (mut keeping, mut preparing) = (Vec::new(), Some(Preparing::begin(inner).await));
         let proposed = async {
-            let prepared = inner.prepare(&asked, (&captured, objects), &mut drafts, &mut keeping).await;
+            let prepared = inner.prepare(&asked, &captured, objects, &mut drafts, &mut keeping).await;
             let prepared = prepared.map_err(|error| inner.blame_growing(&asked, error))?;
             preparing.take_if(|_| keeping.is_empty());
             inner.confirm_seals(&asked, timeout).await?;
@@ -140,7 +140,7 @@ impl Shard {
                 return Err(error);
             }
         };
-        let segments = inner.applied_segments((&asked, &drafts), objects, performed, until).await;
+        let segments = inner.applied_segments(&asked, &drafts, objects, performed, until).await;
         if !drafts.is_empty() {
             Box::pin(inner.drop_unclaimed(&drafts)).await;
         }
@@ -295,7 +295,7 @@ impl Inner {
                 if is_first { Ok(None) } else { Err(ProposalError::OutcomeUnknown) }
             }
             Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
-                Err(self.leave_fenced(session, (refusal, index, is_first), until).await)
+                Err(self.leave_fenced(session, refusal, index, is_first, until).await)
             }
             Outcome::Refused(refusal) => Err(ProposalError::Refused(refusal)),
             // Only a faulty member, or one of another build, answers this.
@@ -349,7 +349,8 @@ impl Inner {
     /// index and the segment's position in the batch. A segment that existed already is found by its path.
     async fn applied_segments(
         &self,
-        (asked, drafts): (&[Change], &[(RelativePath, Digest)]),
+        asked: &[Change],
+        drafts: &[(RelativePath, Digest)],
         objects: Objects<'_>,
         Performed { index, unchanged, first }: Performed,
         until: Nanos,

@@ -48,7 +48,8 @@ impl Shard {
     pub fn listed_with_label(
         &self,
         index: &Arc<LogIndex>,
-        (name, value): (&str, &str),
+        name: &str,
+        value: &str,
         after: Option<SegmentId>,
         count: usize,
     ) -> Option<Vec<Rc<Entry>>> {

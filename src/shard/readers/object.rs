@@ -84,7 +84,8 @@ impl Shard {
     pub async fn read_object(
         &self,
         version: &ObjectVersion,
-        (mut range, out): (Range<u64>, &mut Vec<u8>),
+        mut range: Range<u64>,
+        out: &mut Vec<u8>,
         within: Nanos,
         is_given_up: &dyn Fn() -> bool,
     ) -> Result<(), Unread> {
@@ -126,7 +127,7 @@ impl Shard {
             if !std::mem::replace(&mut is_hurried, true) {
                 self.hurry(version.want.id);
             }
-            self.pause(version, (error, was_held), until, false).await?;
+            self.pause(version, error, was_held, until, false).await?;
         }
     }
 
@@ -178,7 +179,8 @@ impl Shard {
     async fn pause(
         &self,
         version: &ObjectVersion,
-        (error, was_held): (ReadError, bool),
+        error: ReadError,
+        was_held: bool,
         until: Nanos,
         is_read: bool,
     ) -> Result<(), Unread> {
@@ -217,10 +219,10 @@ impl Reading<'_> {
             driver.and_then(|driver| driver.source_of_chunk(&version.want, version.origin, &self.tried));
         let Some((driver, source)) = driver.zip(source) else {
             self.tried.clear();
-            return shard.pause(version, (error, was_held), until, true).await.map(|()| false);
+            return shard.pause(version, error, was_held, until, true).await.map(|()| false);
         };
         let list = self.known_list();
-        let fetch = Box::pin(driver.fetch_chunk(source, (&version.want, index), list));
+        let fetch = Box::pin(driver.fetch_chunk(source, &version.want, index, list));
         let landed = pin!(shard.until_landed(version, was_held));
         match deadline(now.plus(self.peer_time).min(until), select(landed, fetch)).await {
             Ok(Either::Left(_)) => return Ok(false),

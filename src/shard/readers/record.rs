@@ -68,7 +68,7 @@ pub(in crate::shard) fn restore(record: ReadableVersion, store: &Store) -> Reada
         store.is_held(entry.id, entry.root) || store.place_of_kept(entry.id, entry.root).is_some()
     };
     if let Some(index) = record.index.filter(|_| record.retired.iter().all(|(entry, _)| is_here(entry))) {
-        versions.restore((index, record.applied), record.retired, Core::current().now());
+        versions.restore(index, record.applied, record.retired, Core::current().now());
     }
     versions
 }

@@ -115,7 +115,8 @@ impl ReadableVersions {
     /// Continues with the readable version of an earlier start.
     pub(super) fn restore(
         &mut self,
-        (index, known_to): (LogIndex, LogIndex),
+        index: LogIndex,
+        known_to: LogIndex,
         retired: Vec<(Rc<Entry>, LogIndex)>,
         now: Nanos,
     ) {

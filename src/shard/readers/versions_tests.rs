@@ -181,7 +181,7 @@ fn a_segment_that_is_removed_twice_is_kept_once() {
 #[test]
 fn a_snapshot_that_comes_before_the_recorded_version_is_reached_leaves_no_older_one() {
     let mut versions = ReadableVersions::default();
-    versions.restore((LogIndex(166), LogIndex(166)), Vec::new(), Nanos(0));
+    versions.restore(LogIndex(166), LogIndex(166), Vec::new(), Nanos(0));
     versions.starts_at(LogIndex(165));
     versions.pass_over(LogIndex(165), LogIndex(192));
     versions.advance(LogIndex(148));

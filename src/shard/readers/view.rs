@@ -101,7 +101,8 @@ impl Shard {
     pub fn version_labelled(
         &self,
         index: LogIndex,
-        (name, value): (&str, &str),
+        name: &str,
+        value: &str,
         after: Option<SegmentId>,
     ) -> VersionPage {
         let (machine, readers) = (self.group().machine(), self.0.readers.borrow());

@@ -144,9 +144,9 @@ impl Inner {
             return true;
         };
         let Sent { last, session, number } = sent;
-        let bytes = batch((session, number, number), Vec::new());
+        let bytes = batch(session, number, number, Vec::new());
         let Some(answered) = self.propose_until_known(registrar, &bytes).await else { return false };
-        let answered = self.before_fence((session, number), Answered { is_first: false, ..answered }).await;
+        let answered = self.before_fence(session, number, Answered { is_first: false, ..answered }).await;
         match answered.outcome {
             Outcome::Applied { .. } | Outcome::Refused(Refusal::Expired { .. }) => {
                 let (queue, from) = (&registrar.queue, registrar.queue.done() + 1);
@@ -191,7 +191,7 @@ impl Inner {
             Err(ProposalError::Stopped) => return BatchOutcome::Stopped,
             Err(error) => return BatchOutcome::Again(why(&error)),
         };
-        let bytes = batch((session, number, low_water), operations);
+        let bytes = batch(session, number, low_water, operations);
         if bytes.len() > ENTRY_BYTES_MAX && count > 1 {
             self.finish((session, number));
             return BatchOutcome::Refused;
@@ -208,7 +208,7 @@ impl Inner {
         let Some(answered) = self.propose_until_known(registrar, &bytes).await else {
             return BatchOutcome::Stopped;
         };
-        let answered = self.before_fence((session, number), answered).await;
+        let answered = self.before_fence(session, number, answered).await;
         match answered.outcome {
             Outcome::Applied { index, .. } => {
                 registrar.number.take();
@@ -231,7 +231,7 @@ impl Inner {
             }
             Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-                self.leave_fenced(session, (refusal, answered.index, true), until).await;
+                self.leave_fenced(session, refusal, answered.index, true, until).await;
                 if answered.is_first {
                     // This node may have lost only the right to compact. The next attempt looks at the fence.
                     return BatchOutcome::Again(refusal.to_string());
@@ -325,7 +325,7 @@ impl Inner {
     }
 }
 
-fn batch((session, number, low_water): (SessionId, u64, u64), operations: Vec<Operation>) -> ValueBytes {
+fn batch(session: SessionId, number: u64, low_water: u64, operations: Vec<Operation>) -> ValueBytes {
     let proposed_at = Core::current().wall();
     Command::Batch(Batch { session, number, low_water, proposed_at, operations }).encode()
 }

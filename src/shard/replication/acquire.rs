@@ -120,7 +120,7 @@ impl Inner {
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a file is taken from the log");
                     if let Some(file) = Box::pin(self.inline_file(&entry)).await
                         && let Err(error) =
-                            Box::pin(self.store.set_torn_aside(&want, (file.inode, file.modified))).await
+                            Box::pin(self.store.set_torn_aside(&want, file.inode, file.modified)).await
                     {
                         tracing::warn!(%error, segment = %id, "a damaged file cannot be moved aside");
                     }

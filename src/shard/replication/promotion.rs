@@ -75,7 +75,7 @@ impl Shard {
         members.retain(|one| one.voter || is_learner(one));
         let question = HoldingQuestion { index: Some(index), ..HoldingQuestion::default() };
         let answers =
-            join_all(members.iter().map(|one| self.holding_of((one.node, &one.member), &question))).await;
+            join_all(members.iter().map(|one| self.holding_of(one.node, &one.member, &question))).await;
         let (mut learner, mut voters) = (None, Vec::new());
         for (one, answer) in members.iter().zip(answers) {
             let holding = answer.map(|answer| answer.holding);

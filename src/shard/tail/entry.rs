@@ -166,7 +166,7 @@ impl Inner {
                 let opener = Opener::Resumed { seen, engine_epoch: writing.engine_epoch };
                 let is_owned = file.is_some_and(|file| file.is_owned);
                 let until = Core::current().now().plus(ANSWER);
-                self.list_opening(&tail.path, (opener, above), is_owned, until).await?
+                self.list_opening(&tail.path, opener, above, is_owned, until).await?
             }
         };
         let file = opened.filter(|_| !writing.is_over()).ok_or(TailError::Busy)?;

@@ -205,7 +205,7 @@ impl Inner {
             }
         }
         let above = self.tails.get(path).map_or(0, |tail| tail.refused_for.get());
-        let opened = self.list_opening(&parse_path(path)?, (opener, above), false, until).await?;
+        let opened = self.list_opening(&parse_path(path)?, opener, above, false, until).await?;
         let Some(file) = opened else { return Ok(()) };
         let Some(tail) = self.listed_copy(&file).await? else { return Ok(()) };
         let (_standing, candidacy) = (Standing::for_copy(&tail), Candidacy::of(&file, true));

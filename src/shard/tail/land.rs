@@ -33,7 +33,7 @@ impl Inner {
     pub(super) async fn move_copy_to_trash(&self, tail: &Tail) {
         let (is_writer, len) = (tail.state.borrow().is_writer, tail.state.borrow().durable);
         if !is_writer && len > 0 {
-            self.store.move_grown_to_trash(&tail.path, len, (&tail.folder, &tail.data())).await;
+            self.store.move_grown_to_trash(&tail.path, len, &tail.folder, &tail.data()).await;
         }
     }
 
@@ -114,7 +114,7 @@ impl Inner {
         }
         let hasher = tail.state.borrow().hasher.clone().filter(|hasher| hasher.len() == want.len);
         let chunks = hasher.map(|hasher| hasher.finish().into());
-        match self.store.land_grown(want, (&tail.folder, &tail.data()), chunks).await {
+        match self.store.land_grown(want, &tail.folder, &tail.data(), chunks).await {
             Ok(_) | Err(LandGrownError::Land(LandError::Held)) => true,
             Err(error) => {
                 tracing::info!(%error, shard = %self.id, segment = %want.id, "a growing file is fetched after all");

@@ -146,7 +146,8 @@ impl Inner {
     pub(super) async fn list_opening(
         self: &Rc<Self>,
         path: &RelativePath,
-        (opener, above): (Opener, u64),
+        opener: Opener,
+        above: u64,
         is_owned: bool,
         until: Nanos,
     ) -> Result<Option<Rc<GrowingFile>>, TailError> {

@@ -162,8 +162,7 @@ impl Inner {
         let file = match last.filter(|file| Some(file.epoch) == *epoch && file.epoch > *above) {
             Some(file) => Some(file),
             None => {
-                self.list_opening(path, (Opener::Engine { next_to }, *above), options.is_owned, *until)
-                    .await?
+                self.list_opening(path, Opener::Engine { next_to }, *above, options.is_owned, *until).await?
             }
         };
         let Some(file) = file else {

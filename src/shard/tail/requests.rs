@@ -58,7 +58,8 @@ impl Shard {
     /// The time is over, or this node no longer writes.
     pub async fn wait_tail_durable(
         &self,
-        (path, epoch): (&str, u64),
+        path: &str,
+        epoch: u64,
         len: u64,
         replicas: Option<usize>,
         within: Nanos,
@@ -97,7 +98,7 @@ impl Shard {
     ///
     /// # Errors
     /// The file is shorter, or this node no longer writes.
-    pub async fn check_given(&self, (path, epoch): (&str, u64), len: u64) -> Result<(), TailError> {
+    pub async fn check_given(&self, path: &str, epoch: u64, len: u64) -> Result<(), TailError> {
         let (tail, writing) = self.written(path, epoch)?;
         let (file, cuts) = (tail.state.borrow().file.clone(), tail.state.borrow().cuts);
         let is_due = tail.state.borrow().is_writer && writing.advanced.found.load(Ordering::SeqCst) < len;

@@ -72,7 +72,7 @@ impl Inner {
                     self.count_voters(&writing);
                 }
                 let pacer = &self.replication.options.serving;
-                send_all(&self, &tail, &writing, (node, pacer), self.claim_of(&tail, &writing), stream).await;
+                send_all(&self, &tail, &writing, node, pacer, self.claim_of(&tail, &writing), stream).await;
                 writing.progress.borrow_mut().is_lost(node);
             }
             let is_due = || (writing.is_over() || writing.progress.borrow().term() != term).then_some(());
@@ -86,7 +86,8 @@ async fn send_all(
     shard: &Rc<Inner>,
     tail: &Rc<Tail>,
     writing: &Writing,
-    (node, pacer): (NodeId, &Pacer),
+    node: NodeId,
+    pacer: &Pacer,
     claim: Claim,
     mut stream: Stream,
 ) -> Option<()> {
@@ -113,7 +114,7 @@ async fn send_all(
     tail.changed.notify();
     let (sender, mut receiver) = stream.split();
     {
-        let sent = pin!(send_pieces(tail, writing, node, (&sending, &file, pacer), &sender));
+        let sent = pin!(send_pieces(tail, writing, node, &sending, &file, pacer, &sender));
         let heard = pin!(take_answers(tail, writing, node, &sending, &mut receiver));
         select(sent, heard).await;
     }
@@ -178,7 +179,9 @@ async fn send_pieces(
     tail: &Tail,
     writing: &Writing,
     node: NodeId,
-    (sending, file, pacer): (&Sending, &File, &Pacer),
+    sending: &Sending,
+    file: &File,
+    pacer: &Pacer,
     sender: &StreamSender,
 ) -> Option<()> {
     let mut buffer = Buffer::heap(TAIL_PIECE_BYTES);

@@ -130,7 +130,7 @@ impl<'a> Claim<'a> {
             |key, part: &str| hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
         let (key, context) = (scope.split('/').fold(first, derive), format!("{time}\n{scope}"));
         let matches = |path: &str, query: &str| {
-            let request = canonical(head, (path, query), headers, payload);
+            let request = canonical(head, path, query, headers, payload);
             is_mac(
                 &key,
                 &format!("{ALGORITHM}\n{context}\n{}", hex(digest(&SHA256, &request).as_ref())),
@@ -223,7 +223,7 @@ fn canonical_query(head: &Head) -> String {
     Vec::from_iter(pairs.iter().map(|pair| pair.join("="))).join("&")
 }
 
-fn canonical(head: &Head, (path, query): (&str, &str), headers: &str, payload: &str) -> Vec<u8> {
+fn canonical(head: &Head, path: &str, query: &str, headers: &str, payload: &str) -> Vec<u8> {
     let mut text = format!("{}\n{path}\n{query}\n", head.method).into_bytes();
     for name in headers.split(';') {
         let value = head.joined(name).unwrap_or_default();

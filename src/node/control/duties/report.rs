@@ -168,7 +168,7 @@ fn shard_leases(
     }
     let status = |(id, shard): (LeaseId, ShardId)| {
         let vacancy =
-            vacancy(state, (id, shard), offers, &|node| reports.contains_key(&node)).map(|(why, _)| why);
+            vacancy(state, id, shard, offers, &|node| reports.contains_key(&node)).map(|(why, _)| why);
         let leaderless = (!is_led[shard.0 as usize]).then(|| "the shard has no leader".to_owned());
         LeaseStatus { vacancy: vacancy.or(leaderless), ..lease_of(state, id) }
     };

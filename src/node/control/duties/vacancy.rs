@@ -28,7 +28,8 @@ pub(super) fn shown_leases(state: &ClusterState) -> Vec<(LeaseId, ShardId)> {
 /// Returns why no node can use a shard's lease, and what helps. `answers` tells whether a node answers.
 pub(super) fn vacancy(
     state: &ClusterState,
-    (id, shard): (LeaseId, ShardId),
+    id: LeaseId,
+    shard: ShardId,
     offers: &Offers,
     answers: &dyn Fn(NodeId) -> bool,
 ) -> Option<(String, String)> {
@@ -146,7 +147,7 @@ impl DutyKeeper {
                     state.cut_shard(id).is_some()
                         && self.choice(&state, shard, &offers).best() == Err(NoWriter::Unused)
                 };
-                if let Some((why, remedy)) = vacancy(&state, (id, shard), &offers, &answers)
+                if let Some((why, remedy)) = vacancy(&state, id, shard, &offers, &answers)
                     && !is_unused()
                 {
                     add(id.kind, shard, &why, &remedy);

@@ -68,7 +68,7 @@ pub(crate) async fn remove_member(
 ) -> Result<CopyReport, MemberError> {
     let until = Core::current().now().plus(within);
     wait_for_groups(control, until).await?;
-    let report = Box::pin(vacate(control, (leaving, options), until)).await?;
+    let report = Box::pin(vacate(control, leaving, options, until)).await?;
     let until = until.max(Core::current().now().plus(within.min(COMMIT_TIME)));
     commit(control, MemberChange::Remove(leaving), until).await?;
     for file in report.at_risk.iter().chain(&report.lost).take(LOGGED_MAX) {

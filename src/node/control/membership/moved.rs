@@ -75,7 +75,7 @@ async fn tell_own(control: &Control) {
         return;
     }
     for (id, member) in members.into_iter().filter(|(id, _)| *id != own) {
-        if let Err(error) = control.group.tell_address((id, &member), address, DIAL_TIMEOUT).await {
+        if let Err(error) = control.group.tell_address(id, &member, address, DIAL_TIMEOUT).await {
             tracing::debug!(%error, node = %id, "the member has not heard of this node's new address");
         }
     }

@@ -27,12 +27,13 @@ const MAJORITY_PATIENCE: Nanos = Nanos::from_secs(5);
 /// asked again until the cluster takes it for dead.
 pub(crate) async fn vacate(
     control: &Control,
-    (leaving, options): (NodeId, RemovalOptions),
+    leaving: NodeId,
+    options: RemovalOptions,
     until: Nanos,
 ) -> Result<CopyReport, MemberError> {
     let end = options.wait.map_or(until, |wait| until.min(Core::current().now().plus(wait)));
     loop {
-        let (mut report, is_silent) = Box::pin(ask_shards(control, (leaving, options), until)).await?;
+        let (mut report, is_silent) = Box::pin(ask_shards(control, leaving, options, until)).await?;
         let is_departing = control.group.machine().borrow().departing().any(|id| id == leaving);
         let lost = report.lost.len() as u64 + report.more_lost;
         let is_doubted = is_silent && !options.accept_loss && (lost > 0 || is_departing);
@@ -66,7 +67,8 @@ async fn is_dead(control: &Control, member: NodeId) -> bool {
 /// Asks the shards until they can do without a node. Also returns whether the node was judged as one that is silent.
 async fn ask_shards(
     control: &Control,
-    (leaving, options): (NodeId, RemovalOptions),
+    leaving: NodeId,
+    options: RemovalOptions,
     until: Nanos,
 ) -> Result<(CopyReport, bool), MemberError> {
     let group = &control.group;

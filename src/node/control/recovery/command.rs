@@ -101,7 +101,7 @@ async fn plan(
     if let Some((id, _)) = answers.iter().find(|(_, log)| log.is_opening) {
         return Err(ShardRecoveryError::Opening(*id));
     }
-    let (report, source) = judge(&group.machine().borrow(), (shard, seen), &answers)?;
+    let (report, source) = judge(&group.machine().borrow(), shard, seen, &answers)?;
     if let Some((id, _)) = answers.iter().find(|(_, log)| log.is_unopened && !accepts_loss) {
         return Err(ShardRecoveryError::Unopened(*id));
     }
@@ -119,7 +119,8 @@ async fn plan(
 /// Chooses the node from which a shard goes on, unless the shard has a majority.
 fn judge(
     state: &ClusterState,
-    (shard, generation): (ShardId, LogIndex),
+    shard: ShardId,
+    generation: LogIndex,
     answers: &Survey,
 ) -> Result<(ShardRecovery, Holder), ShardRecoveryError> {
     let holders: BTreeSet<NodeId> = state.replicas(shard).map(|node| node.record.id).collect();
