@@ -92,6 +92,11 @@ impl Opening {
         self.trash = Some(TrashIndex::new(rules));
     }
 
+    /// Configures a number of copies, as `Builder::copies` does. Call this before the first core starts.
+    pub fn copies(&mut self, copies: u32) {
+        self.duties.set_first_copies(copies);
+    }
+
     /// Gives the node sections, as `Builder::cut_shards` does. Call this before the first core starts.
     pub fn cut_shards(&mut self, shards: impl IntoIterator<Item = ShardId>) {
         self.duties.add_sections(shards);

@@ -7,6 +7,7 @@ use super::question::{CAPABILITIES, Question, commit, commit_as};
 use crate::cluster::{Capability, Level};
 use crate::ids::{Nanos, NodeId};
 use crate::node::calls::trash::answer_question;
+use crate::node::control::placing::change::set_first_rules;
 use crate::node::control::placing::question::answer_placing;
 use crate::node::control::placing::survey::answer_about_copy;
 use crate::node::control::recovery::survey::answer_survey;
@@ -58,6 +59,10 @@ impl DutyKeeper {
                 Err("the cluster's level is too low for this command".to_owned())
             }
             Question::ProposeV6(command) => {
+                // The proposer may have another configuration. Its change is then stale, and it makes it again.
+                if !set_first_rules(&self.group, self.board.first_copies()).await {
+                    return Err("the cluster has not got its first rules of placement yet".to_owned());
+                }
                 let (status, bytes) = commit_as(&self.group, (CommandFormat::V6, &command)).await.encode();
                 Ok([&[status], &bytes[..]].concat())
             }

@@ -122,6 +122,8 @@ pub struct Host {
     pub held_at: Option<Level>,
     /// Shards for which the next process has a section.
     pub sections: Vec<ShardId>,
+    /// Number of copies in the configuration of the next process. 0 means none.
+    pub copies: u32,
     /// Ports in the node's configuration that differ from `PORT`.
     pub ports: BTreeMap<NodeId, u16>,
 }
@@ -172,6 +174,7 @@ impl Host {
             is_old: false,
             held_at: None,
             sections: Vec::new(),
+            copies: 0,
             ports: BTreeMap::new(),
         }
     }
@@ -263,6 +266,7 @@ impl Host {
             opening.use_trash(TrashRules::default());
         }
         opening.cut_shards(self.sections.clone());
+        opening.copies(self.copies);
         let waiting = opening.start(&sim.core(self.node, 0)).expect("a node has a core");
         self.stage = Stage::Opening { opening, waiting, first: None };
     }

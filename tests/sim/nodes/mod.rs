@@ -21,6 +21,7 @@ mod cut_leases;
 mod duties;
 mod elsewhere;
 mod fetched;
+mod first_rules;
 mod follow;
 mod history;
 mod history_broken;

@@ -1,37 +1,86 @@
 //! Changes the rules of placement.
+//!
+//! A cluster that has never had rules gets its *first rules* from the leader's configuration, a moment after it has
+//! reached level 6. An operator's change may come earlier. It is then made to the first rules, so that neither is lost.
 
 use crate::cluster::{ClusterState, CommandV6, Level, Outcome, PlacementRules, Refusal};
 use crate::ids::{LogIndex, Nanos};
 use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::level::reach_level;
-use crate::node::control::question::propose_v6;
+use crate::node::control::question::{commit_as, propose_v6};
 use crate::node::state::control::Control;
-use crate::raft::Group;
+use crate::raft::{CommandFormat, Group};
+use crate::shard::Attempt;
 use crate::types::duties::DutyError;
 use crate::types::placement::PlacementChange;
-use crate::uring::deadline;
+use crate::uring::{Core, deadline};
 
-pub(crate) fn changed(rules: PlacementRules, change: PlacementChange) -> PlacementRules {
-    PlacementRules {
-        copies: change.copies.unwrap_or(rules.copies),
-        moves: change.moves.unwrap_or(rules.moves),
-        is_held: change.held.unwrap_or(rules.is_held),
-        replace_after: change.replace_after_seconds.unwrap_or(rules.replace_after),
+/// Log index of the latest change of the rules, in a cluster that has never had any.
+const NEVER: LogIndex = LogIndex(0);
+
+/// Commits the first rules with the configured number of copies, if they are due. Returns false if they still are,
+/// because this node does not lead or the commit has failed. The level implies that the shards' groups are founded.
+pub(crate) async fn set_first_rules(group: &Group<ClusterState>, copies: u32) -> bool {
+    let is_due = copies > 0 && {
+        let machine = group.machine();
+        let state = machine.borrow();
+        state.level() >= Level::PLACEMENT && state.placements().rules().1 == NEVER
+    };
+    if !is_due {
+        return true;
     }
+    let rules = PlacementRules { copies, ..PlacementRules::default() };
+    let command = CommandV6::SetRules { rules, seen: NEVER }.encode();
+    let attempt = commit_as(group, (CommandFormat::V6, &command)).await;
+    tracing::info!(copies, ?attempt, "the cluster gets its number of copies");
+    matches!(attempt, Attempt::Applied(..))
 }
 
+/// Commits an operator's change of the rules.
 pub(crate) async fn set_rules(
     control: &Control,
     change: PlacementChange,
     until: Nanos,
 ) -> Result<(), DutyError> {
     reach_level(control, Level::PLACEMENT, until).await?;
+    let is_recorded = commit_change(control, change, until).await?;
+    if is_recorded || change.copies.is_none() {
+        return Ok(());
+    }
+    // "A copy on every node" equals the rules of a cluster without any, so the state has not recorded the choice. A
+    // leader would replace it with its first rules. Two changes that cancel each other leave a record.
+    let usual = PlacementRules::default().replace_after;
+    for seconds in [usual + 1, usual] {
+        commit_change(control, PlacementChange { replace_after_seconds: Some(seconds), ..change }, until)
+            .await?;
+    }
+    // The caller's next report should not show the first of the two changes.
+    let _committed_anyway = control.group.read_barrier(until.since(Core::current().now())).await;
+    Ok(())
+}
+
+/// Returns the command that makes a change to the rules that this node knows.
+pub(super) fn rules_command(control: &Control, change: PlacementChange) -> CommandV6 {
+    let (rules, seen) = control.group.machine().borrow().placements().rules();
+    let copies = if seen == NEVER { control.parts.duties.first_copies() } else { rules.copies };
+    let rules = PlacementRules {
+        copies: change.copies.unwrap_or(copies),
+        moves: change.moves.unwrap_or(rules.moves),
+        is_held: change.held.unwrap_or(rules.is_held),
+        replace_after: change.replace_after_seconds.unwrap_or(rules.replace_after),
+    };
+    CommandV6::SetRules { rules, seen }
+}
+
+/// Commits a change. Returns false if the cluster may still have never had rules.
+async fn commit_change(control: &Control, change: PlacementChange, until: Nanos) -> Result<bool, DutyError> {
     let group = &control.group;
     loop {
-        let (rules, seen) = group.machine().borrow().placements().rules();
-        let command = CommandV6::SetRules { rules: changed(rules, change), seen };
+        let command = rules_command(control, change);
+        let leaves_no_record =
+            command == CommandV6::SetRules { rules: PlacementRules::default(), seen: NEVER };
         return match propose_v6(group, &command, until).await {
-            Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),
+            Ok(Outcome::Applied | Outcome::Unchanged) => Ok(!leaves_no_record),
             Ok(Outcome::Refused(Refusal::Stale { changed })) => {
                 applied(group, changed, until).await?;
                 continue;

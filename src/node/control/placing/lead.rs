@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use super::away::{away, silent};
-use crate::cluster::{ClusterState, CommandV6, Conditions, Level, PlacementRules};
-use crate::ids::{LogIndex, Nanos};
+use super::change::set_first_rules;
+use crate::cluster::{ClusterState, CommandV6, Conditions, Level};
+use crate::ids::Nanos;
 use crate::node::control::question::commit_as;
 use crate::node::state::duty_board::DutyBoard;
 use crate::raft::{CommandFormat, Group, GroupRole};
@@ -15,28 +16,14 @@ const LOOK_INTERVAL: Nanos = Nanos::from_millis(250);
 /// Largest number of changes in one log entry.
 const CHANGES_MAX: usize = 512;
 
-/// Gives a cluster the configured number of copies, unless somebody has ever set one. The level of placement implies
-/// that the shards' groups are founded.
-async fn set_first_rules(group: &Group<ClusterState>, copies: u32) {
-    let is_due = copies > 0 && group.watermarks().role == GroupRole::Leader && {
-        let machine = group.machine();
-        let state = machine.borrow();
-        state.level() >= Level::PLACEMENT && state.placements().rules().1 == LogIndex(0)
-    };
-    if is_due {
-        let rules = PlacementRules { copies, ..PlacementRules::default() };
-        let command = CommandV6::SetRules { rules, seen: LogIndex(0) }.encode();
-        let attempt = commit_as(group, (CommandFormat::V6, &command)).await;
-        tracing::info!(copies, ?attempt, "the cluster gets its number of copies");
-    }
-}
-
 /// Plans and commits changes of replicas while this node leads, until the group stops.
 pub(crate) async fn lead_placement(group: Group<ClusterState>, board: Arc<DutyBoard>) {
     let mut begun = None;
     loop {
         sleep(LOOK_INTERVAL).await;
-        set_first_rules(&group, board.first_copies()).await;
+        if group.watermarks().role == GroupRole::Leader {
+            set_first_rules(&group, board.first_copies()).await;
+        }
         match group.watermarks().role {
             GroupRole::Stopped => return,
             GroupRole::Leader if group.machine().borrow().placements().is_in_use() => {}

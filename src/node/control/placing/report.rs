@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::change::changed;
+use super::change::rules_command;
 use crate::cluster::{ClusterState, CommandV6, Conditions, ReplicaState, Role, ShardPin, Targets};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::state::control::Control;
@@ -30,8 +30,10 @@ pub(crate) fn placement_report(control: &Control, change: Option<PlacementChange
         held: rules.is_held,
         replace_after_seconds: rules.replace_after,
         shards: shards.collect(),
-        plan: change
-            .map_or_else(|| plan(&state, &moves.targets), |change| tried(&state, change, &conditions)),
+        plan: change.map_or_else(
+            || plan(&state, &moves.targets),
+            |change| tried(&state, &rules_command(control, change), &conditions),
+        ),
     }
 }
 
@@ -54,10 +56,8 @@ fn replicas(state: &ClusterState, shard: ShardId) -> Vec<PlacedReplica> {
 }
 
 /// Returns the moves that would follow from a change of the rules.
-fn tried(state: &ClusterState, change: PlacementChange, conditions: &Conditions) -> Vec<PlannedMove> {
+fn tried(state: &ClusterState, command: &CommandV6, conditions: &Conditions) -> Vec<PlannedMove> {
     let mut state = state.clone();
-    let (rules, seen) = state.placements().rules();
-    let command = CommandV6::SetRules { rules: changed(rules, change), seen };
     let next = LogIndex(state.applied().0 + 1);
     state.apply_v6(next, &command.encode());
     plan(&state, &state.plan_moves(conditions).targets)
