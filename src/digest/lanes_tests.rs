@@ -2,6 +2,7 @@
 //! padding. The tests of more than two lanes are in `lanes_wide_tests.rs`.
 
 use super::*;
+use crate::digest::tree::tests::next;
 use crate::digest::{Kernel, TreeHasher, chunk_digest};
 use crate::limits::{CHUNK_BYTES, LEAF_BYTES};
 
@@ -15,14 +16,6 @@ fn kernels() -> Vec<Kernel> {
         eprintln!("not tried: this machine lacks {kernel}");
     }
     Kernel::present().collect()
-}
-
-/// Returns the next number of an xorshift generator, whose state is an argument.
-pub(in crate::digest) fn next(state: &mut u64) -> usize {
-    *state ^= *state << 13;
-    *state ^= *state >> 7;
-    *state ^= *state << 17;
-    (*state >> 16) as usize
 }
 
 pub(in crate::digest) fn content(len: usize) -> Vec<u8> {

@@ -4,7 +4,8 @@
 use std::cell::RefCell;
 
 use super::*;
-use crate::digest::lanes::tests::{content, expected, next, vectors};
+use crate::digest::lanes::tests::{content, expected, vectors};
+use crate::digest::tree::tests::next;
 use crate::limits::LEAF_BYTES;
 
 /// Runs `$check` for each number of lanes that this machine supports, and prints those that it lacks.

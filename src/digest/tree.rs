@@ -321,4 +321,4 @@ impl TreeHasher {
 
 #[cfg(test)]
 #[path = "tree_tests.rs"]
-mod tests;
+pub(in crate::digest) mod tests;

@@ -32,7 +32,7 @@ fn tree(bytes: &[u8]) -> Tree {
 }
 
 /// Returns the next number of an xorshift generator, whose state is an argument.
-fn next(state: &mut u64) -> usize {
+pub(in crate::digest) fn next(state: &mut u64) -> usize {
     *state ^= *state << 13;
     *state ^= *state >> 7;
     *state ^= *state << 17;

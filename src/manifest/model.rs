@@ -7,19 +7,7 @@ use super::outcome::{Outcome, Reason, Refusal};
 use super::state::State;
 use super::sum::{ManifestMark, ManifestSum};
 use crate::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
-
-/// Pseudo-random number generator: splitmix64.
-pub(super) struct Chance(pub(super) u64);
-
-impl Chance {
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound
-    }
-}
+use crate::wire::chance::Chance;
 
 pub(super) fn session(number: u64) -> SessionId {
     SessionId(u128::from(number).to_be_bytes())

@@ -47,18 +47,14 @@ impl ScrubSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::chance::Chance;
 
     /// Simulates passes over segments that land at any time, and checks the greatest age that a segment reaches.
     #[test]
     fn no_segment_waits_longer_than_the_period() {
         for seed in 1..40_u64 {
-            let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            let mut draw = |below: u64| {
-                state ^= state << 13;
-                state ^= state >> 7;
-                state ^= state << 17;
-                state % below
-            };
+            let mut chance = Chance(seed);
+            let mut draw = |bound| chance.below(bound);
             let period = Nanos(1_000_000);
             let schedule = ScrubSchedule::new(period);
             let mut segments: Vec<(u64, u64)> = (0..draw(30) + 1).map(|_| (draw(1000), 0)).collect();

@@ -16,6 +16,8 @@
 
 pub mod archive;
 mod body;
+#[cfg(test)]
+pub(crate) mod chance;
 mod codec;
 mod field;
 mod frame;

@@ -1,11 +1,12 @@
 //! Conditional batches: case by case, against the naive model, and over snapshots.
 
 use super::super::conditional::{CommandV3, Condition};
-use super::super::model::{Chance, Model, registration, session, some_command};
+use super::super::model::{Model, registration, session, some_command};
 use super::super::state::State;
 use super::super::{Batch, Command, Operation, Outcome, Reason, Refusal};
 use super::snapshots::parts;
 use crate::ids::{LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
+use crate::wire::chance::Chance;
 
 fn batch(number: u64, operations: Vec<Operation>) -> Batch {
     Batch { session: session(1), number, low_water: number, proposed_at: UnixNanos(1), operations }

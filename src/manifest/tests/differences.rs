@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::super::difference::{Difference, difference};
-use super::super::model::{Chance, some_command};
+use super::super::model::some_command;
 use super::super::state::State;
 use crate::ids::{Digest, LogIndex, SegmentId};
+use crate::wire::chance::Chance;
 
 fn some_state(seed: u64) -> (Chance, State) {
     let (mut chance, mut state) = (Chance(seed), State::new());

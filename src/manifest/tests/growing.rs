@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::super::model::{Chance, registration, session};
+use super::super::model::{registration, session};
 use super::super::state::State;
 use super::super::{
     Batch, Command, CommandV5, CommandV10, Fence, GrowingFile, Opener, Opening, Operation, Outcome, Reason,
@@ -11,6 +11,7 @@ use super::super::{
 use super::snapshots::parts;
 use crate::ids::{Incarnation, LogIndex, NodeId, UnixNanos};
 use crate::limits::TAILS_MAX;
+use crate::wire::chance::Chance;
 
 const ENGINE: Opener = Opener::Engine { next_to: None };
 const OUTDATED: Outcome = Outcome::Refused(Refusal::Outdated);

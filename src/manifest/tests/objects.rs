@@ -1,6 +1,6 @@
 //! Tests of the commands of level 13.
 
-use super::super::model::{Chance, Model, registration, session, some_command};
+use super::super::model::{Model, registration, session, some_command};
 use super::super::{
     Batch, Command, CommandV5, CommandV7, CommandV13, Fence, NO_ORIGIN, Operation, Outcome, Refusal,
     Registration, Right, State, hidden_path,
@@ -8,6 +8,7 @@ use super::super::{
 use super::snapshots::parts;
 use crate::ids::{LogIndex, NodeId, SessionId, UnixNanos};
 use crate::wire::ValueBytes;
+use crate::wire::chance::Chance;
 
 fn encode(batch: Batch) -> ValueBytes {
     let command = CommandV7 { conditions: Vec::new(), batch, files: Vec::new() };

@@ -1,9 +1,10 @@
 //! Property tests with random commands: the state agrees with the model, and replicas write the same bytes.
 
-use super::super::model::{Chance, Model, some_command};
+use super::super::model::{Model, some_command};
 use super::super::state::State;
 use super::snapshots::parts;
 use crate::ids::LogIndex;
+use crate::wire::chance::Chance;
 
 #[test]
 fn any_sequence_of_commands_gives_what_the_naive_model_gives() {

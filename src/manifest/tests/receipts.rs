@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::super::model::{Chance, registration, session};
+use super::super::model::{registration, session};
 use super::super::state::State;
 use super::super::{Batch, BatchName, Command, CommandV7, CommandV9, Condition, Operation, Outcome, Refusal};
 use super::snapshots::parts;
 use crate::ids::{LogIndex, NodeId, UnixNanos};
 use crate::limits::RECEIPTS_MAX;
+use crate::wire::chance::Chance;
 
 fn begun() -> State {
     let mut state = State::new();

@@ -5,12 +5,13 @@ use rkyv::util::AlignedVec;
 
 use super::super::format::{EntryRecord, Head, LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord};
 use super::super::install::{Installer, SnapshotError};
-use super::super::model::{Chance, session, some_command};
+use super::super::model::{session, some_command};
 use super::super::outcome::Outcome;
 use super::super::path::PathError;
 use super::super::state::State;
 use crate::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
 use crate::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, seal_archive};
+use crate::wire::chance::Chance;
 
 type Bytes = Vec<u8>;
 

@@ -6,21 +6,12 @@ use crate::ids::GroupId;
 use crate::raft::own_log::OwnLog;
 use crate::raft::testing::{on_core, open, scratch};
 use crate::raft::types::{Entry, LogPosition};
+use crate::wire::chance::Chance;
 
 use super::tests::entry;
 use super::*;
 
 const FILE_BYTES: u64 = 32 * 1024;
-
-/// Draws numbers below a bound, the same for one seed.
-struct Draws(u64);
-
-impl Draws {
-    fn draw(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
-    }
-}
 
 async fn opened(folder: &tempfile::TempDir) -> Result<Log, LogOpenError> {
     Log::open(open(folder).await, (GroupId(3), OwnLog::NOBODY), (None, FILE_BYTES)).await
@@ -30,22 +21,22 @@ async fn opened(folder: &tempfile::TempDir) -> Result<Log, LogOpenError> {
 #[test]
 fn appends_truncations_and_purges_in_any_order_survive_a_start() {
     for seed in 1..=12 {
-        let (folder, mut draws) = (scratch(), Draws(seed));
+        let (folder, mut chance) = (scratch(), Chance(seed));
         on_core(async {
             let mut log = opened(&folder).await.expect("the log opens");
             let (mut entries, mut purged, mut term) = (Vec::<Entry>::new(), LogPosition::START, 1);
             for step in 0..40 {
                 let last = purged.index.0 + entries.len() as u64;
-                match draws.draw(6) {
+                match chance.below(6) {
                     0 if !entries.is_empty() => {
-                        let keep = draws.draw(entries.len() as u64 + 1) as usize;
+                        let keep = chance.below(entries.len() as u64 + 1) as usize;
                         entries.truncate(keep);
                         let to = entries.last().map_or(purged, LogPosition::of_entry);
                         log.truncate_after(to.log_id()).await.expect("truncated");
                         term += 1;
                     }
                     1 if !entries.is_empty() => {
-                        let count = 1 + draws.draw(entries.len() as u64) as usize;
+                        let count = 1 + chance.below(entries.len() as u64) as usize;
                         purged = LogPosition::of_entry(&entries[count - 1]);
                         log.purge(purged.log_id().expect("an entry")).await.expect("purged");
                         entries.drain(..count);
@@ -57,8 +48,8 @@ fn appends_truncations_and_purges_in_any_order_survive_a_start() {
                         });
                     }
                     _ => {
-                        let bytes = 1 + draws.draw(9000) as usize;
-                        let more = (0..1 + draws.draw(3)).map(|n| entry(term, last + 1 + n, bytes));
+                        let bytes = 1 + chance.below(9000) as usize;
+                        let more = (0..1 + chance.below(3)).map(|n| entry(term, last + 1 + n, bytes));
                         let more: Vec<Entry> = more.collect();
                         log.blocking_append(more.clone()).await.expect("appended");
                         entries.extend(more);

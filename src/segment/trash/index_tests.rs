@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId, UnixNanos};
 use crate::uring::Space;
+use crate::wire::chance::Chance;
 
 use super::index::{TrashIndex, TrashState, charge};
 use super::note::{TrashCause, TrashNote};
@@ -15,13 +16,8 @@ const CAUSES: [TrashCause; 3] = [TrashCause::Replaced, TrashCause::GivenUp, Tras
 
 /// Returns a source of numbers below a bound.
 fn numbers(seed: u64) -> impl FnMut(u64) -> u64 {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    move |bound| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        (state >> 8) % bound
-    }
+    let mut chance = Chance(seed);
+    move |bound| chance.below(bound)
 }
 
 fn note(index: u64, below: &mut impl FnMut(u64) -> u64) -> TrashNote {

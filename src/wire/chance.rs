@@ -1,0 +1,15 @@
+//! Seeded random numbers, for the unit tests of this module and of the layers above it.
+
+/// Pseudo-random number generator with this seed: splitmix64.
+pub(crate) struct Chance(pub(crate) u64);
+
+impl Chance {
+    /// Returns the next number below `bound`.
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        (z ^ (z >> 31)) % bound
+    }
+}
