@@ -10,8 +10,7 @@ use std::fmt;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::duty::{Duty, Unfit};
-use super::grants::Way;
-use super::lease::{LeaseId, LeaseMode};
+use super::lease::{LeaseId, LeaseMode, Way};
 use super::replicas::ReplicaState;
 use super::state::ClusterState;
 use crate::ids::{Nanos, NodeId, ShardId};

@@ -2,7 +2,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::command::NodeRecord;
+use super::node_record::NodeRecord;
 use super::state::ClusterState;
 use crate::ids::LogIndex;
 use crate::limits::NODES_MAX;
@@ -36,10 +36,12 @@ impl NodeDirectory {
     /// # Errors
     /// The bytes are not a directory of this format, or name more nodes than a cluster may have.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let roll: Self = decode_value(bytes)?;
-        if roll.nodes.len() > NODES_MAX {
-            return Err(DecodeError::Invalid { why: format!("{} nodes are too many", roll.nodes.len()) });
+        let directory: Self = decode_value(bytes)?;
+        if directory.nodes.len() > NODES_MAX {
+            return Err(DecodeError::Invalid {
+                why: format!("{} nodes are too many", directory.nodes.len()),
+            });
         }
-        Ok(roll)
+        Ok(directory)
     }
 }

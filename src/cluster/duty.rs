@@ -4,8 +4,7 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::command::Role;
-use super::state::Node;
+use super::node_record::{Node, Role};
 use crate::limits::{NODE_TEXT_BYTES_MAX, SHARDS_MAX};
 
 /// Duty of a node's storage engine.

@@ -45,6 +45,13 @@ impl Model {
         self.0.apply_v2(self.next(), &command.encode());
     }
 
+    fn request(&mut self, node: u64, shard: u32) {
+        let request = PinCommand::Request { node: NodeId(node), shards: vec![ShardId(shard)] };
+        let outcome = self.0.apply_v11(self.next(), &CommandV11::Pins(request).encode()).outcome;
+        assert!(!matches!(outcome, Outcome::Refused(_)));
+        self.settle();
+    }
+
     fn v5(&mut self, command: &CommandV5) -> Outcome {
         self.0.apply_v5(self.next(), &command.encode()).outcome
     }
@@ -161,9 +168,7 @@ fn a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
     model.place(true);
     model.switch(None, LeaseMode::Automatic);
     model.settle();
-    let request = PinCommand::Request { node: NodeId(4), shards: vec![ShardId(1)] };
-    assert!(model.0.change_pins(request).is_ok());
-    model.settle();
+    model.request(4, 1);
     assert_eq!(model.holders(), [2, 4, 1, 1]);
     model.change(WRITER.into(), 3, Way::HandOver { is_chosen: true });
     assert_eq!(model.0.successor(of(1)), None);
@@ -175,20 +180,15 @@ fn a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
 #[test]
 fn the_automatic_lease_of_the_cluster_returns_to_the_only_watcher() {
     let mut model = Model::new(4, 11);
-    let request = |model: &mut Model, node, shard| {
-        let request = PinCommand::Request { node: NodeId(node), shards: vec![ShardId(shard)] };
-        assert!(model.0.change_pins(request).is_ok());
-        model.settle();
-    };
     model.switch(None, LeaseMode::Manual);
     model.settle();
-    request(&mut model, 3, 1);
+    model.request(3, 1);
     assert_eq!(model.holders(), [1; 4]);
     model.switch(None, LeaseMode::Automatic);
     assert_eq!(due(&model.0, WRITER, LeaseSigns { is_spared: true, ..ANSWERS }), None);
     model.settle();
     assert_eq!(model.holders(), [3; 4]);
-    request(&mut model, 4, 2);
+    model.request(4, 2);
     assert_eq!(model.holders(), [3; 4], "two watchers would take the lease from each other");
     model.switch(Some(ShardId(1)), LeaseMode::Automatic);
     model.settle();

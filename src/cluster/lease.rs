@@ -79,6 +79,50 @@ pub struct Lease {
     pub lost_by: Option<NodeId>,
 }
 
+/// Command about the leases of single shards.
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub enum LeaseCommand {
+    /// Gives a shard a rule of its own. With the mode `Off`, the shard has the cluster's rule again.
+    SetRule {
+        /// Kind of the lease.
+        kind: LeaseKind,
+        /// Shard of the lease.
+        shard: ShardId,
+        /// New rule.
+        rule: LeaseRule,
+    },
+    /// Changes leases. Each change is performed or refused by itself.
+    Change(Vec<LeaseChange>),
+}
+
+/// Change of the holder of one lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub struct LeaseChange {
+    /// Lease to change.
+    pub lease: LeaseId,
+    /// Next holder.
+    pub to: NodeId,
+    /// Epoch that the proposer saw.
+    pub seen: u64,
+    /// Way in which the next holder gets the lease.
+    pub way: Way,
+}
+
+/// Way in which a node gets a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub enum Way {
+    /// The node has the lease from now on, under the next epoch.
+    Grant {
+        /// Whether the present holder lost the lease by its silence.
+        by_silence: bool,
+    },
+    /// The present holder completes its changes, and then grants the lease.
+    HandOver {
+        /// Whether an operator has asked for this.
+        is_chosen: bool,
+    },
+}
+
 impl Default for LeaseRule {
     fn default() -> Self {
         Self { mode: LeaseMode::Off, silence_millis: 1500, cool_down_millis: 60_000, hand_over_millis: 5000 }

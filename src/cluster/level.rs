@@ -2,31 +2,9 @@
 
 use std::fmt;
 
-use rkyv::{Archive, Deserialize, Serialize};
-
-use crate::ids::LogIndex;
-use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
-
 /// Level of a cluster, or highest level of a build. A build reads everything of its level and of all earlier ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Level(pub u32);
-
-/// Command of the cluster group that exists from level 2 on. Its log record has a kind of its own: a build of level 1
-/// refuses that record, while it would pass over an unknown `Command` in silence.
-///
-/// The type never changes. Later levels have types of their own, because an archived value is found from its end, by
-/// the size of its type.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub enum CommandV2 {
-    /// Raises the level, after every member has promised it.
-    RaiseLevel {
-        /// New level.
-        level: u32,
-        /// `ClusterState::nodes_changed` at the time of the promises. A node that joined or returned later has promised
-        /// nothing.
-        seen: LogIndex,
-    },
-}
 
 impl Level {
     /// Level of every new cluster, and of the first release.
@@ -82,21 +60,5 @@ impl Default for Level {
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
-    }
-}
-
-impl CommandV2 {
-    /// Returns the bytes to propose.
-    #[must_use]
-    pub fn encode(&self) -> ValueBytes {
-        encode_value(self)
-    }
-
-    /// Decodes a command.
-    ///
-    /// # Errors
-    /// The bytes are not a command of level 2.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode_value(bytes)
     }
 }

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::command::Role;
 use super::conditions::{Conditions, Stall};
+use super::node_record::Role;
 use super::placement::{Place, choose};
 use super::replicas::{MoveReason, Replica, ReplicaChange, ReplicaState, ShardReplicas, present};
 use super::state::ClusterState;
@@ -145,11 +145,6 @@ impl ClusterState {
         let counts =
             |replica: &Replica| matches!(replica.state, ReplicaState::Copying | ReplicaState::Present);
         self.placements().shards().values().filter(|replicas| replicas.get(&node).is_some_and(counts)).count()
-    }
-
-    /// Returns the nodes that may vote in a shard's group.
-    pub(super) fn holders(&self) -> impl Iterator<Item = NodeId> {
-        self.nodes().filter(|node| node.record.role != Role::NonVoter).map(|node| node.record.id)
     }
 }
 

@@ -4,11 +4,11 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::command::NodeRecord;
 use super::duty::Unfit;
 use super::level::Level;
+use super::node_record::{NodeReason, NodeRecord};
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId};
-use crate::limits::{NODE_TEXT_BYTES_MAX, NODES_MAX, SERVES_MAX, SHARDS_MAX};
+use crate::limits::{NODES_MAX, SERVES_MAX, SHARDS_MAX};
 use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
 
 /// Outcome of a command.
@@ -169,41 +169,6 @@ pub enum Refusal {
     EngineInBuckets,
 }
 
-/// Reason why the record of a node is refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub enum NodeReason {
-    /// The id is zero. Ids count from 1.
-    IdZero,
-    /// The name is empty, too long, or contains blanks or control characters.
-    Name,
-    /// Another node has the name.
-    NameTaken {
-        /// Node that has the name.
-        by: NodeId,
-    },
-    /// The address is not `host:port`.
-    Address,
-    /// The admin address is not `host:port`.
-    AdminAddress,
-    /// Another node has the address.
-    AddressTaken {
-        /// Node that has the address.
-        by: NodeId,
-    },
-    /// The incarnation is zero. Draw one at random.
-    IncarnationZero,
-    /// Another node has the incarnation, so one data root is a copy of the other.
-    IncarnationTaken {
-        /// Node that has the incarnation.
-        by: NodeId,
-    },
-    /// The incarnation was retired: this data root was replaced, and must not return.
-    IncarnationRetired,
-    /// The node returns with another incarnation as a voter. Admit it as promotable: it may vote only after it has
-    /// installed all segments.
-    ReturnsAsVoter,
-}
-
 impl Outcome {
     /// Returns the outcome in its wire format.
     #[must_use]
@@ -226,34 +191,6 @@ impl fmt::Display for Outcome {
             Self::Applied => write!(f, "applied"),
             Self::Unchanged => write!(f, "it was so already"),
             Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-        }
-    }
-}
-
-impl fmt::Display for NodeReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::IdZero => write!(f, "ids count from 1"),
-            Self::Name => {
-                write!(f, "the name must have 1 to {NODE_TEXT_BYTES_MAX} visible characters, and no blank")
-            }
-            Self::NameTaken { by } => write!(f, "node {by} has that name"),
-            Self::Address => write!(f, "the address must be host:port"),
-            Self::AdminAddress => write!(f, "the admin address must be host:port"),
-            Self::AddressTaken { by } => write!(f, "node {by} has that address"),
-            Self::IncarnationZero => write!(f, "the incarnation is zero; draw one at random"),
-            Self::IncarnationTaken { by } => {
-                write!(
-                    f,
-                    "node {by} has that incarnation: one data root is a copy of the other; start it from an empty one"
-                )
-            }
-            Self::IncarnationRetired => {
-                write!(f, "that data root was replaced and is fenced; start from an empty root")
-            }
-            Self::ReturnsAsVoter => {
-                write!(f, "with another incarnation it is not the old voter; admit it as promotable")
-            }
         }
     }
 }

@@ -5,13 +5,10 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::duty::Unfit;
-use super::outcome::{Change, Refusal};
-use super::state::ClusterState;
 use crate::ids::{NodeId, ShardId};
 
 /// Largest number of pins. They have to fit into one snapshot.
-const PINS_MAX: usize = 16 * 1024;
+pub(super) const PINS_MAX: usize = 16 * 1024;
 
 /// Pin that keeps a shard on a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Archive, Serialize, Deserialize)]
@@ -62,63 +59,6 @@ pub enum PinObstacle {
     Excluded,
     /// The pin is obeyed, but keeps two copies in one zone while another zone has none.
     SharesZone,
-}
-
-impl ClusterState {
-    /// Returns all pins in ascending order.
-    #[must_use]
-    pub fn pins(&self) -> &[ShardPin] {
-        &self.pins
-    }
-
-    /// Returns the pins of a shard.
-    #[must_use]
-    pub fn pins_of(&self, shard: ShardId) -> &[ShardPin] {
-        let from = &self.pins[self.pins.partition_point(|pin| pin.shard < shard)..];
-        &from[..from.partition_point(|pin| pin.shard == shard)]
-    }
-
-    pub(super) fn change_pins(&mut self, command: PinCommand) -> Result<Option<Change>, Refusal> {
-        let mut pins = self.pins.clone();
-        let (node, shards, is_requested) = match command {
-            PinCommand::Set { shard, node, is_pinned } => {
-                self.check_shard(shard)?;
-                pins.retain(|pin| *pin != ShardPin { shard, node, is_requested: false });
-                (node, Vec::from_iter(is_pinned.then_some(shard)), false)
-            }
-            PinCommand::Request { node, shards } => {
-                pins.retain(|pin| pin.node != node || !pin.is_requested);
-                (node, shards, true)
-            }
-        };
-        self.node(node).ok_or(Refusal::Unfit { node, reason: Unfit::Unknown })?;
-        for shard in shards {
-            self.check_shard(shard)?;
-            let pin = ShardPin { shard, node, is_requested };
-            if let Err(at) = pins.binary_search(&pin) {
-                pins.insert(at, pin);
-            }
-        }
-        if pins.len() > PINS_MAX {
-            return Err(Refusal::PinsFull);
-        }
-        Ok((std::mem::replace(&mut self.pins, pins) != self.pins).then_some(Change::Placement))
-    }
-
-    /// Returns the pins of a snapshot, or the rule that they break.
-    pub(super) fn restore_pins(&self, pins: Vec<ShardPin>) -> Result<Vec<ShardPin>, &'static str> {
-        let is_known = |pin: &ShardPin| self.check_shard(pin.shard).is_ok() && self.node(pin.node).is_some();
-        let is_sorted = pins.is_sorted_by(|less, more| less < more);
-        match is_sorted && pins.len() <= PINS_MAX && pins.iter().all(is_known) {
-            true => Ok(pins),
-            false => Err("pins ascend, are bounded, and name shards and nodes"),
-        }
-    }
-
-    pub(super) fn check_shard(&self, shard: ShardId) -> Result<(), Refusal> {
-        let is_known = self.founded.is_some_and(|founded| shard.0 < founded.shard_count);
-        if is_known { Ok(()) } else { Err(Refusal::ShardCount { shards: shard.0 }) }
-    }
 }
 
 impl fmt::Display for PinObstacle {

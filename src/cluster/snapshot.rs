@@ -7,18 +7,15 @@ use rkyv::rancor;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::command::{Limit, NodeRecord, Replicas, Role};
-use super::cut_shards::CutShard;
-use super::duties::{Duties, DutiesRecord};
-use super::grants::ShardLease;
+use super::command::{Limit, Replicas};
+use super::duties::{CutShard, Duties, DutiesRecord, ShardLease};
 use super::lease::LeaseId;
 use super::level::Level;
-use super::outcome::NodeReason;
+use super::node_record::{Node, NodeReason, NodeRecord, Role};
 use super::replicas::{Placements, PlacementsRecord};
 use super::shard_generation::ShardGeneration;
 use super::shard_pins::ShardPin;
-use super::state::{ClusterState, Founded, Node, Retired, limit_is_valid};
-use super::validate;
+use super::state::{ClusterState, Founded, Retired};
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::limits::{INCARNATIONS_RETIRED_MAX, NODES_MAX, SHARDS_MAX, SNAPSHOT_ARCHIVE_BYTES_MAX};
 use crate::wire::aligned;
@@ -243,7 +240,8 @@ impl ClusterState {
 
     fn shards_record(&self) -> ShardsRecord {
         let generations = self.generations.iter().map(|(shard, one)| (*shard, one.clone())).collect();
-        ShardsRecord { leases: self.leases_record(), generations, pins: self.pins.clone() }
+        let leases = self.duties.shards.iter().map(|(id, own)| (*id, *own)).collect();
+        ShardsRecord { leases, generations, pins: self.pins.clone() }
     }
 
     fn with_shards(mut self, record: ShardsRecord, cuts: CutsRecord) -> Result<Self, &'static str> {
@@ -279,44 +277,33 @@ impl Parts {
         let (duties, placements, founding, shards) = (None, None, None, None);
         Ok(match version {
             SNAPSHOT_VERSION => {
-                let archived = rkyv::access::<ArchivedStateRecord, rancor::Error>(payload)?;
-                let state = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let state = rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self { state, level: Level::FIRST.0, duties, placements, founding, shards }
             }
             SNAPSHOT_VERSION_8 => {
-                let archived = rkyv::access::<ArchivedStateRecordV8, rancor::Error>(payload)?;
                 let StateRecordV8 { rest: StateRecordV7 { rest, cuts }, bucket_shards } =
-                    rkyv::deserialize::<_, rancor::Error>(archived)?;
+                    rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self::of_v4(rest.rest, rest.founding, Some((rest.shards, cuts, bucket_shards)))
             }
             SNAPSHOT_VERSION_7 => {
-                let archived = rkyv::access::<ArchivedStateRecordV7, rancor::Error>(payload)?;
-                let StateRecordV7 { rest, cuts } = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let StateRecordV7 { rest, cuts } = rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self::of_v4(rest.rest, rest.founding, Some((rest.shards, cuts, Vec::new())))
             }
             SNAPSHOT_VERSION_6 => {
-                let archived = rkyv::access::<ArchivedStateRecordV6, rancor::Error>(payload)?;
-                let StateRecordV6 { rest, founding, shards } =
-                    rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let StateRecordV6 { rest, founding, shards } = rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self::of_v4(rest, founding, Some((shards, Vec::new(), Vec::new())))
             }
             SNAPSHOT_VERSION_5 => {
-                let archived = rkyv::access::<ArchivedStateRecordV5, rancor::Error>(payload)?;
-                let StateRecordV5 { rest, founding } = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let StateRecordV5 { rest, founding } = rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self::of_v4(rest, Some(founding), None)
             }
-            SNAPSHOT_VERSION_4 => {
-                let archived = rkyv::access::<ArchivedStateRecordV4, rancor::Error>(payload)?;
-                Self::of_v4(rkyv::deserialize::<_, rancor::Error>(archived)?, None, None)
-            }
+            SNAPSHOT_VERSION_4 => Self::of_v4(rkyv::from_bytes::<_, rancor::Error>(payload)?, None, None),
             SNAPSHOT_VERSION_3 => {
-                let archived = rkyv::access::<ArchivedStateRecordV3, rancor::Error>(payload)?;
-                let StateRecordV3 { state, level, duties } = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let StateRecordV3 { state, level, duties } = rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self { state, level, duties: Some(duties), placements, founding, shards }
             }
             _ => {
-                let archived = rkyv::access::<ArchivedStateRecordV2, rancor::Error>(payload)?;
-                let StateRecordV2 { state, level } = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let StateRecordV2 { state, level } = rkyv::from_bytes::<_, rancor::Error>(payload)?;
                 Self { state, level, duties, placements, founding, shards }
             }
         })
@@ -344,7 +331,7 @@ fn restore(applied: LogIndex, record: StateRecord) -> Result<ClusterState, Snaps
     }
     for (said, joined, changed) in record.nodes {
         let node = said.id;
-        validate::node(&said).map_err(|reason| SnapshotError::Node { node, reason })?;
+        said.check().map_err(|reason| SnapshotError::Node { node, reason })?;
         state.check_distinct(&said).map_err(|reason| SnapshotError::Node { node, reason })?;
         check(
             joined <= changed && changed <= state.nodes_changed,
@@ -354,7 +341,7 @@ fn restore(applied: LogIndex, record: StateRecord) -> Result<ClusterState, Snaps
         state.nodes.insert(node, Node { record: said, joined, changed });
     }
     for (limit, value) in record.limits {
-        check(limit_is_valid(limit, value), "limits have values that a command may set")?;
+        check(limit.allows(value), "limits have values that a command may set")?;
         check(state.limits.keys().next_back().is_none_or(|last| *last < limit), "limits ascend")?;
         state.limits.insert(limit, value);
     }

@@ -1,21 +1,16 @@
-//! Replicated state of the cluster: nodes, their incarnations and roles, shards and limits.
-//!
-//! The state is small and rarely changes. Each command is checked completely before it is performed, so nothing has to
-//! be undone.
+//! Replicated state of the cluster, and the methods that read it. The state is small and rarely changes.
 
 use std::collections::BTreeMap;
 
-use super::command::{Bootstrap, Command, Limit, NodeRecord, Replicas, Role};
-use super::cut_shards::CutShard;
-use super::duties::Duties;
-use super::level::{CommandV2, Level};
-use super::outcome::{Change, Effect, NodeReason, Refusal};
+use super::command::{Limit, Replicas};
+use super::duties::{CutShard, Duties};
+use super::level::Level;
+use super::node_record::{Node, NodeReason, NodeRecord, Role};
+use super::outcome::Refusal;
 use super::replicas::{Placements, ReplicaState, present};
 use super::shard_generation::ShardGenerations;
 use super::shard_pins::ShardPin;
-use super::validate;
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
-use crate::limits::{INCARNATIONS_RETIRED_MAX, NODES_MAX, SERVES_MAX, SHARDS_MAX};
 
 /// State of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -42,17 +37,6 @@ pub(super) struct Founded {
     pub(super) cluster: ClusterId,
     pub(super) shard_count: u32,
     pub(super) replicas: Replicas,
-}
-
-/// Node of the cluster.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Node {
-    /// Latest record of the node.
-    pub record: NodeRecord,
-    /// Log index at which the node joined.
-    pub joined: LogIndex,
-    /// Log index of the latest change of the record.
-    pub changed: LogIndex,
 }
 
 /// Node and log index of an incarnation that ended.
@@ -90,36 +74,6 @@ impl ClusterState {
         Self::default()
     }
 
-    /// Applies the command that the log carries at `index`. If the bytes are not a command, only the index advances.
-    ///
-    /// # Panics
-    /// If `index` is not greater than the last index applied. Such an entry would be applied twice.
-    pub fn apply(&mut self, index: LogIndex, command: &[u8]) -> Effect {
-        self.pass(index);
-        let change = match Command::decode(command) {
-            Err(_) => Err(Refusal::Undecodable),
-            Ok(Command::Bootstrap(bootstrap)) => self.bootstrap(index, bootstrap),
-            Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
-            Ok(Command::SetNode { record, seen }) => self.set_node(index, record, seen),
-            Ok(Command::RemoveNode { node, seen }) => self.remove_node(index, node, seen),
-            Ok(Command::SetLimit { limit, value }) => self.set_limit(limit, value),
-        };
-        Effect::of(change)
-    }
-
-    /// Applies a command of level 2.
-    ///
-    /// # Panics
-    /// If `index` is not higher than that of the last applied entry.
-    pub fn apply_v2(&mut self, index: LogIndex, command: &[u8]) -> Effect {
-        self.pass(index);
-        Effect::of(match CommandV2::decode(command) {
-            Err(_) => Err(Refusal::Undecodable),
-            Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
-            Ok(CommandV2::RaiseLevel { level, seen }) => self.raise_level(index, Level(level), seen),
-        })
-    }
-
     /// Skips a log entry that is not a command: a blank entry or a change of members.
     ///
     /// # Panics
@@ -127,19 +81,6 @@ impl ClusterState {
     pub fn pass(&mut self, index: LogIndex) {
         assert!(index > self.applied, "entry {index} comes after {}", self.applied);
         self.applied = index;
-    }
-
-    /// Continues the cluster from `node` alone, as a voter with a new incarnation. The other nodes return with new
-    /// incarnations too. They do not vote until they have caught up.
-    pub fn begin_anew(&mut self, index: LogIndex, node: NodeId, incarnation: Incarnation) {
-        self.pass(index);
-        let Some(known) = self.nodes.get_mut(&node) else { return };
-        let before = std::mem::replace(&mut known.record.incarnation, incarnation);
-        (known.record.role, known.changed, self.nodes_changed) = (Role::Voter, index, index);
-        self.placement_begins_anew(index, node);
-        self.leases_begin_anew();
-        self.generations_begin_anew();
-        self.retire(before, Retired { node, at: index });
     }
 
     /// Returns the node that founds the shards' groups: the first one of the bootstrap. Returns `None` after the first
@@ -236,6 +177,83 @@ impl ClusterState {
         self.limits.get(&limit).copied()
     }
 
+    /// Returns the id of the founding. Returns `None` until a leader has committed it, which needs level 9.
+    #[must_use]
+    pub fn founding(&self) -> Option<ClusterId> {
+        self.founding
+    }
+
+    /// Returns the plans of the nodes, and the leases.
+    #[must_use]
+    pub fn duties(&self) -> &Duties {
+        &self.duties
+    }
+
+    /// Returns the rules of placement, and the replicas of the shards.
+    #[must_use]
+    pub fn placements(&self) -> &Placements {
+        &self.placements
+    }
+
+    /// Returns the state of a node's copy of a shard. Without placement every node has a copy, and a node that never
+    /// votes always has one.
+    #[must_use]
+    pub fn copy(&self, node: NodeId, shard: ShardId) -> Option<ReplicaState> {
+        let holds_all = || self.node(node).is_some_and(|node| node.record.role == Role::NonVoter);
+        let Some(replicas) = self.placements.shards().get(&shard) else { return Some(ReplicaState::Present) };
+        replicas
+            .get(&node)
+            .map(|replica| replica.state)
+            .or_else(|| holds_all().then_some(ReplicaState::Present))
+    }
+
+    /// Returns the nodes that may vote in a shard's group.
+    pub(super) fn holders(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes().filter(|node| node.record.role != Role::NonVoter).map(|node| node.record.id)
+    }
+
+    /// Returns all pins in ascending order.
+    #[must_use]
+    pub fn pins(&self) -> &[ShardPin] {
+        &self.pins
+    }
+
+    /// Returns the pins of a shard.
+    #[must_use]
+    pub fn pins_of(&self, shard: ShardId) -> &[ShardPin] {
+        let from = &self.pins[self.pins.partition_point(|pin| pin.shard < shard)..];
+        &from[..from.partition_point(|pin| pin.shard == shard)]
+    }
+
+    /// Returns the shards for which some node has a section.
+    pub fn cut_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.cuts.keys().copied()
+    }
+
+    /// Returns the nodes that have a section for a shard, in ascending order.
+    #[must_use]
+    pub fn sections(&self, shard: ShardId) -> &[NodeId] {
+        self.cuts.get(&shard).map_or(&[], |cut| &cut.nodes)
+    }
+
+    /// Returns the shards for buckets in ascending order. There are none until they are fixed.
+    #[must_use]
+    pub fn bucket_shards(&self) -> &[ShardId] {
+        &self.bucket_shards
+    }
+
+    /// Returns the generations of the shards that were ever recovered.
+    #[must_use]
+    pub fn generations(&self) -> &ShardGenerations {
+        &self.generations
+    }
+
+    /// Returns the id of a shard's generation. That of the first one is 0.
+    #[must_use]
+    pub fn generation_of(&self, shard: ShardId) -> LogIndex {
+        self.generations.get(&shard).map_or(LogIndex(0), |generation| generation.id)
+    }
+
     /// Checks the incarnation that a node presents.
     #[must_use]
     pub fn admits(&self, node: NodeId, incarnation: Incarnation) -> Admission {
@@ -252,145 +270,6 @@ impl ClusterState {
                 (None, None) => Admission::UnknownNode,
             },
         }
-    }
-
-    fn bootstrap(&mut self, index: LogIndex, bootstrap: Bootstrap) -> Result<Option<Change>, Refusal> {
-        if let Some(founded) = self.founded {
-            return Err(Refusal::AlreadyBootstrapped { cluster: founded.cluster });
-        }
-        let Bootstrap { cluster, nodes, shard_count, replicas } = bootstrap;
-        if cluster == ClusterId::default() {
-            return Err(Refusal::ClusterIdZero);
-        }
-        if shard_count == 0 || shard_count as usize > SHARDS_MAX {
-            return Err(Refusal::ShardCount { shards: shard_count });
-        }
-        if nodes.len() > NODES_MAX {
-            return Err(Refusal::NodesFull);
-        }
-        let mut founded = Self {
-            applied: self.applied,
-            founded: Some(Founded { cluster, shard_count, replicas }),
-            nodes_changed: index,
-            ..Self::default()
-        };
-        for record in nodes {
-            let node = record.id;
-            founded.check_node(&record)?;
-            let other = founded.nodes.insert(node, Node { record, joined: index, changed: index });
-            if other.is_some() {
-                return Err(Refusal::NodeTwice { node });
-            }
-        }
-        if founded.voters_without(NodeId(0)) == 0 {
-            return Err(Refusal::LastVoter);
-        }
-        *self = founded;
-        Ok(Some(Change::Bootstrapped))
-    }
-
-    fn set_node(
-        &mut self,
-        index: LogIndex,
-        record: NodeRecord,
-        seen: LogIndex,
-    ) -> Result<Option<Change>, Refusal> {
-        let node = record.id;
-        if self.nodes.get(&node).is_some_and(|known| known.record == record) {
-            return Ok(None);
-        }
-        self.check_seen(seen)?;
-        self.check_node(&record)?;
-        let Some(known) = self.nodes.get(&node) else {
-            if self.nodes.len() >= NODES_MAX {
-                return Err(Refusal::NodesFull);
-            }
-            self.nodes.insert(node, Node { record: record.clone(), joined: index, changed: index });
-            self.nodes_changed = index;
-            return Ok(Some(Change::Joined(record)));
-        };
-        let returns = known.record.incarnation != record.incarnation;
-        if returns && record.role == Role::Voter {
-            return Err(Refusal::Node { node, reason: NodeReason::ReturnsAsVoter });
-        }
-        if record.role != Role::Voter && self.voters_without(node) == 0 {
-            return Err(Refusal::LastVoter);
-        }
-        if record.role == Role::NonVoter {
-            self.check_copies_without(node)?;
-        }
-        let joined = known.joined;
-        let now = Node { record: record.clone(), joined, changed: index };
-        let before = self.nodes.insert(node, now).expect("the node is known").record;
-        self.nodes_changed = index;
-        self.role_changed_in_placement(index, node, before.role, record.role);
-        if !returns {
-            return Ok(Some(Change::Altered { now: record, before }));
-        }
-        self.returned_in_placement(index, node);
-        self.retire(before.incarnation, Retired { node, at: index });
-        Ok(Some(Change::Returned { now: record, retired: before.incarnation }))
-    }
-
-    fn remove_node(
-        &mut self,
-        index: LogIndex,
-        node: NodeId,
-        seen: LogIndex,
-    ) -> Result<Option<Change>, Refusal> {
-        if !self.nodes.contains_key(&node) {
-            return Ok(None);
-        }
-        self.check_seen(seen)?;
-        if self.voters_without(node) == 0 {
-            return Err(Refusal::LastVoter);
-        }
-        self.check_copies_without(node)?;
-        self.nodes_changed = index;
-        self.duties.removed(node);
-        self.remove_sections(node, &[]);
-        self.pins.retain(|pin| pin.node != node);
-        // The incarnation is not retired, so the same node may join again with its intact data root.
-        let removed = self.nodes.remove(&node);
-        self.removed_from_placement(index, node);
-        Ok(removed.map(|removed| Change::Removed(removed.record)))
-    }
-
-    /// Raises the level. The change counts as a change of the nodes. If a node's proposer saw the lower level, the node
-    /// joins only after the proposer has read the state again.
-    fn raise_level(
-        &mut self,
-        index: LogIndex,
-        level: Level,
-        seen: LogIndex,
-    ) -> Result<Option<Change>, Refusal> {
-        if level <= self.level {
-            return Ok(None);
-        }
-        self.check_seen(seen)?;
-        (self.level, self.nodes_changed) = (level, index);
-        Ok(Some(Change::LevelRaised(level)))
-    }
-
-    fn check_seen(&self, seen: LogIndex) -> Result<(), Refusal> {
-        if seen >= self.nodes_changed { Ok(()) } else { Err(Refusal::Stale { changed: self.nodes_changed }) }
-    }
-
-    fn set_limit(&mut self, limit: Limit, value: Option<u64>) -> Result<Option<Change>, Refusal> {
-        if let Some(value) = value.filter(|&value| !limit_is_valid(limit, value)) {
-            return Err(Refusal::LimitValue { value });
-        }
-        let before = match value {
-            Some(value) => self.limits.insert(limit, value),
-            None => self.limits.remove(&limit),
-        };
-        Ok((before != value).then_some(Change::Limited))
-    }
-
-    fn check_node(&self, record: &NodeRecord) -> Result<(), Refusal> {
-        validate::node(record)
-            .and_then(|()| self.check_distinct(record))
-            .map_err(|reason| Refusal::Node { node: record.id, reason })
     }
 
     /// Checks that no other node has the same name, address or incarnation, and that the incarnation is not retired.
@@ -413,38 +292,18 @@ impl ClusterState {
         Ok(())
     }
 
-    fn retire(&mut self, incarnation: Incarnation, retired: Retired) {
-        self.retired.insert(incarnation, retired);
-        if self.retired.len() > INCARNATIONS_RETIRED_MAX {
-            let oldest = self.retired.iter().min_by_key(|(_, retired)| retired.at).map(|(oldest, _)| *oldest);
-            self.retired.remove(&oldest.expect("the list is longer than its limit"));
-        }
+    pub(super) fn check_shard(&self, shard: ShardId) -> Result<(), Refusal> {
+        let is_known = self.founded.is_some_and(|founded| shard.0 < founded.shard_count);
+        if is_known { Ok(()) } else { Err(Refusal::ShardCount { shards: shard.0 }) }
     }
 
     fn holder_of(&self, incarnation: Incarnation) -> Option<NodeId> {
         self.nodes.values().find(|node| node.record.incarnation == incarnation).map(|node| node.record.id)
     }
 
-    fn voters_without(&self, node: NodeId) -> usize {
-        let voters = self.nodes.values().filter(|other| other.record.role == Role::Voter);
-        voters.filter(|other| other.record.id != node).count()
-    }
-
     /// Returns the nodes if the cluster has the shard, and none otherwise.
     fn nodes_if_founded(&self, shard: ShardId) -> impl Iterator<Item = &Node> {
-        let has_shard = self.founded.is_some_and(|founded| shard.0 < founded.shard_count);
+        let has_shard = self.check_shard(shard).is_ok();
         self.nodes.values().filter(move |_| has_shard)
     }
-}
-
-/// Whether a limit may have this value.
-pub(super) fn limit_is_valid(limit: Limit, value: u64) -> bool {
-    let most = match limit {
-        Limit::Serves => SERVES_MAX as u64,
-        Limit::NodeSendBytesPerSecond
-        | Limit::NodeReceiveBytesPerSecond
-        | Limit::ShardSendBytesPerSecond
-        | Limit::ShardReceiveBytesPerSecond => u64::MAX,
-    };
-    (1..=most).contains(&value)
 }

@@ -1,0 +1,111 @@
+//! Applies the entries of the cluster group's log: decodes each command, and passes it to its rule.
+
+use crate::cluster::command::{Command, CommandV2, CommandV5, CommandV6, CommandV9, CommandV11};
+use crate::cluster::level::Level;
+use crate::cluster::outcome::{Change, Effect, Refusal};
+use crate::cluster::state::ClusterState;
+use crate::ids::LogIndex;
+
+impl ClusterState {
+    /// Applies the command that the log carries at `index`. If the bytes are not a command, only the index advances.
+    ///
+    /// # Panics
+    /// If `index` is not greater than the last index applied. Such an entry would be applied twice.
+    pub fn apply(&mut self, index: LogIndex, command: &[u8]) -> Effect {
+        self.pass(index);
+        let change = match Command::decode(command) {
+            Err(_) => Err(Refusal::Undecodable),
+            Ok(Command::Bootstrap(bootstrap)) => self.bootstrap(index, bootstrap),
+            Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
+            Ok(Command::SetNode { record, seen }) => self.set_node(index, record, seen),
+            Ok(Command::RemoveNode { node, seen }) => self.remove_node(index, node, seen),
+            Ok(Command::SetLimit { limit, value }) => self.set_limit(limit, value),
+        };
+        Effect::of(change)
+    }
+
+    /// Applies a command of level 2.
+    ///
+    /// # Panics
+    /// If `index` is not higher than that of the last applied entry.
+    pub fn apply_v2(&mut self, index: LogIndex, command: &[u8]) -> Effect {
+        self.pass(index);
+        Effect::of(match CommandV2::decode(command) {
+            Err(_) => Err(Refusal::Undecodable),
+            Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
+            Ok(CommandV2::RaiseLevel { level, seen }) => self.raise_level(index, Level(level), seen),
+        })
+    }
+
+    /// Applies a command of level 5.
+    ///
+    /// # Panics
+    /// If `index` is not higher than that of the last applied entry.
+    pub fn apply_v5(&mut self, index: LogIndex, command: &[u8]) -> Effect {
+        self.pass(index);
+        let changed = match CommandV5::decode(command) {
+            Err(_) => Err(Refusal::Undecodable),
+            Ok(_) if self.cluster().is_none() => Err(Refusal::NotBootstrapped),
+            Ok(CommandV5::SetPlan { node, plan, seen }) => self.set_plan(index, node, plan, seen),
+            Ok(CommandV5::SetLease { lease, rule }) => self.set_lease(lease, rule),
+            Ok(CommandV5::Grant { lease, to, seen, by_silence }) => {
+                self.grant(lease.into(), to, seen, self.last_epoch(lease) + 1, by_silence)
+            }
+            Ok(CommandV5::HandOver { lease, to, seen }) => self.hand_over(lease.into(), to, seen, false),
+        };
+        Effect::of(changed.map(|changed| changed.then_some(Change::Duties)))
+    }
+
+    /// Applies a command of level 6.
+    ///
+    /// # Panics
+    /// If `index` is not higher than that of the last applied entry.
+    pub fn apply_v6(&mut self, index: LogIndex, command: &[u8]) -> Effect {
+        self.pass(index);
+        let changed = match CommandV6::decode(command) {
+            Err(_) => Err(Refusal::Undecodable),
+            Ok(_) if self.cluster().is_none() => Err(Refusal::NotBootstrapped),
+            Ok(CommandV6::SetRules { rules, seen }) => self.set_rules(index, rules, seen),
+            Ok(CommandV6::Change { changes }) => {
+                Ok(changes.into_iter().filter(|change| self.change_replica(index, *change)).count() > 0)
+            }
+        };
+        self.forget_complete_placement();
+        Effect::of(changed.map(|changed| changed.then_some(Change::Placement)))
+    }
+
+    /// Applies a command of level 9.
+    ///
+    /// # Panics
+    /// If `index` is not higher than that of the last applied entry.
+    pub fn apply_v9(&mut self, index: LogIndex, command: &[u8]) -> Effect {
+        self.pass(index);
+        Effect::of(match CommandV9::decode(command) {
+            Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
+            Ok(CommandV9::SetFounding { .. }) if self.founding.is_some() => Ok(None),
+            Ok(CommandV9::SetFounding { id }) if self.level >= Level::FOUNDING => {
+                self.founding = Some(id);
+                Ok(Some(Change::Founding))
+            }
+            Ok(CommandV9::SetFounding { .. }) | Err(_) => Err(Refusal::Undecodable),
+        })
+    }
+
+    /// Applies a command of level 11.
+    ///
+    /// # Panics
+    /// If `index` is not higher than that of the last applied entry.
+    pub fn apply_v11(&mut self, index: LogIndex, command: &[u8]) -> Effect {
+        self.pass(index);
+        Effect::of(match CommandV11::decode(command) {
+            Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
+            Ok(_) if self.level < Level::SHARDS => Err(Refusal::Undecodable),
+            Ok(CommandV11::Leases(command)) => self.change_leases(command),
+            Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
+            Ok(CommandV11::Pins(command)) => self.change_pins(command),
+            Ok(CommandV11::Sections { node, shards }) => self.set_sections(node, &shards),
+            Ok(CommandV11::BucketShards(shards)) => self.fix_bucket_shards(shards),
+            Err(_) => Err(Refusal::Undecodable),
+        })
+    }
+}
