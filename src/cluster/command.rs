@@ -10,12 +10,12 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::assignments::AssignmentCommand;
 use super::duty::NodePlan;
 use super::lease::{LeaseCommand, LeaseKind, LeaseRule};
 use super::node_record::NodeRecord;
 use super::replicas::{PlacementRules, ReplicaChange};
 use super::shard_generation::GenerationCommand;
-use super::shard_pins::PinCommand;
 use crate::ids::{ClusterId, LogIndex, NodeId, ShardId};
 use crate::limits::SERVES_MAX;
 use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
@@ -138,8 +138,8 @@ pub enum CommandV11 {
     Leases(LeaseCommand),
     /// Step of the recovery of a shard.
     Generation(GenerationCommand),
-    /// Change of the pins that keep shards on nodes.
-    Pins(PinCommand),
+    /// Change of the assignments that keep shards on nodes.
+    Assignments(AssignmentCommand),
     /// Replaces the sections of a node. Exists from level 12 on, and is refused as undecodable before.
     Sections {
         /// The node.

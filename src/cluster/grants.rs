@@ -64,28 +64,39 @@ impl ClusterState {
     #[must_use]
     pub fn preferred(&self, id: LeaseId) -> Option<NodeId> {
         let is_chosen = self.is_chosen(id) && !self.follows_cluster(id);
-        let pins = self.pins_of(id.shard.filter(|_| !is_chosen)?).iter().map(|pin| pin.node);
+        let assignments =
+            self.assignments_of(id.shard.filter(|_| !is_chosen)?).iter().map(|assignment| assignment.node);
         let leading = self.leading(id.kind);
-        let engines =
-            self.holder(id).into_iter().chain(leading).chain(pins).filter(|node| self.has_engine(*node, id));
+        let engines = self
+            .holder(id)
+            .into_iter()
+            .chain(leading)
+            .chain(assignments)
+            .filter(|node| self.has_engine(*node, id));
         engines.chain(leading).find(|node| self.unfit(*node, id).is_none())
     }
 
-    /// Returns whether a lease is a shard's writer lease, and the node has requested a pin of that shard. Such a node
-    /// watches the shard's directory, or has another engine that writes only there. For the cluster's writer lease, the
-    /// node has to be the `only_watcher`.
+    /// Returns whether a lease is a shard's writer lease, and the node has requested an assignment of that shard. Such
+    /// a node watches the shard's directory, or has another engine that writes only there. For the cluster's writer
+    /// lease, the node has to be the `only_watcher`.
     #[must_use]
     pub fn has_engine(&self, node: NodeId, id: LeaseId) -> bool {
-        let has_pin = |shard| self.pins_of(shard).iter().any(|pin| pin.is_requested && pin.node == node);
-        id.kind == LeaseKind::Writer && id.shard.map_or_else(|| self.only_watcher() == Some(node), has_pin)
+        let is_assigned = |shard| {
+            self.assignments_of(shard)
+                .iter()
+                .any(|assignment| assignment.is_requested && assignment.node == node)
+        };
+        id.kind == LeaseKind::Writer
+            && id.shard.map_or_else(|| self.only_watcher() == Some(node), is_assigned)
     }
 
-    /// Returns the node that has requested pins of shards with the cluster's writer lease, if only one node has.
+    /// Returns the node that has requested assignments of shards with the cluster's writer lease, if only one node has.
     #[must_use]
     pub fn only_watcher(&self) -> Option<NodeId> {
-        let pins = self.pins().iter().filter(|pin| pin.is_requested);
-        let mut nodes =
-            pins.filter(|pin| self.follows_cluster(LeaseId::writer(pin.shard))).map(|pin| pin.node);
+        let assignments = self.assignments().iter().filter(|assignment| assignment.is_requested);
+        let mut nodes = assignments
+            .filter(|assignment| self.follows_cluster(LeaseId::writer(assignment.shard)))
+            .map(|assignment| assignment.node);
         nodes.next().filter(|first| nodes.all(|node| node == *first))
     }
 

@@ -46,8 +46,8 @@ impl Model {
     }
 
     fn request(&mut self, node: u64, shard: u32) {
-        let request = PinCommand::Request { node: NodeId(node), shards: vec![ShardId(shard)] };
-        let outcome = self.0.apply_v11(self.next(), &CommandV11::Pins(request).encode()).outcome;
+        let request = AssignmentCommand::Request { node: NodeId(node), shards: vec![ShardId(shard)] };
+        let outcome = self.0.apply_v11(self.next(), &CommandV11::Assignments(request).encode()).outcome;
         assert!(!matches!(outcome, Outcome::Refused(_)));
         self.settle();
     }
@@ -163,7 +163,7 @@ fn placed_shards_get_writers_of_their_own_at_level_11_and_prefer_the_primary() {
 
 /// The lease went to the primary, and the directory that another node watched was no longer replicated.
 #[test]
-fn a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
+fn a_node_that_has_requested_an_assignment_writes_the_shard_and_not_the_primary() {
     let mut model = Model::new(4, 11);
     model.place(true);
     model.switch(None, LeaseMode::Automatic);

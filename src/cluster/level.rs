@@ -39,7 +39,7 @@ impl Level {
     pub const FOUNDING: Self = Self(9);
     /// Level from which on a growing file is an entry of the manifest.
     pub const GROWING: Self = Self(10);
-    /// Level from which on a single shard can have a generation, leases and pins of its own.
+    /// Level from which on a single shard can have a generation, leases and assignments of its own.
     pub const SHARDS: Self = Self(11);
     /// Level from which on a shard can have cuts of a directory, and a file can have a mode and a time.
     pub const CUTS: Self = Self(12);

@@ -2,7 +2,7 @@
 //!
 //! The module is pure: it does no I/O, and reads neither a clock nor random numbers. Its layers, from the bottom up:
 //!
-//! 1. The records are plain values: `node_record`, `level`, `duty`, `lease`, `duties`, `replicas`, `shard_pins` and
+//! 1. The records are plain values: `node_record`, `level`, `duty`, `lease`, `duties`, `replicas`, `assignments` and
 //!    `shard_generation`. `command` and `outcome` define the log entries and their results.
 //! 2. `state` holds the records, and reads them. `grants` answers the questions about leases. Read `state` first.
 //! 3. `rules` applies the commands. `snapshot` stores the state, and `restore` checks the parts of a stored one.
@@ -13,6 +13,7 @@
 //! Three files need no state. `health` judges the members, `generation` describes recoveries after the loss of a
 //! majority, and `last_copy` says which files need a copy that is to go.
 
+mod assignments;
 mod command;
 mod conditions;
 mod cut_writer;
@@ -43,7 +44,6 @@ mod rules;
 mod shard_generation;
 #[cfg(test)]
 mod shard_generation_tests;
-mod shard_pins;
 mod snapshot;
 mod spread;
 #[cfg(test)]
@@ -53,6 +53,7 @@ mod targets;
 #[cfg(test)]
 mod tests;
 
+pub use assignments::{Assignment, AssignmentCommand, AssignmentObstacle};
 pub use command::{
     Bootstrap, Command, CommandV2, CommandV5, CommandV6, CommandV9, CommandV11, Limit, Replicas,
 };
@@ -78,7 +79,6 @@ pub use replicas::{
     MoveReason, PlacementRules, Placements, Replica, ReplicaChange, ReplicaState, ShardReplicas,
 };
 pub use shard_generation::{GenerationCommand, ShardGeneration, ShardGenerations, TakenLog};
-pub use shard_pins::{PinCommand, PinObstacle, ShardPin};
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotError};
 pub use state::{Admission, ClusterState};
 pub use targets::{LedGroup, Targets, spread_leaders};

@@ -158,11 +158,12 @@ struct Look<'a> {
 }
 
 impl Look<'_> {
-    /// Returns the place of the shard in the order of the moves. The fewest copies come first, and then a pin.
+    /// Returns the place of the shard in the order of the moves. The fewest copies come first, and then an assignment.
     fn urgency(&self) -> usize {
         2 * self.live()
             + usize::from(
-                self.state.pins_of(self.shard).is_empty() && self.state.sections(self.shard).is_empty(),
+                self.state.assignments_of(self.shard).is_empty()
+                    && self.state.sections(self.shard).is_empty(),
             )
     }
 
@@ -216,11 +217,11 @@ impl Look<'_> {
     }
 
     /// Returns the changes that begin the missing copies. A node that has begun to leave stays if it is
-    /// pinned, or if the shard has too few living copies.
+    /// assigned, or if the shard has too few living copies.
     fn begun(&self) -> impl Iterator<Item = ReplicaChange> {
         let stays = |node: NodeId| {
             self.live() < self.target.len()
-                || self.state.pins_of(self.shard).iter().any(|pin| pin.node == node)
+                || self.state.assignments_of(self.shard).iter().any(|assignment| assignment.node == node)
                 || self.state.sections(self.shard).contains(&node)
         };
         self.target.iter().filter(|node| self.conditions.takes_copies(**node)).filter_map(move |node| {

@@ -161,9 +161,9 @@ pub enum Refusal {
     /// A rule of placement has an impossible value. Exists from level 6 on.
     #[error("1 to {SHARDS_MAX} shards move at a time, and all shards together have at most 65536 copies")]
     PlacementRules,
-    /// The shards have too many pins. Exists from level 11 on.
+    /// The shards have too many assignments. Exists from level 11 on.
     #[error("all shards together have at most 16384 pins")]
-    PinsFull,
+    AssignmentsFull,
     /// A shard would have both buckets and an engine's directory. Exists from level 15 on.
     #[error("buckets need shards of their own, for which no node has a section `[register.N]`")]
     EngineInBuckets,

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
+use super::assignments::{ASSIGNMENTS_MAX, Assignment};
 use super::duties::{CutShard, Duties, DutiesRecord, ShardLease};
 use super::lease::LeaseId;
 use super::level::Level;
 use super::replicas::{Placements, PlacementsRecord, Replica, ReplicaState};
 use super::shard_generation::{ShardGeneration, ShardGenerations, TAKEN_MAX};
-use super::shard_pins::{PINS_MAX, ShardPin};
 use super::state::ClusterState;
 use crate::ids::{LogIndex, NodeId, ShardId};
 
@@ -99,12 +99,17 @@ impl ClusterState {
         }
     }
 
-    /// Returns the pins of a snapshot, or the rule that they break.
-    pub(super) fn restore_pins(&self, pins: Vec<ShardPin>) -> Result<Vec<ShardPin>, &'static str> {
-        let is_known = |pin: &ShardPin| self.check_shard(pin.shard).is_ok() && self.node(pin.node).is_some();
-        let is_sorted = pins.is_sorted_by(|less, more| less < more);
-        match is_sorted && pins.len() <= PINS_MAX && pins.iter().all(is_known) {
-            true => Ok(pins),
+    /// Returns the assignments of a snapshot, or the rule that they break.
+    pub(super) fn restore_assignments(
+        &self,
+        assignments: Vec<Assignment>,
+    ) -> Result<Vec<Assignment>, &'static str> {
+        let is_known = |assignment: &Assignment| {
+            self.check_shard(assignment.shard).is_ok() && self.node(assignment.node).is_some()
+        };
+        let is_sorted = assignments.is_sorted_by(|less, more| less < more);
+        match is_sorted && assignments.len() <= ASSIGNMENTS_MAX && assignments.iter().all(is_known) {
+            true => Ok(assignments),
             false => Err("pins ascend, are bounded, and name shards and nodes"),
         }
     }

@@ -7,6 +7,7 @@ use rkyv::rancor;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::assignments::Assignment;
 use super::command::{Limit, Replicas};
 use super::duties::{CutShard, Duties, DutiesRecord, ShardLease};
 use super::lease::LeaseId;
@@ -14,7 +15,6 @@ use super::level::Level;
 use super::node_record::{Node, NodeReason, NodeRecord, Role};
 use super::replicas::{Placements, PlacementsRecord};
 use super::shard_generation::ShardGeneration;
-use super::shard_pins::ShardPin;
 use super::state::{ClusterState, Founded, Retired};
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::limits::{INCARNATIONS_RETIRED_MAX, NODES_MAX, SHARDS_MAX, SNAPSHOT_ARCHIVE_BYTES_MAX};
@@ -137,7 +137,7 @@ type CutsRecord = Vec<(ShardId, CutShard)>;
 struct ShardsRecord {
     leases: Vec<(LeaseId, ShardLease)>,
     generations: Vec<(ShardId, ShardGeneration)>,
-    pins: Vec<ShardPin>,
+    assignments: Vec<Assignment>,
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -241,13 +241,13 @@ impl ClusterState {
     fn shards_record(&self) -> ShardsRecord {
         let generations = self.generations.iter().map(|(shard, one)| (*shard, one.clone())).collect();
         let leases = self.duties.shards.iter().map(|(id, own)| (*id, *own)).collect();
-        ShardsRecord { leases, generations, pins: self.pins.clone() }
+        ShardsRecord { leases, generations, assignments: self.assignments.clone() }
     }
 
     fn with_shards(mut self, record: ShardsRecord, cuts: CutsRecord) -> Result<Self, &'static str> {
         self.restore_leases(record.leases)?;
         self.generations = self.restore_generations(record.generations)?;
-        self.pins = self.restore_pins(record.pins)?;
+        self.assignments = self.restore_assignments(record.assignments)?;
         self.restore_cuts(cuts)?;
         Ok(self)
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::assignments::Assignment;
 use super::command::{Limit, Replicas};
 use super::duties::{CutShard, Duties};
 use super::level::Level;
@@ -9,7 +10,6 @@ use super::node_record::{Node, NodeReason, NodeRecord, Role};
 use super::outcome::Refusal;
 use super::replicas::{Placements, ReplicaState, present};
 use super::shard_generation::ShardGenerations;
-use super::shard_pins::ShardPin;
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
 
 /// State of the cluster.
@@ -26,7 +26,7 @@ pub struct ClusterState {
     pub(super) placements: Placements,
     pub(super) founding: Option<ClusterId>,
     pub(super) generations: ShardGenerations,
-    pub(super) pins: Vec<ShardPin>,
+    pub(super) assignments: Vec<Assignment>,
     pub(super) cuts: BTreeMap<ShardId, CutShard>,
     pub(super) bucket_shards: Vec<ShardId>,
 }
@@ -212,17 +212,18 @@ impl ClusterState {
         self.nodes().filter(|node| node.record.role != Role::NonVoter).map(|node| node.record.id)
     }
 
-    /// Returns all pins in ascending order.
+    /// Returns all assignments in ascending order.
     #[must_use]
-    pub fn pins(&self) -> &[ShardPin] {
-        &self.pins
+    pub fn assignments(&self) -> &[Assignment] {
+        &self.assignments
     }
 
-    /// Returns the pins of a shard.
+    /// Returns the assignments of a shard.
     #[must_use]
-    pub fn pins_of(&self, shard: ShardId) -> &[ShardPin] {
-        let from = &self.pins[self.pins.partition_point(|pin| pin.shard < shard)..];
-        &from[..from.partition_point(|pin| pin.shard == shard)]
+    pub fn assignments_of(&self, shard: ShardId) -> &[Assignment] {
+        let from =
+            &self.assignments[self.assignments.partition_point(|assignment| assignment.shard < shard)..];
+        &from[..from.partition_point(|assignment| assignment.shard == shard)]
     }
 
     /// Returns the shards for which some node has a section.

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::assignments::AssignmentObstacle;
 use super::conditions::Conditions;
 use super::duty::NodePlan;
 use super::lease::LeaseId;
 use super::level::Level;
 use super::placement::{Place, choose, weight};
 use super::replicas::{MoveReason, Replica, ReplicaState};
-use super::shard_pins::PinObstacle;
 use super::spread::{BARRED, Item, spread};
 use super::state::ClusterState;
 use crate::ids::{NodeId, ShardId};
@@ -25,13 +25,13 @@ const COST_NEW: u8 = 4;
 /// Cost of a copy on a node that first has to delete its old one.
 const COST_AGAIN: u8 = 5;
 
-/// Nodes that should hold each shard, and the pins that stand against the rules.
+/// Nodes that should hold each shard, and the assignments that stand against the rules.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Targets {
     /// Nodes of each shard.
     pub nodes: BTreeMap<ShardId, BTreeSet<NodeId>>,
-    /// Pins that are not obeyed, or break another rule.
-    pub obstacles: Vec<(ShardId, NodeId, PinObstacle)>,
+    /// Assignments that are not obeyed, or break another rule.
+    pub obstacles: Vec<(ShardId, NodeId, AssignmentObstacle)>,
 }
 
 /// Group of a shard, for the choice of its leader.
@@ -56,29 +56,29 @@ struct Candidate {
 
 impl Candidate {
     /// Returns the rule that keeps a shard from this node at every level.
-    fn check(&self, shard: ShardId, replica: Option<&Replica>) -> Result<(), PinObstacle> {
+    fn check(&self, shard: ShardId, replica: Option<&Replica>) -> Result<(), AssignmentObstacle> {
         let plan = &self.plan;
         let holds = replica.is_some_and(|replica| replica.state == ReplicaState::Present);
         if !plan.shards.is_empty() && plan.shards.binary_search(&shard.0).is_err() {
-            Err(PinObstacle::Excluded)
+            Err(AssignmentObstacle::Excluded)
         } else if self.is_away {
-            Err(PinObstacle::Replaced)
+            Err(AssignmentObstacle::Replaced)
         } else if plan.is_drained && (plan.is_vacated() || !holds) {
-            Err(PinObstacle::Drained)
+            Err(AssignmentObstacle::Drained)
         } else {
             Ok(())
         }
     }
 
     /// Returns the cost of having a shard on this node.
-    fn cost(&self, shard: ShardId, replica: Option<&Replica>) -> Result<u8, PinObstacle> {
+    fn cost(&self, shard: ShardId, replica: Option<&Replica>) -> Result<u8, AssignmentObstacle> {
         self.check(shard, replica)?;
         let silence = if self.is_silent { COST_SILENT } else { 0 };
         match replica.map(|replica| (replica.state, replica.reason)) {
             Some((ReplicaState::Present, _) | (ReplicaState::Copying, MoveReason::Rules)) => Ok(silence),
             Some((ReplicaState::Copying, _)) => Ok(COST_BEGUN + silence),
-            _ if self.is_silent => Err(PinObstacle::Silent),
-            _ if self.is_full => Err(PinObstacle::DiskFull),
+            _ if self.is_silent => Err(AssignmentObstacle::Silent),
+            _ if self.is_full => Err(AssignmentObstacle::DiskFull),
             Some((ReplicaState::Leaving | ReplicaState::Deleting, _)) => Ok(COST_AGAIN),
             None => Ok(COST_NEW),
         }
@@ -133,37 +133,39 @@ impl ClusterState {
         choose(u64::from(shard.0), &places, copies)
     }
 
-    /// Returns the costs and the pins of a shard. Of too many pins, those of an operator count first, and then those of
-    /// the nodes that have the shard.
+    /// Returns the costs and the assignments of a shard. Of too many assignments, those of an operator count first, and
+    /// then those of the nodes that have the shard.
     fn item(
         &self,
         shard: ShardId,
         all: &[Candidate],
         conditions: &Conditions,
         copies: usize,
-        obstacles: &mut Vec<(ShardId, NodeId, PinObstacle)>,
+        obstacles: &mut Vec<(ShardId, NodeId, AssignmentObstacle)>,
     ) -> Item {
         let (number, replicas) = (u64::from(shard.0), self.placements().shards().get(&shard));
         let cost = |one: &Candidate| one.cost(shard, replicas.and_then(|replicas| replicas.get(&one.node)));
         let mut costs: Vec<u8> = all.iter().map(|one| cost(one).unwrap_or(BARRED)).collect();
-        let mut pins = Vec::new();
+        let mut assignments = Vec::new();
         // A node that never votes is no candidate, and holds every shard.
-        for of_node in self.pins_of(shard).chunk_by(|one, next| one.node == next.node) {
-            let pin = of_node[0];
+        for of_node in self.assignments_of(shard).chunk_by(|one, next| one.node == next.node) {
+            let assignment = of_node[0];
             // The request of a standby must not displace the writer.
-            if pin.is_requested && self.sections(shard).contains(&pin.node) {
+            if assignment.is_requested && self.sections(shard).contains(&assignment.node) {
                 continue;
             }
-            let Ok(at) = all.binary_search_by_key(&pin.node, |one| one.node) else { continue };
+            let Ok(at) = all.binary_search_by_key(&assignment.node, |one| one.node) else { continue };
             match cost(&all[at]) {
-                Ok(cost) => pins.push((pin.is_requested, cost, weight(number, pin.node), at)),
-                Err(obstacle) => obstacles.push((shard, pin.node, obstacle)),
+                Ok(cost) => {
+                    assignments.push((assignment.is_requested, cost, weight(number, assignment.node), at))
+                }
+                Err(obstacle) => obstacles.push((shard, assignment.node, obstacle)),
             }
         }
-        pins.sort_unstable();
-        let mut fixed: Vec<usize> = pins.into_iter().map(|(.., at)| at).collect();
+        assignments.sort_unstable();
+        let mut fixed: Vec<usize> = assignments.into_iter().map(|(.., at)| at).collect();
         let others = fixed.split_off(copies.min(fixed.len()));
-        obstacles.extend(others.into_iter().map(|at| (shard, all[at].node, PinObstacle::TooMany)));
+        obstacles.extend(others.into_iter().map(|at| (shard, all[at].node, AssignmentObstacle::TooMany)));
         // No shard waits for a node that cannot delete its old copy, if other nodes can take it.
         for (at, one) in all.iter().enumerate() {
             let is_stuck = costs[at] == COST_AGAIN && conditions.stall(shard, one.node).is_some();
@@ -175,7 +177,7 @@ impl ClusterState {
             }
         }
         let crowded = crowded(all, &costs, &fixed, copies);
-        obstacles.extend(crowded.map(|at| (shard, all[at].node, PinObstacle::SharesZone)));
+        obstacles.extend(crowded.map(|at| (shard, all[at].node, AssignmentObstacle::SharesZone)));
         let mut item = Item { number, costs, fixed };
         if !self.sections(shard).is_empty() {
             self.keep_with_sections(shard, all, copies, &mut item);
@@ -183,8 +185,8 @@ impl ClusterState {
         item
     }
 
-    /// Gives the copies that pins leave to the next writer, the writer, and the other nodes with a section, in this
-    /// order. Nodes without a section get only the rest.
+    /// Gives the copies that assignments leave to the next writer, the writer, and the other nodes with a section, in
+    /// this order. Nodes without a section get only the rest.
     fn keep_with_sections(&self, shard: ShardId, all: &[Candidate], copies: usize, item: &mut Item) {
         let Item { costs, fixed, .. } = item;
         let has_section = |at: usize| self.sections(shard).contains(&all[at].node);
@@ -206,7 +208,7 @@ impl ClusterState {
     }
 }
 
-/// Returns a pinned node that shares its zone with another one, if a zone therefore gets no copy.
+/// Returns a assigned node that shares its zone with another one, if a zone therefore gets no copy.
 fn crowded(all: &[Candidate], costs: &[u8], fixed: &[usize], copies: usize) -> Option<usize> {
     let zone = |at: usize| &all[at].plan.zone;
     let shares =

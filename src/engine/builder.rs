@@ -50,7 +50,7 @@ pub struct Builder {
     scrub_period: Option<Nanos>,
     health: HealthRules,
     first_copies: u32,
-    pinned: Vec<ShardId>,
+    assigned: Vec<ShardId>,
     sections: Vec<ShardId>,
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
@@ -95,7 +95,7 @@ impl Default for Builder {
             scrub_period: Some(SCRUB_PERIOD),
             health: HealthRules::default(),
             first_copies: 0,
-            pinned: Vec::new(),
+            assigned: Vec::new(),
             sections: Vec::new(),
             own_data: None,
             removes_deleted: false,
@@ -263,7 +263,7 @@ impl Builder {
     /// come first. The request takes effect when the cluster has level 11.
     #[must_use]
     pub fn pin_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
-        Self { pinned: shards.into_iter().collect(), ..self }
+        Self { assigned: shards.into_iter().collect(), ..self }
     }
 
     /// Tells the cluster that this node can make cuts of these shards' directories. From level 12 on, each of them has
@@ -379,7 +379,7 @@ impl Builder {
         let duties = Arc::new(DutyBoard::new(&secrets));
         duties.set_health_rules(self.health);
         duties.set_first_copies(self.first_copies);
-        duties.placing.set_pinned(self.pinned);
+        duties.placing.set_assigned(self.assigned);
         duties.add_sections(self.sections);
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)

@@ -3,8 +3,8 @@
 use super::admin::EngineAdmin;
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::membership::change_members::remove_member;
+use crate::node::control::placing::assignments::set_assignment;
 use crate::node::control::placing::change::set_rules;
-use crate::node::control::placing::pins::set_pin;
 use crate::node::control::placing::report::placement_report;
 use crate::node::control::placing::vacate::wait_for_copies;
 use crate::node::control::recovery::command::recover;
@@ -40,7 +40,7 @@ impl EngineAdmin<'_> {
     /// Keeps a shard on a node. The call answers when the pin is committed; the shard moves afterwards.
     /// [`placement`](Self::placement) shows the pins, and why one is not obeyed. Needs level 11 of the cluster.
     pub fn pin_shard(self, shard: ShardId, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
-        self.set_pin((shard, node), true, timeout.into())
+        self.assign(shard, node, true, timeout.into())
     }
 
     /// Removes a pin of [`pin_shard`](Self::pin_shard). A pin that the node itself has requested stays.
@@ -50,7 +50,7 @@ impl EngineAdmin<'_> {
         node: NodeId,
         timeout: impl Into<Nanos>,
     ) -> Reply<(), DutyError> {
-        self.set_pin((shard, node), false, timeout.into())
+        self.assign(shard, node, false, timeout.into())
     }
 
     /// Removes a node as [`remove_member`](Self::remove_member) does. The report names the files that no remaining node
@@ -77,9 +77,9 @@ impl EngineAdmin<'_> {
         })
     }
 
-    fn set_pin(self, pin: (ShardId, NodeId), is_pinned: bool, timeout: Nanos) -> Reply<(), DutyError> {
+    fn assign(self, shard: ShardId, node: NodeId, is_assigned: bool, timeout: Nanos) -> Reply<(), DutyError> {
         ask_control(self.engine.first_core(), async move |control| {
-            Box::pin(set_pin(control, pin, is_pinned, from_now(timeout))).await
+            Box::pin(set_assignment(control, shard, node, is_assigned, from_now(timeout))).await
         })
     }
 

@@ -21,8 +21,8 @@ use crate::host::file_owners::FileOwners;
 use crate::node::calls::change::perform;
 use crate::node::control::cluster_group::open_control;
 use crate::node::control::membership::moved::follow_moves;
+use crate::node::control::placing::assignments::request_assignments;
 use crate::node::control::placing::oversee::oversee_placement;
-use crate::node::control::placing::pins::request_pins;
 use crate::node::shards::follow::follow_placement;
 use crate::node::shards::open::{open_shards, release_after_large_start};
 use crate::node::shards::place::confirm_placement;
@@ -97,7 +97,7 @@ pub(crate) async fn run_watched(
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
     if node.control.is_some() {
         node.spawn_control(Priority::Bulk, async |control| oversee_placement(control).await);
-        node.spawn_control(Priority::Bulk, async |control| request_pins(control).await);
+        node.spawn_control(Priority::Bulk, async |control| request_assignments(control).await);
     }
     if let Some(trash) = node.trash.clone() {
         drop(Core::current().spawn(Priority::Urgent, keep_trash(Rc::clone(&node), trash)));

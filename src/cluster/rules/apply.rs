@@ -102,7 +102,7 @@ impl ClusterState {
             Ok(_) if self.level < Level::SHARDS => Err(Refusal::Undecodable),
             Ok(CommandV11::Leases(command)) => self.change_leases(command),
             Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
-            Ok(CommandV11::Pins(command)) => self.change_pins(command),
+            Ok(CommandV11::Assignments(command)) => self.change_assignments(command),
             Ok(CommandV11::Sections { node, shards }) => self.set_sections(node, &shards),
             Ok(CommandV11::BucketShards(shards)) => self.fix_bucket_shards(shards),
             Err(_) => Err(Refusal::Undecodable),

@@ -121,7 +121,7 @@ impl ClusterState {
         self.nodes_changed = index;
         self.duties.removed(node);
         self.remove_sections(node, &[]);
-        self.pins.retain(|pin| pin.node != node);
+        self.assignments.retain(|assignment| assignment.node != node);
         // The incarnation is not retired, so the same node may join again with its intact data root.
         let removed = self.nodes.remove(&node);
         self.removed_from_placement(index, node);

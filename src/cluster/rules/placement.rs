@@ -1,15 +1,15 @@
-//! Rules for changes of the placement: of its rules, of single replicas, and of the pins. The replicas also follow the
-//! changes of the nodes, and recoveries.
+//! Rules for changes of the placement: of its rules, of single replicas, and of the assignments. The replicas also
+//! follow the changes of the nodes, and recoveries.
 
 use std::sync::Arc;
 
+use crate::cluster::assignments::{ASSIGNMENTS_MAX, Assignment, AssignmentCommand};
 use crate::cluster::duty::Unfit;
 use crate::cluster::node_record::Role;
 use crate::cluster::outcome::{Change, Refusal};
 use crate::cluster::replicas::{
     MoveReason, PlacementRules, Replica, ReplicaChange, ReplicaState, ShardReplicas, present,
 };
-use crate::cluster::shard_pins::{PINS_MAX, PinCommand, ShardPin};
 use crate::cluster::state::ClusterState;
 use crate::ids::{LogIndex, NodeId, ShardId};
 
@@ -88,31 +88,36 @@ impl ClusterState {
         true
     }
 
-    pub(super) fn change_pins(&mut self, command: PinCommand) -> Result<Option<Change>, Refusal> {
-        let mut pins = self.pins.clone();
+    pub(super) fn change_assignments(
+        &mut self,
+        command: AssignmentCommand,
+    ) -> Result<Option<Change>, Refusal> {
+        let mut assignments = self.assignments.clone();
         let (node, shards, is_requested) = match command {
-            PinCommand::Set { shard, node, is_pinned } => {
+            AssignmentCommand::Set { shard, node, is_assigned } => {
                 self.check_shard(shard)?;
-                pins.retain(|pin| *pin != ShardPin { shard, node, is_requested: false });
-                (node, Vec::from_iter(is_pinned.then_some(shard)), false)
+                assignments
+                    .retain(|assignment| *assignment != Assignment { shard, node, is_requested: false });
+                (node, Vec::from_iter(is_assigned.then_some(shard)), false)
             }
-            PinCommand::Request { node, shards } => {
-                pins.retain(|pin| pin.node != node || !pin.is_requested);
+            AssignmentCommand::Request { node, shards } => {
+                assignments.retain(|assignment| assignment.node != node || !assignment.is_requested);
                 (node, shards, true)
             }
         };
         self.node(node).ok_or(Refusal::Unfit { node, reason: Unfit::Unknown })?;
         for shard in shards {
             self.check_shard(shard)?;
-            let pin = ShardPin { shard, node, is_requested };
-            if let Err(at) = pins.binary_search(&pin) {
-                pins.insert(at, pin);
+            let assignment = Assignment { shard, node, is_requested };
+            if let Err(at) = assignments.binary_search(&assignment) {
+                assignments.insert(at, assignment);
             }
         }
-        if pins.len() > PINS_MAX {
-            return Err(Refusal::PinsFull);
+        if assignments.len() > ASSIGNMENTS_MAX {
+            return Err(Refusal::AssignmentsFull);
         }
-        Ok((std::mem::replace(&mut self.pins, pins) != self.pins).then_some(Change::Placement))
+        Ok((std::mem::replace(&mut self.assignments, assignments) != self.assignments)
+            .then_some(Change::Placement))
     }
 
     /// Returns to a cluster in which every node holds every shard, once that is the case.

@@ -35,7 +35,7 @@ impl ClusterState {
         }
         let others = self.cuts.values().flat_map(|cut| &cut.nodes).filter(|other| **other != node);
         if others.count() + shards.len() > SECTIONS_MAX {
-            return Err(Refusal::PinsFull);
+            return Err(Refusal::AssignmentsFull);
         }
         let before = self.cuts.clone();
         self.remove_sections(node, shards);
@@ -69,7 +69,8 @@ impl ClusterState {
         }
         shards.iter().try_for_each(|shard| self.check_shard(*shard))?;
         let is_free = |shard: &ShardId| {
-            self.sections(*shard).is_empty() && self.pins_of(*shard).iter().all(|pin| !pin.is_requested)
+            self.sections(*shard).is_empty()
+                && self.assignments_of(*shard).iter().all(|assignment| !assignment.is_requested)
         };
         if shards.is_empty() {
             shards.extend(self.shards().filter(is_free));

@@ -17,7 +17,7 @@ pub(crate) struct PlacingBoard(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    pinned: Vec<ShardId>,
+    assigned: Vec<ShardId>,
     surveyed: Option<Conditions>,
     conditions: Option<(Nanos, Conditions)>,
     /// Latest plan, with the state and the conditions that it follows from.
@@ -28,8 +28,8 @@ struct State {
 
 impl PlacingBoard {
     /// Sets the shards that this node wants to hold.
-    pub(crate) fn set_pinned(&self, shards: Vec<ShardId>) {
-        self.lock().pinned = shards;
+    pub(crate) fn set_assigned(&self, shards: Vec<ShardId>) {
+        self.lock().assigned = shards;
     }
 
     /// Notes the conditions that the members have told this node, while it leads the cluster.
@@ -64,8 +64,8 @@ impl PlacingBoard {
         Arc::clone(&known.get_or_insert_with(new).2)
     }
 
-    pub(crate) fn pinned(&self) -> Vec<ShardId> {
-        self.lock().pinned.clone()
+    pub(crate) fn assigned(&self) -> Vec<ShardId> {
+        self.lock().assigned.clone()
     }
 
     pub(crate) fn surveyed(&self) -> Option<Conditions> {

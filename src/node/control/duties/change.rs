@@ -179,13 +179,16 @@ pub(crate) async fn fix_bucket_shards(
     if fixed().is_none() {
         reach_level(control, Level::BUCKETS, until).await?;
         // A node that starts tells the cluster its engines' directories at the same time.
-        let (own, pinned) = (control.group.node(), control.parts.duties.placing.pinned());
+        let (own, assigned) = (control.group.node(), control.parts.duties.placing.assigned());
         let sections = control.parts.duties.sections();
         let are_told = || {
             let state = machine.borrow();
             let is_told = |shard: ShardId| {
-                let is_pinned = state.pins_of(shard).iter().any(|pin| pin.node == own && pin.is_requested);
-                (is_pinned || !pinned.contains(&shard))
+                let is_assigned = state
+                    .assignments_of(shard)
+                    .iter()
+                    .any(|assignment| assignment.node == own && assignment.is_requested);
+                (is_assigned || !assigned.contains(&shard))
                     && (state.sections(shard).contains(&own) || !sections.contains(&shard))
             };
             (state.shards().all(is_told) || fixed().is_some()).then_some(())

@@ -9,17 +9,17 @@
 //!
 //! From level 11 on:
 //!
-//! - `pins` commits the pins of an operator, and those that this node requests.
+//! - `assignments` commits the assignments of an operator, and those that this node requests.
 //! - `oversee` finds out why moves make no progress, and `leaders` spreads the leaders of the shards' groups. Both
 //!   run on the leader of the cluster group, and ask the members by `question`. The `PlacingBoard` keeps the results.
 
+pub(crate) mod assignments;
 pub(super) mod away;
 pub(crate) mod change;
 pub(crate) mod inquiry;
 pub(super) mod lead;
 pub(crate) mod leaders;
 pub(crate) mod oversee;
-pub(crate) mod pins;
 pub(crate) mod progress;
 pub(super) mod question;
 pub(crate) mod report;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::change::rules_command;
-use crate::cluster::{ClusterState, CommandV6, Conditions, ReplicaState, Role, ShardPin, Targets};
+use crate::cluster::{Assignment, ClusterState, CommandV6, Conditions, ReplicaState, Role, Targets};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::state::control::Control;
 use crate::types::placement::{
@@ -22,7 +22,11 @@ pub(crate) fn placement_report(control: &Control, change: Option<PlacementChange
         shard: shard.0,
         replicas: replicas(&state, shard),
         waits_for: moves.waits.get(&shard).map(ToString::to_string),
-        pins: state.pins_of(shard).iter().map(|pin| placed_pin(pin, &moves.targets)).collect(),
+        pins: state
+            .assignments_of(shard)
+            .iter()
+            .map(|assignment| placed_pin(assignment, &moves.targets))
+            .collect(),
     });
     PlacementReport {
         copies: Some(rules.copies).filter(|copies| *copies > 0),
@@ -37,10 +41,10 @@ pub(crate) fn placement_report(control: &Control, change: Option<PlacementChange
     }
 }
 
-fn placed_pin(pin: &ShardPin, targets: &Targets) -> PlacedPin {
-    let obstacle = targets.obstacles.iter().find(|one| (one.0, one.1) == (pin.shard, pin.node));
-    let by = if pin.is_requested { "node" } else { "operator" };
-    PlacedPin { node: pin.node.0, by: by.to_owned(), obstacle: obstacle.map(|one| one.2.to_string()) }
+fn placed_pin(assignment: &Assignment, targets: &Targets) -> PlacedPin {
+    let obstacle = targets.obstacles.iter().find(|one| (one.0, one.1) == (assignment.shard, assignment.node));
+    let by = if assignment.is_requested { "node" } else { "operator" };
+    PlacedPin { node: assignment.node.0, by: by.to_owned(), obstacle: obstacle.map(|one| one.2.to_string()) }
 }
 
 fn replicas(state: &ClusterState, shard: ShardId) -> Vec<PlacedReplica> {

@@ -1,13 +1,14 @@
 //! Problems of the placement: shards whose copies are not where the rules want them, and a removal that has begun.
 
 use super::report::conditions;
-use crate::cluster::{ClusterState, Level, PinObstacle, Role, Wait};
+use crate::cluster::{AssignmentObstacle, ClusterState, Level, Role, Wait};
 use crate::ids::{NodeId, ShardId};
 use crate::node::state::control::Control;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
 
-/// Returns the shards that wait and the pins that are not obeyed. Only the cluster group's leader has these problems.
+/// Returns the shards that wait and the assignments that are not obeyed. Only the cluster group's leader has these
+/// problems.
 pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
     if control.group.watermarks().role != GroupRole::Leader {
         return Vec::new();
@@ -19,7 +20,14 @@ pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
     }
     let plan = control.parts.duties.placing.plan(&state, &conditions(control, &state));
     let waits = plan.waits.iter().map(|(shard, wait)| wait_problem(*shard, wait, &state));
-    waits.chain(plan.targets.obstacles.iter().map(|pin| pin_problem(pin, &state))).collect()
+    waits
+        .chain(
+            plan.targets
+                .obstacles
+                .iter()
+                .map(|&(shard, node, obstacle)| assignment_problem(shard, node, obstacle, &state)),
+        )
+        .collect()
 }
 
 fn wait_problem(shard: ShardId, wait: &Wait, state: &ClusterState) -> Problem {
@@ -51,22 +59,29 @@ fn wait_problem(shard: ShardId, wait: &Wait, state: &ClusterState) -> Problem {
     Problem::new(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
 }
 
-fn pin_problem((shard, node, obstacle): &(ShardId, NodeId, PinObstacle), state: &ClusterState) -> Problem {
+fn assignment_problem(
+    shard: ShardId,
+    node: NodeId,
+    obstacle: AssignmentObstacle,
+    state: &ClusterState,
+) -> Problem {
     let more = state.placements().rules().0.copies.saturating_add(1);
     let remedy = match obstacle {
-        PinObstacle::TooMany => &format!("raise the number of copies with `ringway cluster replicas {more}`"),
-        PinObstacle::Replaced | PinObstacle::Silent => "start the node",
-        PinObstacle::DiskFull => "free some space on the node",
-        PinObstacle::Drained => "complete the node's removal, or run `ringway drain --undo` there",
-        PinObstacle::Excluded => "change the node's plan",
-        PinObstacle::SharesZone => {
+        AssignmentObstacle::TooMany => {
+            &format!("raise the number of copies with `ringway cluster replicas {more}`")
+        }
+        AssignmentObstacle::Replaced | AssignmentObstacle::Silent => "start the node",
+        AssignmentObstacle::DiskFull => "free some space on the node",
+        AssignmentObstacle::Drained => "complete the node's removal, or run `ringway drain --undo` there",
+        AssignmentObstacle::Excluded => "change the node's plan",
+        AssignmentObstacle::SharesZone => {
             &format!("correct the zones, as with `ringway cluster plan --node {node} --zone ZONE`")
         }
     };
     let remedy = format!(
         "{remedy}, or remove the pin: `ringway cluster unpin --shard N --node {node}`, or the node's `[register.N]`"
     );
-    Problem::new(ProblemKind::PinWaits, obstacle.to_string(), remedy).in_shard(*shard).of_node(*node)
+    Problem::new(ProblemKind::PinWaits, obstacle.to_string(), remedy).in_shard(shard).of_node(node)
 }
 
 /// Returns the problem of a node whose removal has begun. It lasts until that is completed or cancelled.

@@ -1,7 +1,8 @@
-//! Commits the pins of an operator, and keeps the pins that this node has requested equal to its configuration.
+//! Commits the assignments of an operator, and keeps the assignments that this node has requested equal to its
+//! configuration.
 
 use super::change::no_outcome;
-use crate::cluster::{ClusterState, CommandV11, Level, Outcome, PinCommand, Refusal};
+use crate::cluster::{AssignmentCommand, ClusterState, CommandV11, Level, Outcome, Refusal};
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
@@ -11,16 +12,17 @@ use crate::raft::Group;
 use crate::types::duties::DutyError;
 use crate::uring::{Core, sleep};
 
-/// Time-out of a request's commit, and of the wait until this node has applied a pin.
+/// Time-out of a request's commit, and of the wait until this node has applied an assignment.
 const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Pause after a request.
 const RETRY: Nanos = Nanos::from_secs(1);
 
-/// Sets or removes an operator's pin.
-pub(crate) async fn set_pin(
+/// Sets or removes an operator's assignment.
+pub(crate) async fn set_assignment(
     control: &Control,
-    (shard, node): (ShardId, NodeId),
-    is_pinned: bool,
+    shard: ShardId,
+    node: NodeId,
+    is_assigned: bool,
     until: Nanos,
 ) -> Result<(), DutyError> {
     reach_level(control, Level::SHARDS, until).await.map_err(|error| {
@@ -29,14 +31,14 @@ pub(crate) async fn set_pin(
             false => error,
         }
     })?;
-    commit(&control.group, PinCommand::Set { shard, node, is_pinned }, until).await
+    commit(&control.group, AssignmentCommand::Set { shard, node, is_assigned }, until).await
 }
 
-/// Requests and withdraws this node's pins until the node stops.
-pub(crate) async fn request_pins(control: &Control) {
+/// Requests and withdraws this node's assignments until the node stops.
+pub(crate) async fn request_assignments(control: &Control) {
     let group = &control.group;
     let (own, reporter) = (group.node(), control.parts.problems.reporter());
-    let configured = control.parts.duties.placing.pinned();
+    let configured = control.parts.duties.placing.assigned();
     let problem = |shard: &ShardId, why: &str, remedy: &str| {
         let message = format!("this node asks to keep the shard, and {why}");
         Problem::new(ProblemKind::PinWaits, message, remedy).in_shard(*shard)
@@ -60,8 +62,11 @@ pub(crate) async fn request_pins(control: &Control) {
             });
             let waiting: Vec<Problem> = waiting.collect();
             let shards: Vec<ShardId> = state.shards().filter(|shard| configured.contains(shard)).collect();
-            let requested = state.pins().iter().filter(|pin| pin.node == own && pin.is_requested);
-            let differs = !requested.map(|pin| pin.shard).eq(shards.iter().copied());
+            let requested = state
+                .assignments()
+                .iter()
+                .filter(|assignment| assignment.node == own && assignment.is_requested);
+            let differs = !requested.map(|assignment| assignment.shard).eq(shards.iter().copied());
             (shards, differs && !is_low && state.node(own).is_some(), waiting)
         };
         if !is_due {
@@ -70,7 +75,7 @@ pub(crate) async fn request_pins(control: &Control) {
             continue;
         }
         let (command, until) =
-            (PinCommand::Request { node: own, shards }, Core::current().now().plus(COMMIT_TIMEOUT));
+            (AssignmentCommand::Request { node: own, shards }, Core::current().now().plus(COMMIT_TIMEOUT));
         if let Err(error) = Box::pin(commit(group, command, until)).await {
             let why = format!("the request has failed: {error}");
             reporter
@@ -80,9 +85,13 @@ pub(crate) async fn request_pins(control: &Control) {
     }
 }
 
-/// Commits a change of the pins, and waits a moment until this node has applied it.
-async fn commit(group: &Group<ClusterState>, command: PinCommand, until: Nanos) -> Result<(), DutyError> {
-    match propose_v11(group, &CommandV11::Pins(command), until).await.map_err(no_outcome)? {
+/// Commits a change of the assignments, and waits a moment until this node has applied it.
+async fn commit(
+    group: &Group<ClusterState>,
+    command: AssignmentCommand,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    match propose_v11(group, &CommandV11::Assignments(command), until).await.map_err(no_outcome)? {
         Outcome::Applied | Outcome::Unchanged => {
             let _committed_anyway = group.read_barrier(COMMIT_TIMEOUT).await;
             Ok(())

@@ -1,5 +1,8 @@
-//! Pins that keep a shard on a node, from level 11 on. An operator sets them, or a node requests them for itself. The
-//! two kinds are independent, so neither owner removes a pin of the other one.
+//! Assignments keep a shard on a node, from level 11 on. Commands, messages and the API call them the *pins* of a
+//! shard.
+//!
+//! An operator sets an assignment, or a node requests one for itself. The two kinds are independent, so neither owner
+//! removes an assignment of the other one.
 
 use std::fmt;
 
@@ -7,33 +10,33 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::ids::{NodeId, ShardId};
 
-/// Largest number of pins. They have to fit into one snapshot.
-pub(super) const PINS_MAX: usize = 16 * 1024;
+/// Largest number of assignments. They have to fit into one snapshot.
+pub(super) const ASSIGNMENTS_MAX: usize = 16 * 1024;
 
-/// Pin that keeps a shard on a node.
+/// Assignment of a shard to a node, which keeps the shard there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Archive, Serialize, Deserialize)]
-pub struct ShardPin {
+pub struct Assignment {
     /// The shard.
     pub shard: ShardId,
     /// Node that is to hold the shard.
     pub node: NodeId,
-    /// Whether the node has requested the pin. Otherwise an operator has set it.
+    /// Whether the node has requested the assignment. Otherwise an operator has set it.
     pub is_requested: bool,
 }
 
-/// Change of the pins.
+/// Change of the assignments.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub enum PinCommand {
-    /// Sets or removes an operator's pin.
+pub enum AssignmentCommand {
+    /// Sets or removes an operator's assignment.
     Set {
         /// The shard.
         shard: ShardId,
         /// Node that is to hold the shard.
         node: NodeId,
-        /// Whether the pin exists afterwards.
-        is_pinned: bool,
+        /// Whether the assignment exists afterwards.
+        is_assigned: bool,
     },
-    /// Replaces the pins that a node has requested.
+    /// Replaces the assignments that a node has requested.
     Request {
         /// The node.
         node: NodeId,
@@ -42,10 +45,10 @@ pub enum PinCommand {
     },
 }
 
-/// Reason for which a pin is not obeyed, or breaks another rule.
+/// Reason for which an assignment is not obeyed, or breaks another rule.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PinObstacle {
-    /// Other pins take all copies of the shard.
+pub enum AssignmentObstacle {
+    /// Other assignments take all copies of the shard.
     TooMany,
     /// The node has not answered for the time after which it is replaced.
     Replaced,
@@ -57,11 +60,11 @@ pub enum PinObstacle {
     Drained,
     /// The plan of the node excludes the shard.
     Excluded,
-    /// The pin is obeyed, but keeps two copies in one zone while another zone has none.
+    /// The assignment is obeyed, but keeps two copies in one zone while another zone has none.
     SharesZone,
 }
 
-impl fmt::Display for PinObstacle {
+impl fmt::Display for AssignmentObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::TooMany => "the pin is not obeyed, because other pins take all copies of the shard",
