@@ -71,6 +71,10 @@ impl ClusterState {
             }
         };
         self.forget_complete_placement();
+        debug_assert!(
+            !self.placements.is_in_use() || self.placements.shards.len() == self.shards().count(),
+            "either every shard has replicas, or none has"
+        );
         Effect::of(changed.map(|changed| changed.then_some(Change::Placement)))
     }
 

@@ -46,6 +46,7 @@ impl ClusterState {
             return Err(unfit(Unfit::Never));
         }
         let start = self.start_beyond(shard.group(), taken.end, u64::from(recoveries) * CLUSTER_LEAPS, 1);
+        debug_assert!(start >= taken.end, "the new log goes on after the one that it takes over");
         let generations = Arc::make_mut(&mut self.generations);
         let mut all = generations.remove(&shard).map(|before| before.taken).unwrap_or_default();
         all.push((index, taken));

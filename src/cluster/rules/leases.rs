@@ -140,6 +140,7 @@ impl ClusterState {
         if is_unasked && self.cut_shard(id).is_some() {
             return Err(Refusal::LeaseMoved { epoch: seen });
         }
+        debug_assert!(epoch > seen, "a shard ignores a fence whose epoch is not higher");
         let holder = self.node(to).map(|node| Holder { node: to, incarnation: node.record.incarnation });
         let lease = Lease { rule, epoch, holder, successor: None, lost_by: before.filter(|_| by_silence) };
         if id.shard.is_some() {

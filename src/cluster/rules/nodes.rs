@@ -54,7 +54,7 @@ impl ClusterState {
                 return Err(Refusal::NodeTwice { node });
             }
         }
-        if founded.voters_without(NodeId(0)) == 0 {
+        if !founded.has_voter() {
             return Err(Refusal::LastVoter);
         }
         *self = founded;
@@ -95,6 +95,7 @@ impl ClusterState {
         let now = Node { record: record.clone(), joined, changed: index };
         let before = self.nodes.insert(node, now).expect("the node is known").record;
         self.nodes_changed = index;
+        debug_assert!(self.has_voter(), "node {node} was the last voter");
         self.role_changed_in_placement(index, node, before.role, record.role);
         if !returns {
             return Ok(Some(Change::Altered { now: record, before }));
@@ -124,6 +125,7 @@ impl ClusterState {
         self.assignments.retain(|assignment| assignment.node != node);
         // The incarnation is not retired, so the same node may join again with its intact data root.
         let removed = self.nodes.remove(&node);
+        debug_assert!(self.has_voter(), "node {node} was the last voter");
         self.removed_from_placement(index, node);
         Ok(removed.map(|removed| Change::Removed(removed.record)))
     }
@@ -172,6 +174,10 @@ impl ClusterState {
             let oldest = self.retired.iter().min_by_key(|(_, retired)| retired.at).map(|(oldest, _)| *oldest);
             self.retired.remove(&oldest.expect("the list is longer than its limit"));
         }
+    }
+
+    fn has_voter(&self) -> bool {
+        self.nodes.values().any(|node| node.record.role == Role::Voter)
     }
 
     fn voters_without(&self, node: NodeId) -> usize {

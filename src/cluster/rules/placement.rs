@@ -116,6 +116,7 @@ impl ClusterState {
         if assignments.len() > ASSIGNMENTS_MAX {
             return Err(Refusal::AssignmentsFull);
         }
+        debug_assert!(assignments.is_sorted_by(|less, more| less < more), "`assignments_of` bisects them");
         Ok((std::mem::replace(&mut self.assignments, assignments) != self.assignments)
             .then_some(Change::Placement))
     }

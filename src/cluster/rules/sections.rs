@@ -99,5 +99,6 @@ impl ClusterState {
             let _is_valid = self.set_shard_rule(id, LeaseRule::default());
         }
         self.vacate_lease(id);
+        debug_assert!(self.has_own_rule(id), "a shard with a section has a writer lease of its own");
     }
 }
