@@ -64,8 +64,7 @@ impl ClusterState {
     #[must_use]
     pub fn preferred(&self, id: LeaseId) -> Option<NodeId> {
         let is_chosen = self.is_chosen(id) && !self.follows_cluster(id);
-        let assignments =
-            self.assignments_of(id.shard.filter(|_| !is_chosen)?).iter().map(|assignment| assignment.node);
+        let assignments = self.assignments_of(id.shard.filter(|_| !is_chosen)?).iter().map(|one| one.node);
         let leading = self.leading(id.kind);
         let engines = self
             .holder(id)
@@ -81,11 +80,8 @@ impl ClusterState {
     /// lease, the node has to be the `only_watcher`.
     #[must_use]
     pub fn has_engine(&self, node: NodeId, id: LeaseId) -> bool {
-        let is_assigned = |shard| {
-            self.assignments_of(shard)
-                .iter()
-                .any(|assignment| assignment.is_requested && assignment.node == node)
-        };
+        let is_assigned =
+            |shard| self.assignments_of(shard).iter().any(|one| one.is_requested && one.node == node);
         id.kind == LeaseKind::Writer
             && id.shard.map_or_else(|| self.only_watcher() == Some(node), is_assigned)
     }
@@ -93,10 +89,9 @@ impl ClusterState {
     /// Returns the node that has requested assignments of shards with the cluster's writer lease, if only one node has.
     #[must_use]
     pub fn only_watcher(&self) -> Option<NodeId> {
-        let assignments = self.assignments().iter().filter(|assignment| assignment.is_requested);
-        let mut nodes = assignments
-            .filter(|assignment| self.follows_cluster(LeaseId::writer(assignment.shard)))
-            .map(|assignment| assignment.node);
+        let assignments = self.assignments().iter().filter(|one| one.is_requested);
+        let mut nodes =
+            assignments.filter(|one| self.follows_cluster(LeaseId::writer(one.shard))).map(|one| one.node);
         nodes.next().filter(|first| nodes.all(|node| node == *first))
     }
 

@@ -221,7 +221,7 @@ impl Look<'_> {
     fn begun(&self) -> impl Iterator<Item = ReplicaChange> {
         let stays = |node: NodeId| {
             self.live() < self.target.len()
-                || self.state.assignments_of(self.shard).iter().any(|assignment| assignment.node == node)
+                || self.state.assignments_of(self.shard).iter().any(|one| one.node == node)
                 || self.state.sections(self.shard).contains(&node)
         };
         self.target.iter().filter(|node| self.conditions.takes_copies(**node)).filter_map(move |node| {

@@ -26,16 +26,20 @@ impl Model {
         assert_eq!(self.state.apply_v2(self.next(), &command.encode()).outcome, Outcome::Applied);
     }
 
-    fn assignments(&mut self, command: AssignmentCommand) -> Outcome {
+    fn change_assignments(&mut self, command: AssignmentCommand) -> Outcome {
         self.state.apply_v11(self.next(), &CommandV11::Assignments(command).encode()).outcome
     }
 
-    fn assignment(&mut self, shard: u32, node: u64, is_assigned: bool) -> Outcome {
-        self.assignments(AssignmentCommand::Set { shard: ShardId(shard), node: NodeId(node), is_assigned })
+    fn assign(&mut self, shard: u32, node: u64, is_assigned: bool) -> Outcome {
+        self.change_assignments(AssignmentCommand::Set {
+            shard: ShardId(shard),
+            node: NodeId(node),
+            is_assigned,
+        })
     }
 
     fn request(&mut self, node: u64, shards: &[u32]) -> Outcome {
-        self.assignments(AssignmentCommand::Request {
+        self.change_assignments(AssignmentCommand::Request {
             node: NodeId(node),
             shards: shards.iter().copied().map(ShardId).collect(),
         })
@@ -197,7 +201,7 @@ fn whatever_happens_the_moves_end_and_begin_no_more_copies_than_were_planned() {
                 5 => {
                     model.plan(node, NodePlan { zone: format!("z{}", draw(seed, 3)), ..NodePlan::default() })
                 }
-                _ => drop(model.assignment(draw(seed, shards.into()) as u32, node, draw(seed, 4) > 0)),
+                _ => drop(model.assign(draw(seed, shards.into()) as u32, node, draw(seed, 4) > 0)),
             }
             // Some changes come in the middle of the moves.
             let (planned, steps) = (model.missing(), if draw(seed, 2) == 0 { 3 } else { 2000 });
@@ -237,7 +241,7 @@ fn an_upgrade_keeps_the_hash_until_the_level_rises_and_then_moves_only_the_exces
     let mut model = Model::new(8, 64);
     model.rules(|rules| PlacementRules { copies: 3, ..rules });
     model.settle();
-    assert_eq!(model.assignment(0, 1, true), Outcome::Refused(Refusal::Undecodable));
+    assert_eq!(model.assign(0, 1, true), Outcome::Refused(Refusal::Undecodable));
     model.raise(Level(10));
     assert_eq!(model.missing(), 0);
     let excess: usize = model.loads().iter().map(|load| load.saturating_sub(24)).sum();
@@ -264,7 +268,7 @@ fn an_assignment_keeps_its_shard_and_every_assignment_that_is_not_obeyed_has_a_r
         (vec![(3, AssignmentObstacle::TooMany)], vec![1, 2])
     );
     for node in [3, 4] {
-        model.assignment(0, node, true);
+        model.assign(0, node, true);
         model.request(node, &[]);
     }
     assert_eq!((obstacles(&mut model).len(), model.owners(0)), (2, vec![3, 4]), "the operator comes first");
@@ -293,9 +297,9 @@ fn an_assignment_keeps_its_shard_and_every_assignment_that_is_not_obeyed_has_a_r
         model.state.assignments(),
         [Assignment { shard: ShardId(0), node: NodeId(4), is_requested: false }]
     );
-    assert_eq!(model.assignment(0, 4, true), Outcome::Unchanged);
-    assert_eq!(model.assignment(1, 4, true), Outcome::Refused(Refusal::ShardCount { shards: 1 }));
-    assert!(matches!(model.assignment(0, 3, true), Outcome::Refused(Refusal::Unfit { .. })));
+    assert_eq!(model.assign(0, 4, true), Outcome::Unchanged);
+    assert_eq!(model.assign(1, 4, true), Outcome::Refused(Refusal::ShardCount { shards: 1 }));
+    assert!(matches!(model.assign(0, 3, true), Outcome::Refused(Refusal::Unfit { .. })));
 }
 
 #[test]
@@ -304,7 +308,7 @@ fn the_number_of_assignments_is_bounded() {
     model.raise(Level::SHARDS);
     let all: Vec<u32> = (0..1024).collect();
     assert!((1..=16).all(|node| model.request(node, &all) == Outcome::Applied));
-    assert_eq!(model.assignment(0, 17, true), Outcome::Refused(Refusal::AssignmentsFull));
+    assert_eq!(model.assign(0, 17, true), Outcome::Refused(Refusal::AssignmentsFull));
     assert_eq!(ClusterState::install(&model.state.snapshot()), Ok(model.state));
 }
 
@@ -409,7 +413,7 @@ fn leaders_become_even_by_the_fewest_changes_and_a_group_without_a_choice_stays(
 fn no_living_copy_goes_in_favour_of_a_silent_one() {
     let mut model = Model::placed(4, 1, 3);
     let lost = NodeId(model.owners(0)[0]);
-    model.assignment(0, lost.0, true);
+    model.assign(0, lost.0, true);
     model.conditions.away.push(lost);
     model.change(model.moves().changes);
     model.conditions = Conditions { silent: vec![lost], ..Conditions::default() };

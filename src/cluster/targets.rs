@@ -208,7 +208,7 @@ impl ClusterState {
     }
 }
 
-/// Returns a assigned node that shares its zone with another one, if a zone therefore gets no copy.
+/// Returns an assigned node that shares its zone with another one, if a zone therefore gets no copy.
 fn crowded(all: &[Candidate], costs: &[u8], fixed: &[usize], copies: usize) -> Option<usize> {
     let zone = |at: usize| &all[at].plan.zone;
     let shares =

@@ -13,30 +13,20 @@ use crate::auth::{Certificates, Secret, SecretSet, Tls};
 use crate::cluster::HealthRules;
 use crate::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TlsMode, TransferConfig};
 use crate::handles::engine::{Engine, Hosts};
-use crate::host::digests::kernel_of;
 use crate::host::file_owners::FileOwners;
 use crate::ids::{ClusterId, Nanos, NodeId, ShardId};
-use crate::limits::{
-    BOOTSTRAP_TIMEOUT, CHUNK_BYTES, MAILBOX_MESSAGES_MAX, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER,
-};
+use crate::limits::{BOOTSTRAP_TIMEOUT, CHUNK_BYTES, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER};
 use crate::node::open::{self, Opened};
-use crate::node::state::core_parts::{CoreParts, HOST_PINNED, shard_times};
-use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::core_parts::CoreParts;
 use crate::node::state::request::Request;
-use crate::problems::Problems;
-use crate::raft::NodeSigns;
 use crate::root::boot_id::boot_id;
 use crate::root::running::Running;
 use crate::segment::{TrashIndex, TrashRules};
 use crate::shard::{OwnData, OwnDataHook};
-use crate::transfer::{Limits, Resolver};
+use crate::transfer::Resolver;
 use crate::types::error::OpenError;
-use crate::types::presence::Presences;
 use crate::types::reply::reply;
-use crate::uring::{
-    Core, KernelOptions, MailReceiver, MailSender, Pinned, Priority, Ring, RingError, WriteScheduler,
-    mailbox, open_ring, pinned,
-};
+use crate::uring::{Core, KernelOptions, MailReceiver, Pinned, Priority, Ring, RingError, open_ring, pinned};
 
 /// Description of a node, from which it is opened. Settings that are not given have the defaults of `NodeConfig`'s
 /// parts.
@@ -349,17 +339,17 @@ impl Builder {
 
     /// Opens the node like `open`, with each core's ring passed through a function.
     pub(crate) fn open_wrapped(self, wrap: Arc<WrapRing>) -> Result<Engine, OpenError> {
-        let Prepared { config, senders, duties, problems, cores } = self.prepare()?;
+        let (parts, mailboxes) = self.prepare()?;
         let (mut threads, mut first) = (Vec::new(), None);
-        for (parts, mail) in cores {
+        for (mail, index) in mailboxes.into_iter().zip(0..) {
             // The cores start one after the other: the first one creates the root's identity, and the others read it.
-            let (thread, opened) = start_core(parts, mail, Arc::clone(&wrap))
-                .map_err(|error| Running::explain(&config.root, error))?;
+            let (thread, opened) = start_core(parts.for_core(index), mail, Arc::clone(&wrap))
+                .map_err(|error| Running::explain(&parts.config.root, error))?;
             threads.push(thread);
             first.get_or_insert(opened);
         }
         let first = first.expect("a node has at least one core");
-        Ok(Engine::new(config, first, (senders, duties, problems), Hosts::Pinned(threads)))
+        Ok(Engine::new(parts, first, Hosts::Threads(threads)))
     }
 
     #[cfg(feature = "testing")]
@@ -367,8 +357,9 @@ impl Builder {
         self.config
     }
 
-    /// Checks the configuration and the secret, creates the directories, and returns the arguments of each core.
-    pub(super) fn prepare(self) -> Result<Prepared, OpenError> {
+    /// Checks the configuration and the secret, creates the directories, and returns the arguments of the first core
+    /// with the mailbox of each core.
+    pub(super) fn prepare(self) -> Result<(CoreParts, Vec<MailReceiver<Request>>), OpenError> {
         self.config.check().map_err(OpenError::Config)?;
         if let Some(why) = self.bad_secret {
             return Err(OpenError::Secret { why });
@@ -376,67 +367,34 @@ impl Builder {
         let missing = || OpenError::Secret { why: "there is none; no node starts without".to_owned() };
         let secret = self.secret.ok_or_else(missing)?;
         let secrets = SecretSet::new(secret, self.previous).with_tls(self.tls);
-        let duties = Arc::new(DutyBoard::new(&secrets));
-        duties.set_health_rules(self.health);
-        duties.set_first_copies(self.first_copies);
-        duties.placing.set_assigned(self.assigned);
-        duties.add_sections(self.sections);
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)
         {
             return Err(OpenError::Certificate { node: self.config.node, found });
         }
-        let kernel = kernel_of(self.config.digest)?;
-        make_directories(&self.config, &self.owners)?;
-        let config = Arc::new(self.config);
-        let (senders, receivers): (Vec<_>, Vec<_>) =
-            (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
-        // Write scheduler of the root's device, shared by all cores.
-        let scheduler = WriteScheduler::new();
-        let limits = Limits::new(&config.transfer.rates, config.shards);
-        let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));
-        let (problems, presences) = (Problems::default(), Presences::new(config.shards));
-        let trash = self.trash.map(TrashIndex::new);
-        let parts = |index: usize| CoreParts {
-            config: Arc::clone(&config),
-            index: u16::try_from(index).expect("bounded by the configuration"),
-            secrets: secrets.clone(),
-            boot: boot_id(),
-            kernel,
-            scheduler: scheduler.clone(),
-            limits: limits.clone(),
-            resolver: self.resolver.clone(),
+        let (defaults, mailboxes) = CoreParts::new(self.config, secrets, boot_id(), SLEEP_AFTER)?;
+        make_directories(&defaults.config, &self.owners)?;
+        let parts = CoreParts {
+            resolver: self.resolver,
             scrub_period: self.scrub_period,
-            own_data: self.own_data.clone(),
+            own_data: self.own_data,
             removes_deleted: self.removes_deleted,
-            formerly_watched: self.formerly_watched.clone(),
+            formerly_watched: self.formerly_watched,
             may_have_engine: self.may_have_engine,
-            owners: self.owners.clone(),
-            duties: Arc::clone(&duties),
-            signs: Arc::clone(&signs),
-            problems: problems.clone(),
-            presences: presences.clone(),
-            trash: trash.clone(),
-            cores: senders.clone(),
-            host: HOST_PINNED,
+            owners: self.owners,
+            health_rules: self.health,
+            first_copies: self.first_copies,
+            assigned: self.assigned,
+            trash: self.trash.map(TrashIndex::new),
+            ..defaults
         };
-        let cores = receivers.into_iter().enumerate().map(|(index, mail)| (parts(index), mail)).collect();
-        Ok(Prepared { config: Arc::clone(&config), senders: senders.clone(), duties, problems, cores })
+        parts.duties.add_sections(self.sections);
+        Ok((parts, mailboxes))
     }
 }
 
 /// Function that may put another ring around the ring of a core.
 type WrapRing = dyn Fn(Box<dyn Ring>) -> Box<dyn Ring> + Send + Sync;
-
-/// Node whose cores are not started yet.
-pub(super) struct Prepared {
-    pub(super) config: Arc<NodeConfig>,
-    pub(super) senders: Vec<MailSender<Request>>,
-    pub(super) problems: Problems,
-    pub(super) duties: Arc<DutyBoard>,
-    /// Arguments and mailbox of each core, in the order of the cores.
-    pub(super) cores: Vec<(CoreParts, MailReceiver<Request>)>,
-}
 
 /// Creates the ring and the core of the calling thread. `hosted` means that another executor drives the core.
 pub(super) fn core_of(cores: CoreConfig, hosted: bool, wrap: &WrapRing) -> Result<Core, RingError> {

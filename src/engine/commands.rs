@@ -181,7 +181,7 @@ fn pull_boxed(
     let core = core().map_err(|error| PullError::Ring { why: error.to_string() })?;
     capabilities::tell(&core.probe(), 0, Some(endpoint::CONGESTION));
     let others = Rc::new(PullCores::new(cores, secrets.clone()));
-    let pulling = run(request, secrets, (boot_id(), Rc::clone(&others)), tell);
+    let pulling = run(request, secrets, boot_id(), Rc::clone(&others), tell);
     let done = until_done(&core, pulling, stop);
     // No core may write any more when the store lets another pull in.
     others.end();

@@ -2,21 +2,17 @@
 //! a baton to the next. They stop together, because a node has all of its cores or none. See
 //! kernel-notes/guest-runtimes.md.
 
-use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use super::builder::{Builder, Prepared, core_of};
-use crate::config::NodeConfig;
+use super::builder::{Builder, core_of};
 use crate::handles::engine::{Engine, Hosts};
 use crate::handles::stop_signal::{StopOnDrop, StopSignal};
 use crate::ids::Nanos;
 use crate::limits::GUEST_SLICE_DEFAULT;
 use crate::node::open::{self, Opened};
 use crate::node::state::core_parts::CoreParts;
-use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::Request;
-use crate::problems::Problems;
 use crate::root::running::Running;
 use crate::types::error::OpenError;
 use crate::types::reply::{NoAnswer, Replier, Reply, reply};
@@ -99,10 +95,7 @@ pub struct GuestError {
 /// State that passes from core to core while a node is opened. The cores open one after the other: the first one
 /// creates the root's identity, and the others read it. If the baton is dropped on its way, the node stops.
 struct StartOrder {
-    config: Arc<NodeConfig>,
-    senders: Vec<MailSender<Request>>,
-    duties: Arc<DutyBoard>,
-    problems: Problems,
+    parts: CoreParts,
     leave: StopOnDrop,
     first: Option<Opened>,
     engine: Replier<Result<Engine, OpenError>>,
@@ -116,31 +109,34 @@ impl Builder {
     /// # Errors
     /// The first problem that was found.
     pub fn open_guest(self) -> Result<GuestNode, OpenError> {
-        self.prepare().map(guests)
+        self.prepare().map(|(parts, mailboxes)| guests(&parts, mailboxes))
     }
 }
 
 /// Gives each core its arguments, and passes the baton to the first one.
-fn guests(prepared: Prepared) -> GuestNode {
-    let Prepared { config, senders, duties, problems, cores } = prepared;
+fn guests(parts: &CoreParts, mailboxes: Vec<MailReceiver<Request>>) -> GuestNode {
     let sign = StopSignal::default();
     let (engine, waiting) = reply();
     let (first, mut turn) = reply();
     first.answer(Ok(StartOrder {
-        config,
-        senders,
-        duties,
-        problems,
+        parts: parts.clone(),
         leave: StopOnDrop(sign.clone()),
         first: None,
         engine,
     }));
-    let last = cores.len() - 1;
-    let cores = cores.into_iter().enumerate().map(|(index, (parts, mail))| {
+    let last = parts.config.cores.count - 1;
+    let cores = mailboxes.into_iter().zip(0..).map(|(mail, index)| {
         let (next, after) = reply();
         let turn = std::mem::replace(&mut turn, after);
         let next = (index != last).then_some(next);
-        GuestCore { parts, mail, slice: GUEST_SLICE_DEFAULT, sign: sign.clone(), turn, next }
+        GuestCore {
+            parts: parts.for_core(index),
+            mail,
+            slice: GUEST_SLICE_DEFAULT,
+            sign: sign.clone(),
+            turn,
+            next,
+        }
     });
     GuestNode { cores: cores.collect(), engine: waiting }
 }
@@ -236,7 +232,7 @@ impl StartOrder {
     ) {
         match opened.await {
             Ok(opened) => self.first.get_or_insert(opened),
-            Err(error) => return self.engine.answer(Err(Running::explain(&self.config.root, error))),
+            Err(error) => return self.engine.answer(Err(Running::explain(&self.parts.config.root, error))),
         };
         match next {
             Some(next) => next.answer(Ok(self)),
@@ -245,9 +241,9 @@ impl StartOrder {
     }
 
     fn finish(self) {
-        let Self { config, senders, duties, problems, leave, first, engine } = self;
+        let Self { parts, leave, first, engine } = self;
         let first = first.expect("a core has just been opened");
-        engine.answer(Ok(Engine::new(config, first, (senders, duties, problems), Hosts::Guests(leave))));
+        engine.answer(Ok(Engine::new(parts, first, Hosts::Guests(leave))));
     }
 }
 

@@ -277,7 +277,7 @@ impl EngineAdmin<'_> {
     /// `JoinRefused`.
     pub async fn invite(self, request: &str) -> Result<String, JoinRefused> {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let secrets = self.engine.duties().secrets();
+        let secrets = self.engine.secrets();
         let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
         let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
         // The previous secret may have leaked, so its tokens never yield the current one.

@@ -16,7 +16,7 @@ impl EngineAdmin<'_> {
     /// The node has stopped, or is busy. A part of its cores may have the new access then.
     pub async fn set_access(self, access: Access) -> Result<(), NoAnswer> {
         let secrets = access.secrets();
-        self.engine.duties().set_secrets(&secrets);
+        self.engine.set_secrets(&secrets);
         self.engine.read_cores(move |node| set_secrets(node, &secrets)).await.map(drop)
     }
 

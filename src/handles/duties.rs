@@ -48,12 +48,12 @@ impl Engine {
 
     /// Tells the other nodes the address at which clients reach this node's engine.
     pub fn tell_client_address(&self, address: impl Into<String>) {
-        self.duties().tell_address(address.into());
+        self.facts().set_client_address(address.into());
     }
 
     /// Tells the other nodes the statistics of this node's engine. Call this now and then.
     pub fn tell_stats(&self, stats: EngineStats) {
-        self.duties().tell_stats(stats);
+        self.facts().set_stats(stats);
     }
 
     /// Returns the first event after number `after`, with its own number, and waits until there is one. Begin with 0.

@@ -3,9 +3,12 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use zeroize::Zeroizing;
+
 use super::admin::EngineAdmin;
 use super::shard::Shard;
 use super::stop_signal::StopOnDrop;
+use crate::auth::{Secret, SecretSet};
 use crate::broken::{self, Broken};
 use crate::config::{NodeConfig, Rates};
 use crate::host::file_owners::FileOwners;
@@ -19,7 +22,9 @@ use crate::node::observe::{heard, warnings};
 use crate::node::open::Opened;
 use crate::node::ready::{reach_cluster, reach_shards};
 use crate::node::state::core_node::CoreNode;
+use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::facts::EngineFacts;
 use crate::node::state::request::{Request, ask, ask_control, ask_core, read_control, read_core};
 use crate::node::status_gather::StatusAggregator;
 use crate::node::status_report;
@@ -47,6 +52,9 @@ struct Shared {
     address: std::net::SocketAddr,
     cores: Vec<MailSender<Request>>,
     duties: Arc<DutyBoard>,
+    facts: Arc<EngineFacts>,
+    /// Secret of the cluster, and the previous one during a change, for nodes that join.
+    secrets: Mutex<Vec<Secret>>,
     problems: Problems,
     presences: Presences,
     owners: FileOwners,
@@ -57,28 +65,26 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) enum Hosts {
     /// Threads that the node started, one for each core.
-    Pinned(Vec<Pinned>),
+    Threads(Vec<Pinned>),
     /// Executors of the embedder.
     Guests(StopOnDrop),
 }
 
 impl Engine {
-    pub(crate) fn new(
-        config: Arc<NodeConfig>,
-        Opened { identity, address, presences, owners }: Opened,
-        (cores, duties, problems): (Vec<MailSender<Request>>, Arc<DutyBoard>, Problems),
-        hosts: Hosts,
-    ) -> Self {
-        let (running, address) = (Running::on(&config.root), address.unwrap_or(config.listen));
+    /// Returns the handle of a node whose cores are open. `first` is the answer of the first core.
+    pub(crate) fn new(parts: CoreParts, first: Opened, hosts: Hosts) -> Self {
+        let running = Running::on(&parts.config.root);
         Self(Arc::new(Shared {
-            config,
-            identity,
-            address,
-            cores,
-            duties,
-            problems,
-            presences,
-            owners,
+            identity: first.identity,
+            address: first.address.unwrap_or(parts.config.listen),
+            config: parts.config,
+            cores: parts.cores,
+            duties: parts.duties,
+            facts: parts.engine_facts,
+            secrets: Mutex::new(secrets_of(&parts.secrets)),
+            problems: parts.problems,
+            presences: parts.presences,
+            owners: parts.owners,
             hosts: Mutex::new(Some((hosts, running))),
         }))
     }
@@ -169,6 +175,20 @@ impl Engine {
 
     pub(crate) fn duties(&self) -> &Arc<DutyBoard> {
         &self.0.duties
+    }
+
+    pub(super) fn facts(&self) -> &EngineFacts {
+        &self.0.facts
+    }
+
+    /// Replaces the secrets that joining nodes get.
+    pub(super) fn set_secrets(&self, secrets: &SecretSet) {
+        *self.0.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets_of(secrets);
+    }
+
+    /// Returns the texts of the cluster's secrets, the current one first.
+    pub(crate) fn secrets(&self) -> Vec<Zeroizing<String>> {
+        self.0.secrets.lock().unwrap_or_else(PoisonError::into_inner).iter().map(Secret::text).collect()
     }
 
     pub(crate) fn first_core(&self) -> &MailSender<Request> {
@@ -393,9 +413,9 @@ impl Shared {
         let (hosts, _until_stopped) =
             self.hosts.lock().unwrap_or_else(PoisonError::into_inner).take().unzip();
         let threads = match hosts {
-            Some(Hosts::Pinned(threads)) if !threads.is_empty() => threads,
+            Some(Hosts::Threads(threads)) if !threads.is_empty() => threads,
             Some(Hosts::Guests(leave)) => return drop(leave),
-            Some(Hosts::Pinned(_)) | None => return,
+            Some(Hosts::Threads(_)) | None => return,
         };
         for core in &self.cores {
             let (replier, waiting) = reply::<(), NoAnswer>();
@@ -412,4 +432,8 @@ impl Drop for Shared {
     fn drop(&mut self) {
         self.shut_down();
     }
+}
+
+fn secrets_of(set: &SecretSet) -> Vec<Secret> {
+    [Some(set.current()), set.previous()].into_iter().flatten().cloned().collect()
 }

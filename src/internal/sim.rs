@@ -6,48 +6,29 @@ use std::sync::Arc;
 
 use crate::auth::{Secret, SecretSet};
 use crate::config::NodeConfig;
-use crate::digest::Kernel;
 use crate::handles::engine::{Engine, Hosts};
-use crate::host::digests::kernel_of;
-use crate::host::file_owners::FileOwners;
 use crate::ids::{GroupId, Incarnation, Nanos, ShardId};
-use crate::limits::{MAILBOX_MESSAGES_MAX, SCRUB_PERIOD};
 use crate::node::open::{self, Opened};
-use crate::node::state::core_parts::{CoreParts, shard_times};
+use crate::node::state::core_parts::{CoreParts, HOST_SIMULATOR};
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::Request;
 use crate::node::state::test_hooks::{Hooks, Watch};
 use crate::offline::generation::recover::{RecoverError, RecoverRequest, Recovery, recover_root};
 use crate::offline::rejoin::{RejoinError, Rejoining, set_aside};
 use crate::offline::seal::{SealError, seal_root, take_seal};
-use crate::problems::Problems;
-use crate::raft::NodeSigns;
 use crate::segment::{TrashIndex, TrashRules};
-use crate::transfer::Limits;
 use crate::types::error::OpenError;
-use crate::types::presence::Presences;
 use crate::types::reply::{Reply, reply};
-use crate::uring::{Core, MailReceiver, MailSender, Priority, WriteScheduler, mailbox};
+use crate::uring::{Core, MailReceiver, Priority};
 
 /// Time without a change after which a group sleeps. It is short, so that the groups of every test sleep and wake.
 const SLEEP_AFTER: Nanos = Nanos::from_millis(400);
 
 /// Node that is being opened, core by core.
 pub struct Opening {
-    config: Arc<NodeConfig>,
-    secrets: SecretSet,
-    boot: [u8; 16],
-    scheduler: WriteScheduler,
-    limits: Limits,
-    kernel: Kernel,
-    senders: Vec<MailSender<Request>>,
-    receivers: std::vec::IntoIter<MailReceiver<Request>>,
+    parts: CoreParts,
+    mailboxes: std::vec::IntoIter<MailReceiver<Request>>,
     hooks: Hooks,
-    duties: Arc<DutyBoard>,
-    signs: Arc<NodeSigns>,
-    problems: Problems,
-    presences: Presences,
-    trash: Option<TrashIndex>,
     next: u16,
 }
 
@@ -65,70 +46,29 @@ impl Opening {
         config.check().map_err(OpenError::Config)?;
         let secret = Secret::parse(secret.as_bytes());
         let secret = secret.map_err(|error| OpenError::Secret { why: error.to_string() })?;
-        let (senders, receivers): (Vec<_>, Vec<_>) =
-            (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
-        let signs = NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER);
-        Ok(Self {
-            kernel: kernel_of(config.digest)?,
-            limits: Limits::new(&config.transfer.rates, config.shards),
-            presences: Presences::new(config.shards),
-            config: Arc::new(config),
-            secrets: SecretSet::new(secret, None),
-            boot,
-            scheduler: WriteScheduler::new(),
-            senders,
-            receivers: receivers.into_iter(),
-            hooks: Hooks { watch: Some(watch) },
-            duties: Arc::new(DutyBoard::simulated()),
-            signs: Arc::new(signs),
-            problems: Problems::default(),
-            trash: None,
-            next: 0,
-        })
+        let (defaults, mailboxes) = CoreParts::new(config, SecretSet::new(secret, None), boot, SLEEP_AFTER)?;
+        let parts = CoreParts { duties: Arc::new(DutyBoard::simulated()), host: HOST_SIMULATOR, ..defaults };
+        Ok(Self { parts, mailboxes: mailboxes.into_iter(), hooks: Hooks { watch: Some(watch) }, next: 0 })
     }
 
     /// Gives the node a trash. Call this before the first core starts.
     pub fn use_trash(&mut self, rules: TrashRules) {
-        self.trash = Some(TrashIndex::new(rules));
+        self.parts.trash = Some(TrashIndex::new(rules));
     }
 
     /// Configures a number of copies, as `Builder::copies` does. Call this before the first core starts.
     pub fn copies(&mut self, copies: u32) {
-        self.duties.set_first_copies(copies);
+        self.parts.first_copies = copies;
     }
 
     /// Gives the node sections, as `Builder::cut_shards` does. Call this before the first core starts.
     pub fn cut_shards(&mut self, shards: impl IntoIterator<Item = ShardId>) {
-        self.duties.add_sections(shards);
+        self.parts.duties.add_sections(shards);
     }
 
     /// Starts the next core, after the core before it has answered. Returns `None` when all cores are started.
     pub fn start(&mut self, core: &Core) -> Option<Reply<Opened, OpenError>> {
-        let mail = self.receivers.next()?;
-        let parts = CoreParts {
-            config: Arc::clone(&self.config),
-            index: self.next,
-            secrets: self.secrets.clone(),
-            boot: self.boot,
-            scheduler: self.scheduler.clone(),
-            limits: self.limits.clone(),
-            resolver: None,
-
-            scrub_period: Some(SCRUB_PERIOD),
-            own_data: None,
-            removes_deleted: false,
-            formerly_watched: Vec::new(),
-            may_have_engine: true,
-            owners: FileOwners::default(),
-            duties: Arc::clone(&self.duties),
-            signs: Arc::clone(&self.signs),
-            problems: self.problems.clone(),
-            presences: self.presences.clone(),
-            trash: self.trash.clone(),
-            kernel: self.kernel,
-            cores: self.senders.clone(),
-            host: "simulator",
-        };
+        let (mail, parts) = (self.mailboxes.next()?, self.parts.for_core(self.next));
         self.next += 1;
         let (replier, waiting) = reply();
         let run = open::run_watched(parts, self.hooks.clone(), mail, replier);
@@ -139,13 +79,13 @@ impl Opening {
     /// Returns the number of the core that is started next.
     #[must_use]
     pub fn next_core(&self) -> Option<u16> {
-        (self.next < self.config.cores.count).then_some(self.next)
+        (self.next < self.parts.config.cores.count).then_some(self.next)
     }
 
     /// Returns the node's handle, as an embedder has it. `first` is the answer of the first core.
     #[must_use]
     pub fn engine(self, first: Opened) -> Engine {
-        Engine::new(self.config, first, (self.senders, self.duties, self.problems), Hosts::Pinned(Vec::new()))
+        Engine::new(self.parts, first, Hosts::Threads(Vec::new()))
     }
 }
 

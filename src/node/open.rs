@@ -17,7 +17,6 @@ use super::trash_keeper::{keep_trash, open_trash};
 use crate::cluster::Lineage;
 use crate::config::NodeConfig;
 use crate::host::capabilities;
-use crate::host::file_owners::FileOwners;
 use crate::node::calls::change::perform;
 use crate::node::control::cluster_group::open_control;
 use crate::node::control::membership::moved::follow_moves;
@@ -42,7 +41,6 @@ use crate::segment::take_lock;
 use crate::shard::Addresses;
 use crate::transfer::{Helper, ServeLimiter};
 use crate::types::error::OpenError;
-use crate::types::presence::Presences;
 use crate::types::reply::Replier;
 use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority};
 
@@ -52,8 +50,6 @@ pub struct Opened {
     pub(crate) identity: Identity,
     /// Address on which core 0 listens.
     pub(crate) address: Option<SocketAddr>,
-    pub(crate) presences: Presences,
-    pub(crate) owners: FileOwners,
 }
 
 /// Opens a core and serves it until it is told to stop.
@@ -79,8 +75,7 @@ pub(crate) async fn run_watched(
         Ok(open) => open,
         Err(error) => return opened.answer(Err(error)),
     };
-    let (presences, owners) = (node.parts.presences.clone(), node.parts.owners.clone());
-    opened.answer(Ok(Opened { identity: node.identity, address, presences, owners }));
+    opened.answer(Ok(Opened { identity: node.identity, address }));
     let node = Rc::new(node);
     hooks.opened(&node);
     drop(Core::current().spawn(Priority::Urgent, Rc::clone(&node).accept_forever()));
@@ -88,7 +83,7 @@ pub(crate) async fn run_watched(
     node.spawn_control(Priority::Urgent, async |control| follow_moves(control).await);
     drop(Core::current().spawn(Priority::Urgent, observe(Rc::clone(&node))));
     // Further operations would change a simulated run, and recorded seeds have to outlast a version.
-    if !node.parts.duties.is_simulated {
+    if !node.parts.is_simulated() {
         drop(Core::current().spawn(Priority::Urgent, observe_disks(Rc::clone(&node))));
     }
     drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node))));

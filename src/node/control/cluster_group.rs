@@ -21,6 +21,7 @@ use crate::node::state::duty_keeper::DutyKeeper;
 use crate::node::state::facts::FactsHeard;
 use crate::node::state::level_keeper::LevelKeeper;
 use crate::node::state::placement::Placement;
+use crate::node::state::placing_board::PlacingBoard;
 use crate::node::state::request::Request;
 use crate::raft::{Group, GroupOptions, GroupRole, MemberState};
 use crate::root::layout::{folder, group_place};
@@ -60,11 +61,13 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     drop(core.spawn(Priority::Urgent, reconcile_cluster(group.clone(), Rc::clone(admission))));
     drop(core.spawn(Priority::Urgent, found));
     drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
-    drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Arc::clone(&parts.duties))));
+    let placing = Rc::<PlacingBoard>::default();
+    drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Rc::clone(parts), Rc::clone(&placing))));
     let levels = LevelKeeper::new(root.clone(), *identity, level_rules);
     levels.begin(&group, admission, parts.problems.reporter());
-    let facts = FactsHeard::begin(&group, root.clone(), parts.duties.is_simulated);
-    let duties = DutyKeeper::begin(parts, group.clone(), root.clone(), identity.incarnation);
+    let facts = FactsHeard::begin(&group, root.clone(), parts.is_simulated());
+    let duties =
+        DutyKeeper::begin(parts, Rc::clone(&placing), group.clone(), root.clone(), identity.incarnation);
     serve_questions(&duties);
     Ok(Control {
         parts: Rc::clone(parts),
@@ -76,6 +79,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
         levels,
         facts,
         duties,
+        placing,
         refusal,
         directory,
         heard: RefCell::default(),

@@ -88,7 +88,7 @@ pub(super) async fn check_newcomer(control: &Control, newcomer: (NodeId, &Member
     if level == Level::FIRST {
         return Ok(());
     }
-    match control.group.level_of(newcomer, level, ANSWER_TIMEOUT).await {
+    match control.group.level_of(newcomer.0, newcomer.1, level, ANSWER_TIMEOUT).await {
         Ok(MemberLevel { supported, .. }) if supported < level => {
             Err(format!("its build has level {supported} and the cluster {level}; upgrade it first"))
         }

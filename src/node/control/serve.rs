@@ -60,7 +60,7 @@ impl DutyKeeper {
             }
             Question::ProposeV6(command) => {
                 // The proposer may have another configuration. Its change is then stale, and it makes it again.
-                if !set_first_rules(&self.group, self.board.first_copies()).await {
+                if !set_first_rules(&self.group, self.parts.first_copies).await {
                     return Err("the cluster has not got its first rules of placement yet".to_owned());
                 }
                 let (status, bytes) = commit_as(&self.group, (CommandFormat::V6, &command)).await.encode();
@@ -73,12 +73,12 @@ impl DutyKeeper {
                 let (status, bytes) = commit_as(&self.group, (CommandFormat::V11, &command)).await.encode();
                 Ok([&[status], &bytes[..]].concat())
             }
-            Question::Copies(bytes) => answer_about_copy(&self.cores, &self.config, &bytes).await,
-            Question::ShardLog(shard) => answer_survey(&self.cores, &self.config, shard).await,
-            Question::Placing(bytes) => answer_placing(&self.cores[0], &bytes).await,
+            Question::Copies(bytes) => answer_about_copy(&self.parts, &bytes).await,
+            Question::ShardLog(shard) => answer_survey(&self.parts, shard).await,
+            Question::Placing(bytes) => answer_placing(&self.parts.cores[0], &bytes).await,
             Question::Offers => Ok(encode_value(&self.own_offers()).to_vec()),
             Question::Report => Ok(self.report().await.encode()),
-            Question::Problems => Ok(problems::encode(self.problems.list())),
+            Question::Problems => Ok(problems::encode(self.parts.problems.list())),
             Question::Request { work, bytes } => {
                 let work = CAPABILITIES.get(usize::from(work)).ok_or("this build does not know the work")?;
                 let duty = self.board.duty();
@@ -89,7 +89,8 @@ impl DutyKeeper {
             }
             Question::Read(bytes) => answered(&self.reads, Capability::Query, peer, bytes).await,
             Question::Trash(bytes) => {
-                let answer = ask_core(&self.cores[0], async move |node| answer_question(node, &bytes).await);
+                let answer =
+                    ask_core(&self.parts.cores[0], async move |node| answer_question(node, &bytes).await);
                 answer.await.map_err(|error| error.to_string())
             }
         }

@@ -218,8 +218,9 @@ async fn open_shard(
     let locked = lock_store(parts, id, hooks).await?;
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
-    let replica = (id.group(), config.node, transport.incarnation());
-    let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.scheduler.clone()));
+    let (incarnation, scheduler) = (transport.incarnation(), Some(parts.scheduler.clone()));
+    let reading =
+        StoredGroup::read(Some(root.clone()), &raft, id.group(), config.node, incarnation, scheduler);
     let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
     let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     if let Some(cut) = &recovery.inventory_cut {

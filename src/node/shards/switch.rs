@@ -185,7 +185,7 @@ async fn found(
         let log = open_if_there(&above.join(name)).await.map_err(text)?.ok_or("its log is gone")?;
         let of = (id, config.node);
         land_logged_files(of, (&store, &node.transport), (&log, LogPosition::START), &state).await?;
-        let plan = Plan::new((config, &[]), (id, last.index), &mut state, &[]).await.map_err(text)?;
+        let plan = Plan::new(config, &[], id, last.index, &mut state, &[]).await.map_err(text)?;
         plan.carry_out().await.map_err(text)?;
         state.recover_growing(config.node, incarnation);
     }

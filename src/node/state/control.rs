@@ -10,6 +10,7 @@ use super::core_parts::CoreParts;
 use super::duty_keeper::DutyKeeper;
 use super::facts::FactsHeard;
 use super::level_keeper::LevelKeeper;
+use super::placing_board::PlacingBoard;
 use crate::cluster::{ClusterState, NodeDirectory};
 use crate::ids::{Nanos, NodeId};
 use crate::raft::Group;
@@ -31,6 +32,7 @@ pub(crate) struct Control {
     /// Versions and disks of the other members.
     pub(crate) facts: FactsHeard,
     pub(crate) duties: Rc<DutyKeeper>,
+    pub(crate) placing: Rc<PlacingBoard>,
     /// Reason for which the group refused to found the cluster.
     pub(crate) refusal: Rc<RefCell<Option<String>>>,
     pub(crate) directory: Rc<HeardDirectory>,

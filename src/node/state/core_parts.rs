@@ -4,25 +4,34 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::duty_board::DutyBoard;
+use super::facts::EngineFacts;
 use super::request::Request;
 use crate::auth::SecretSet;
+use crate::cluster::HealthRules;
 use crate::config::{CONGESTION_AUTO, NodeConfig, RaftConfig};
 use crate::digest::Kernel;
+use crate::host::digests::kernel_of;
 use crate::host::file_owners::FileOwners;
-use crate::ids::{Nanos, ShardId};
-use crate::limits::{CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT};
+use crate::ids::{GroupId, Nanos, ShardId};
+use crate::limits::{
+    CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT, MAILBOX_MESSAGES_MAX, SCRUB_PERIOD,
+};
 use crate::problems::Problems;
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
 use crate::segment::TrashIndex;
 use crate::shard::{Addresses, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
+use crate::types::error::OpenError;
 use crate::types::presence::Presences;
-use crate::uring::{Congestion, MailSender, WriteScheduler};
+use crate::uring::{Congestion, MailReceiver, MailSender, WriteScheduler, mailbox};
 
 /// Name in `status` of a core that has its own thread.
-pub(crate) const HOST_PINNED: &str = "pinned";
+const HOST_THREAD: &str = "pinned";
+/// Name in `status` of a core that the simulator drives.
+pub(crate) const HOST_SIMULATOR: &str = "simulator";
 
-/// Arguments for opening a core.
+/// Arguments for opening a core. The cores of a node get clones that differ in `index` only.
+#[derive(Clone)]
 pub(crate) struct CoreParts {
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) index: u16,
@@ -47,6 +56,14 @@ pub(crate) struct CoreParts {
     pub(crate) may_have_engine: bool,
     /// Owners of the files that land with attributes.
     pub(crate) owners: FileOwners,
+    /// Silence after which this node, as the cluster's leader, takes a member for unhealthy or dead.
+    pub(crate) health_rules: HealthRules,
+    /// Number of copies that a cluster gets if it has never had rules of placement. 0 means one on every node.
+    pub(crate) first_copies: u32,
+    /// Shards that this node asks to hold, because its engine writes them.
+    pub(crate) assigned: Vec<ShardId>,
+    /// Facts that the engine tells of itself, shared with the handle.
+    pub(crate) engine_facts: Arc<EngineFacts>,
     /// Leases that the node holds, shared by all cores.
     pub(crate) duties: Arc<DutyBoard>,
     /// Signs of life that stand for the heartbeats of sleeping groups, shared by all cores.
@@ -60,6 +77,61 @@ pub(crate) struct CoreParts {
     pub(crate) cores: Vec<MailSender<Request>>,
     /// Name in `status` of the host that runs the core.
     pub(crate) host: &'static str,
+}
+
+impl CoreParts {
+    /// Returns the arguments of a node's first core with the default settings, and the mailbox of each core. Idle
+    /// groups sleep after `sleep_after`. The caller has checked the configuration.
+    pub(crate) fn new(
+        config: NodeConfig,
+        secrets: SecretSet,
+        boot: [u8; 16],
+        sleep_after: Nanos,
+    ) -> Result<(Self, Vec<MailReceiver<Request>>), OpenError> {
+        let (cores, mailboxes) = (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
+        let parts = Self {
+            index: 0,
+            secrets,
+            boot,
+            kernel: kernel_of(config.digest)?,
+            scheduler: WriteScheduler::new(),
+            limits: Limits::new(&config.transfer.rates, config.shards),
+            resolver: None,
+            scrub_period: Some(SCRUB_PERIOD),
+            own_data: None,
+            removes_deleted: false,
+            formerly_watched: Vec::new(),
+            may_have_engine: true,
+            owners: FileOwners::default(),
+            health_rules: HealthRules::default(),
+            first_copies: 0,
+            assigned: Vec::new(),
+            engine_facts: Arc::default(),
+            duties: Arc::default(),
+            signs: Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), sleep_after)),
+            problems: Problems::default(),
+            presences: Presences::new(config.shards),
+            trash: None,
+            cores,
+            host: HOST_THREAD,
+            config: Arc::new(config),
+        };
+        Ok((parts, mailboxes))
+    }
+
+    /// Returns the arguments of another core of the node.
+    pub(crate) fn for_core(&self, index: u16) -> Self {
+        Self { index, ..self.clone() }
+    }
+
+    /// Returns the mailbox of the core that runs a group.
+    pub(crate) fn core_of(&self, group: GroupId) -> &MailSender<Request> {
+        &self.cores[usize::from(self.config.core_of(group))]
+    }
+
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.host == HOST_SIMULATOR
+    }
 }
 
 /// Returns the congestion control with which connections begin.

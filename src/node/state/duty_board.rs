@@ -1,37 +1,27 @@
-//! Rights of this node, shared by its cores and by the handle of the engine.
+//! Rights of this node: its duty, and the leases that it holds. The cores and the handles share them.
+//!
+//! The keeper on the first core notes the grants, and each shard notes its fence. Every change asks for admission here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use zeroize::Zeroizing;
-
-use super::placing_board::PlacingBoard;
 use super::section::Section;
-use crate::auth::{Secret, SecretSet};
 use crate::broken::{self, Broken};
-use crate::cluster::{
-    ClusterState, Conditions, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, Role,
-    ShardReplicas,
-};
+use crate::cluster::{ClusterState, Duty, LeaseId, LeaseKind, ReplicaState, Role, ShardReplicas};
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::manifest::Fence;
-use crate::types::duties::EngineStats;
 use crate::uring::boot_time;
 
-/// Rights of this node and the facts that its engine tells. The default value allows everything.
+/// Rights of this node. The default value allows everything.
 #[derive(Debug, Default)]
 pub(crate) struct DutyBoard {
     state: Mutex<State>,
-    /// Observations and requests about the placement of the shards.
-    pub(crate) placing: PlacingBoard,
     /// Whether a lease ends by the clock of the simulator, and not by that of the system.
-    pub(crate) is_simulated: bool,
+    is_simulated: bool,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Secret of the cluster, and the previous one during a change, for nodes that join.
-    secrets: Vec<Secret>,
     /// Leases in the order of `slot`. Empty while none is on.
     tenures: Vec<Tenure>,
     /// Epoch of each lease of the cluster under which this node has waited for the fences of its shards.
@@ -44,13 +34,7 @@ struct State {
     replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
     /// Nodes that never vote, and so hold every shard.
     non_voters: Vec<NodeId>,
-    /// Replicas that are about to leave, in ascending order, if this node leads the cluster group.
-    leavers: Vec<(ShardId, NodeId)>,
     duty: Duty,
-    client_address: String,
-    stats: EngineStats,
-    health: HealthRules,
-    first_copies: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -102,39 +86,6 @@ pub(crate) fn lease_at(slot: usize) -> LeaseId {
 }
 
 impl DutyBoard {
-    /// Returns the board of a node with these secrets.
-    pub(crate) fn new(secrets: &SecretSet) -> Self {
-        let board = Self::default();
-        board.set_secrets(secrets);
-        board
-    }
-
-    /// Replaces the secrets that joining nodes get.
-    pub(crate) fn set_secrets(&self, secrets: &SecretSet) {
-        self.lock().secrets =
-            [Some(secrets.current()), secrets.previous()].into_iter().flatten().cloned().collect();
-    }
-
-    /// Sets the silence after which the leader takes a member for unhealthy or dead.
-    pub(crate) fn set_health_rules(&self, rules: HealthRules) {
-        self.lock().health = rules;
-    }
-
-    /// Returns the silence after which the leader takes a member for unhealthy or dead.
-    pub(crate) fn health_rules(&self) -> HealthRules {
-        self.lock().health
-    }
-
-    /// Sets the number of copies that a cluster gets if nobody has ever set one.
-    pub(crate) fn set_first_copies(&self, copies: u32) {
-        self.lock().first_copies = copies;
-    }
-
-    /// Returns the number of copies that a cluster gets if nobody has ever set one. 0 means one on every node.
-    pub(crate) fn first_copies(&self) -> u32 {
-        self.lock().first_copies
-    }
-
     /// Adds shards for which this node has a section, before the node starts.
     pub(crate) fn add_sections(&self, shards: impl IntoIterator<Item = ShardId>) {
         self.lock().sections.extend(shards.into_iter().map(|shard| (shard, Section::default())));
@@ -154,11 +105,6 @@ impl DutyBoard {
         let mut state = self.lock();
         let is_held = state.held(LeaseId::writer(shard), self.age(&state)).is_some();
         Some(call(state.sections.get_mut(&shard)?, is_held))
-    }
-
-    /// Returns the texts of the cluster's secrets, the current one first.
-    pub(crate) fn secrets(&self) -> Vec<Zeroizing<String>> {
-        self.lock().secrets.iter().map(Secret::text).collect()
     }
 
     /// Returns the board of a simulated node.
@@ -192,6 +138,7 @@ impl DutyBoard {
 
     /// Notes all leases, in the order of `lease_at`, and the replicas of the shards.
     pub(crate) fn set(&self, tenures: Vec<Tenure>, cluster: &ClusterState) {
+        debug_assert!(tenures.len().is_multiple_of(2), "the cluster and each shard have two leases");
         let non_voters = cluster.nodes().filter(|node| node.record.role == Role::NonVoter);
         let mut state = self.lock();
         (state.tenures, state.replicas) = (tenures, Arc::clone(cluster.placements().shards()));
@@ -289,47 +236,6 @@ impl DutyBoard {
         shards.iter().any(|shard| state.shard(*shard).changes > 0)
     }
 
-    /// Takes those changes out of a plan that let a replica leave whose node has a lease of the shard. The leader hands
-    /// these leases over, so that no call is refused, and a later plan lets the replicas leave.
-    pub(crate) fn defer_leaving(
-        &self,
-        state: &ClusterState,
-        conditions: &Conditions,
-        changes: &mut Vec<ReplicaChange>,
-    ) {
-        let leaves = |change: &ReplicaChange| {
-            change.to == Some(ReplicaState::Leaving)
-                && state.copy(change.node, change.shard) == Some(ReplicaState::Present)
-        };
-        let mut leavers: Vec<_> =
-            changes.iter().filter(|one| leaves(one)).map(|one| (one.shard, one.node)).collect();
-        leavers.sort_unstable();
-        let is_awaited = |change: &ReplicaChange, kind| {
-            let id = LeaseId::of_shard(kind, change.shard);
-            let succeeds = |node| {
-                leavers.binary_search(&(change.shard, node)).is_err() && state.unfit(node, id).is_none()
-            };
-            // An engine may have commits that no cut has yet.
-            let may_write = state.cut_shard(id).is_some() && !conditions.is_silent(change.node);
-            state.is_separate(id)
-                && state.holder(id) == Some(change.node)
-                && (may_write || state.replicas(change.shard).any(|node| succeeds(node.record.id)))
-        };
-        changes.retain(|change| {
-            !leaves(change) || !LeaseKind::ALL.into_iter().any(|kind| is_awaited(change, kind))
-        });
-        self.set_leavers(leavers);
-    }
-
-    pub(crate) fn set_leavers(&self, leavers: Vec<(ShardId, NodeId)>) {
-        self.lock().leavers = leavers;
-    }
-
-    /// Returns the replicas that are about to leave, in ascending order.
-    pub(crate) fn leavers(&self) -> Vec<(ShardId, NodeId)> {
-        self.lock().leavers.clone()
-    }
-
     /// Notes the duty of this node's engine.
     pub(crate) fn has_duty(&self, duty: Duty) {
         self.lock().duty = duty;
@@ -338,22 +244,6 @@ impl DutyBoard {
     /// Returns the duty of this node's engine.
     pub(crate) fn duty(&self) -> Duty {
         self.lock().duty
-    }
-
-    /// Notes the address for clients.
-    pub(crate) fn tell_address(&self, address: String) {
-        self.lock().client_address = address;
-    }
-
-    /// Notes the engine's statistics.
-    pub(crate) fn tell_stats(&self, stats: EngineStats) {
-        self.lock().stats = stats;
-    }
-
-    /// Returns what the engine has told: its address for clients, and its statistics.
-    pub(crate) fn told(&self) -> (String, EngineStats) {
-        let state = self.lock();
-        (state.client_address.clone(), state.stats)
     }
 }
 

@@ -3,20 +3,20 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::core_parts::CoreParts;
 use super::duty_board::DutyBoard;
-use super::request::Request;
+use super::placing_board::PlacingBoard;
 use crate::cluster::{ClusterState, LeaseChange, LeaseId, Offers, ShardReplicas};
-use crate::config::NodeConfig;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId, UnixNanos};
-use crate::problems::Problems;
 use crate::raft::Group;
 use crate::types::duties::{ClusterEvent, EngineRequest};
 use crate::types::reply::{NoAnswer, Replier};
-use crate::uring::{Dir, MailSender, Notify};
+use crate::uring::{Dir, Notify};
 
 /// Number of events that are kept for consumers.
 const EVENTS_MAX: usize = 1024;
@@ -30,9 +30,9 @@ pub(crate) struct DutyKeeper {
     pub(crate) group: Group<ClusterState>,
     pub(crate) root: Dir,
     pub(crate) incarnation: Incarnation,
+    pub(crate) parts: Rc<CoreParts>,
     pub(crate) board: Arc<DutyBoard>,
-    pub(crate) cores: Vec<MailSender<Request>>,
-    pub(crate) problems: Problems,
+    pub(crate) placing: Rc<PlacingBoard>,
     pub(crate) started: UnixNanos,
     /// Judgement of the members, if this node leads.
     pub(crate) verdicts: RefCell<Vec<Verdict>>,
@@ -43,7 +43,6 @@ pub(crate) struct DutyKeeper {
     pub(crate) requests: RequestQueue,
     /// Requests to read, for the program that runs this node.
     pub(crate) reads: RequestQueue,
-    pub(crate) config: Arc<NodeConfig>,
     pub(crate) events: RefCell<VecDeque<ClusterEvent>>,
     /// Number of events that are no longer kept.
     pub(crate) events_gone: Cell<u64>,
@@ -115,7 +114,7 @@ impl DutyKeeper {
     /// Reports an event.
     pub(crate) fn tell(&self, event: ClusterEvent) {
         let mut events = self.events.borrow_mut();
-        if events.len() == EVENTS_MAX + SHARD_EVENTS_MAX * self.config.shards as usize {
+        if events.len() == EVENTS_MAX + SHARD_EVENTS_MAX * self.parts.config.shards as usize {
             events.pop_front();
             self.events_gone.set(self.events_gone.get() + 1);
         }

@@ -1,12 +1,15 @@
-//! Versions and disks of the members, for `status`. Each node asks all other members, and answers their questions.
+//! Facts for `status` and for the report on the cluster: the versions and disks of the members, and what this node's
+//! engine tells of itself. Each node asks all other members, and answers their questions.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::cluster::ClusterState;
 use crate::ids::{Nanos, NodeId};
 use crate::raft::{CallError, Group, GroupRole, MemberFacts};
+use crate::types::duties::EngineStats;
 use crate::uring::{Core, Dir, Priority, sleep};
 
 /// Interval between two questions to the members.
@@ -60,5 +63,28 @@ impl FactsHeard {
             }
             pause = if members.len() > 1 && is_complete { QUERY_INTERVAL } else { FIRST_AFTER };
         }
+    }
+}
+
+/// Facts that this node's engine tells of itself. The handle notes them, and the keeper passes them on to the members.
+#[derive(Debug, Default)]
+pub(crate) struct EngineFacts(Mutex<(String, EngineStats)>);
+
+impl EngineFacts {
+    pub(crate) fn set_client_address(&self, address: String) {
+        self.lock().0 = address;
+    }
+
+    pub(crate) fn set_stats(&self, stats: EngineStats) {
+        self.lock().1 = stats;
+    }
+
+    /// Returns the engine's address for clients, and its statistics.
+    pub(crate) fn get(&self) -> (String, EngineStats) {
+        self.lock().clone()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (String, EngineStats)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -179,7 +179,7 @@ impl LevelKeeper {
             .map(|(node, member)| {
                 let (node, member, group) = (*node, member.clone(), group.clone());
                 core.spawn(Priority::Urgent, async move {
-                    match group.level_of((node, &member), promise, ANSWER_TIMEOUT).await {
+                    match group.level_of(node, &member, promise, ANSWER_TIMEOUT).await {
                         Ok(MemberLevel { promised, .. }) if promised < promise => {
                             (node, Err(format!("it has promised level {promised} only")))
                         }

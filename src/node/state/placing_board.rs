@@ -1,9 +1,10 @@
-//! Observations and requests about the placement, which the tasks of one node share.
+//! Observations and requests about the placement, which the tasks of the control plane share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::cell::RefCell;
+use std::sync::Arc;
 
-use crate::cluster::{ClusterState, Conditions, MovePlan};
-use crate::ids::{LogIndex, Nanos, ShardId};
+use crate::cluster::{ClusterState, Conditions, LeaseId, LeaseKind, MovePlan, ReplicaChange, ReplicaState};
+use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::uring::Core;
 
 /// Age above which the conditions that the cluster's leader has observed are not used.
@@ -11,74 +12,103 @@ const STALE: Nanos = Nanos::from_secs(4);
 /// Time in which a leader that an operator has chosen confirms its majority.
 const SETTLES_WITHIN: Nanos = Nanos::from_secs(5);
 
-/// Observations and requests of one node. Only the first core uses them once the node runs.
+/// Observations and requests of one node.
 #[derive(Debug, Default)]
-pub(crate) struct PlacingBoard(Mutex<State>);
+pub(crate) struct PlacingBoard(RefCell<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    assigned: Vec<ShardId>,
     surveyed: Option<Conditions>,
     conditions: Option<(Nanos, Conditions)>,
     /// Latest plan, with the state and the conditions that it follows from.
     plan: Option<(LogIndex, Conditions, Arc<MovePlan>)>,
     /// Shards whose groups this node leads by an operator's choice, with the time of the choice.
     chosen: Vec<(ShardId, Nanos)>,
+    /// Replicas that are about to leave, in ascending order, if this node leads the cluster group.
+    leavers: Vec<(ShardId, NodeId)>,
 }
 
 impl PlacingBoard {
-    /// Sets the shards that this node wants to hold.
-    pub(crate) fn set_assigned(&self, shards: Vec<ShardId>) {
-        self.lock().assigned = shards;
-    }
-
     /// Notes the conditions that the members have told this node, while it leads the cluster.
     pub(crate) fn set_surveyed(&self, conditions: Option<Conditions>) {
-        self.lock().surveyed = conditions;
+        self.0.borrow_mut().surveyed = conditions;
     }
 
     /// Notes the conditions by which the cluster's leader plans.
     pub(crate) fn set_conditions(&self, conditions: Conditions) {
-        self.lock().conditions = Some((Core::current().now(), conditions));
+        self.0.borrow_mut().conditions = Some((Core::current().now(), conditions));
     }
 
     /// Notes that an operator has made this node the leader of a shard's group.
     pub(crate) fn choose(&self, shard: ShardId) {
-        let chosen = &mut self.lock().chosen;
+        let chosen = &mut self.0.borrow_mut().chosen;
         chosen.retain(|(known, _)| *known != shard);
         chosen.push((shard, Core::current().now()));
     }
 
     /// Returns the groups that this node leads by an operator's choice. A choice ends with the node's leadership.
     pub(crate) fn chosen(&self, leads: impl Fn(ShardId) -> bool) -> Vec<ShardId> {
-        let (chosen, now) = (&mut self.lock().chosen, Core::current().now());
+        let (chosen, now) = (&mut self.0.borrow_mut().chosen, Core::current().now());
         chosen.retain(|(shard, since)| now.since(*since) < SETTLES_WITHIN || leads(*shard));
         chosen.iter().map(|(shard, _)| *shard).collect()
     }
 
     /// Returns the plan of the moves. It is computed once for each state and conditions.
     pub(crate) fn plan(&self, state: &ClusterState, conditions: &Conditions) -> Arc<MovePlan> {
-        let known = &mut self.lock().plan;
+        let known = &mut self.0.borrow_mut().plan;
         known.take_if(|(applied, under, _)| *applied != state.applied() || under != conditions);
         let new = || (state.applied(), conditions.clone(), Arc::new(state.plan_moves(conditions)));
         Arc::clone(&known.get_or_insert_with(new).2)
     }
 
-    pub(crate) fn assigned(&self) -> Vec<ShardId> {
-        self.lock().assigned.clone()
+    /// Takes those changes out of a plan that let a replica leave whose node has a lease of the shard. The leader hands
+    /// these leases over, so that no call is refused, and a later plan lets the replicas leave.
+    pub(crate) fn defer_leaving(
+        &self,
+        state: &ClusterState,
+        conditions: &Conditions,
+        changes: &mut Vec<ReplicaChange>,
+    ) {
+        let leaves = |change: &ReplicaChange| {
+            change.to == Some(ReplicaState::Leaving)
+                && state.copy(change.node, change.shard) == Some(ReplicaState::Present)
+        };
+        let mut leavers: Vec<_> =
+            changes.iter().filter(|one| leaves(one)).map(|one| (one.shard, one.node)).collect();
+        leavers.sort_unstable();
+        let is_awaited = |change: &ReplicaChange, kind| {
+            let id = LeaseId::of_shard(kind, change.shard);
+            let succeeds = |node| {
+                leavers.binary_search(&(change.shard, node)).is_err() && state.unfit(node, id).is_none()
+            };
+            // An engine may have commits that no cut has yet.
+            let may_write = state.cut_shard(id).is_some() && !conditions.is_silent(change.node);
+            state.is_separate(id)
+                && state.holder(id) == Some(change.node)
+                && (may_write || state.replicas(change.shard).any(|node| succeeds(node.record.id)))
+        };
+        changes.retain(|change| {
+            !leaves(change) || !LeaseKind::ALL.into_iter().any(|kind| is_awaited(change, kind))
+        });
+        self.set_leavers(leavers);
+    }
+
+    pub(crate) fn set_leavers(&self, leavers: Vec<(ShardId, NodeId)>) {
+        self.0.borrow_mut().leavers = leavers;
+    }
+
+    /// Returns the replicas that are about to leave, in ascending order.
+    pub(crate) fn leavers(&self) -> Vec<(ShardId, NodeId)> {
+        self.0.borrow().leavers.clone()
     }
 
     pub(crate) fn surveyed(&self) -> Option<Conditions> {
-        self.lock().surveyed.clone()
+        self.0.borrow().surveyed.clone()
     }
 
     /// Returns the conditions by which the cluster's leader plans, if this node has heard of them lately.
     pub(crate) fn conditions(&self) -> Option<Conditions> {
-        let known = self.lock().conditions.clone();
+        let known = self.0.borrow().conditions.clone();
         known.filter(|(at, _)| Core::current().now().since(*at) < STALE).map(|(_, conditions)| conditions)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -179,15 +179,13 @@ pub(crate) async fn fix_bucket_shards(
     if fixed().is_none() {
         reach_level(control, Level::BUCKETS, until).await?;
         // A node that starts tells the cluster its engines' directories at the same time.
-        let (own, assigned) = (control.group.node(), control.parts.duties.placing.assigned());
+        let (own, assigned) = (control.group.node(), &control.parts.assigned);
         let sections = control.parts.duties.sections();
         let are_told = || {
             let state = machine.borrow();
             let is_told = |shard: ShardId| {
-                let is_assigned = state
-                    .assignments_of(shard)
-                    .iter()
-                    .any(|assignment| assignment.node == own && assignment.is_requested);
+                let is_assigned =
+                    state.assignments_of(shard).iter().any(|one| one.node == own && one.is_requested);
                 (is_assigned || !assigned.contains(&shard))
                     && (state.sections(shard).contains(&own) || !sections.contains(&shard))
             };

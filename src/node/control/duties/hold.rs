@@ -257,7 +257,7 @@ impl DutyKeeper {
     /// Returns whether one of these shards has changes in its queue on this node.
     async fn has_queued(&self, shards: &[ShardId]) -> bool {
         for shard in shards {
-            let core = &self.cores[usize::from(self.config.core_of(shard.group()))];
+            let core = self.parts.core_of(shard.group());
             let left: Reply<u64> =
                 ask_shard(core, *shard, async |shard| Ok(shard.drain(Core::current().now()).await));
             if left.await.is_ok_and(|left| left > 0) {

@@ -17,6 +17,7 @@ use crate::cluster::{ClusterState, Level};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_keeper::{DutyKeeper, Holding, RequestQueue};
+use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{Group, GroupRole};
 use crate::types::duties::ClusterEvent;
 use crate::uring::{Core, Dir, Notify, Priority, deadline};
@@ -34,7 +35,8 @@ pub(super) fn next_lease_look() -> Nanos {
 impl DutyKeeper {
     /// Begins to keep the leases, until the group stops.
     pub(crate) fn begin(
-        parts: &CoreParts,
+        parts: &Rc<CoreParts>,
+        placing: Rc<PlacingBoard>,
         group: Group<ClusterState>,
         root: Dir,
         incarnation: Incarnation,
@@ -44,15 +46,14 @@ impl DutyKeeper {
             root,
             incarnation,
             board: Arc::clone(&parts.duties),
-            cores: parts.cores.clone(),
-            problems: parts.problems.clone(),
+            parts: Rc::clone(parts),
+            placing,
             started: Core::current().wall(),
             verdicts: RefCell::default(),
             offers: RefCell::default(),
             tells_sections: Cell::default(),
             requests: RequestQueue::default(),
             reads: RequestQueue::default(),
-            config: Arc::clone(&parts.config),
             events: RefCell::default(),
             events_gone: Cell::default(),
             has_events: Notify::default(),
@@ -86,12 +87,12 @@ impl DutyKeeper {
             self.note_placement();
             self.tell_sections();
             if role == GroupRole::Leader {
-                let (now, rules) = (Core::current().now(), self.board.health_rules());
+                let (now, rules) = (Core::current().now(), self.parts.health_rules);
                 Box::pin(self.lead(leading.get_or_insert_with(|| Leading::new(rules, now)))).await;
             } else {
                 leading = None;
                 self.verdicts.take();
-                self.board.set_leavers(Vec::new());
+                self.placing.set_leavers(Vec::new());
             }
             let rest = if has_leases { next_lease_look() } else { Core::current().now().plus(LOOK_INTERVAL) };
             let _either = deadline(rest, changed).await;

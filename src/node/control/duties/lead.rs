@@ -226,7 +226,7 @@ impl DutyKeeper {
         let verdicts = answered.keys().filter_map(|node| verdict(&leading.monitor, *node, now));
         self.verdicts.replace(verdicts.collect());
         let applied = self.group.machine().borrow().applied();
-        if leading.begins_look(applied, self.board.leavers(), now) {
+        if leading.begins_look(applied, self.placing.leavers(), now) {
             self.grant_leases(leading, now).await;
         }
         self.lead_writers(&mut leading.writers, &leading.monitor, now).await;

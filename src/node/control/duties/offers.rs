@@ -91,7 +91,7 @@ impl DutyKeeper {
         offers: &'a Offers,
     ) -> WriterChoice<'a> {
         let leaving =
-            self.board.leavers().into_iter().filter(|one| one.0 == shard).map(|one| one.1).collect();
+            self.placing.leavers().into_iter().filter(|one| one.0 == shard).map(|one| one.1).collect();
         WriterChoice { state, shard, offers, signs: WriterSigns { leaving, ..WriterSigns::default() } }
     }
 
@@ -125,6 +125,11 @@ impl DutyKeeper {
             let offer = self.board.with_section(shard, |section, _| section.offer);
             (shard, offer.filter(|_| !is_closed).unwrap_or_default())
         };
-        self.board.sections().into_iter().filter(|shard| shard.0 < self.config.shards).map(offer).collect()
+        self.board
+            .sections()
+            .into_iter()
+            .filter(|shard| shard.0 < self.parts.config.shards)
+            .map(offer)
+            .collect()
     }
 }

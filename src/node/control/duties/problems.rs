@@ -55,7 +55,7 @@ impl DutyKeeper {
             })
         };
         let asked: Vec<_> = others.filter_map(|node| members.remove_entry(&node)).map(ask).collect();
-        let mut told = BTreeMap::from([(own, self.problems.list())]);
+        let mut told = BTreeMap::from([(own, self.parts.problems.list())]);
         for one in asked {
             told.extend(one.await.flatten());
         }

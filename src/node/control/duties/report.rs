@@ -231,12 +231,12 @@ impl DutyKeeper {
             installed: marks.applied.0,
         };
         let mut groups = vec![own];
-        let asked: Vec<_> = self.cores.iter().map(|core| read_core(core, shard_groups)).collect();
+        let asked: Vec<_> = self.parts.cores.iter().map(|core| read_core(core, shard_groups)).collect();
         for core in asked {
             groups.extend(core.await.unwrap_or_default());
         }
         let space = self.root.space().await.ok();
-        let (client_address, stats) = self.board.told();
+        let (client_address, stats) = self.parts.engine_facts.get();
         MemberReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             started_at: self.started.0 / Nanos::SECOND.0,

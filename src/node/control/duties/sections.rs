@@ -19,7 +19,7 @@ impl DutyKeeper {
         let (node, machine) = (self.group.node(), self.group.machine());
         let (state, mut shards) = (machine.borrow(), self.board.sections());
         shards.retain(|shard| {
-            shard.0 < self.config.shards && state.bucket_shards().binary_search(shard).is_err()
+            shard.0 < self.parts.config.shards && state.bucket_shards().binary_search(shard).is_err()
         });
         let known = state.cut_shards().filter(|shard| state.sections(*shard).contains(&node));
         let is_due =
@@ -45,7 +45,7 @@ impl DutyKeeper {
         let (state, mut shards) = (machine.borrow(), self.board.sections());
         shards.retain(|shard| state.node(node).is_some() && !state.sections(*shard).contains(&node));
         let problem = |shard: ShardId| {
-            let (why, remedy) = if shard.0 >= self.config.shards {
+            let (why, remedy) = if shard.0 >= self.parts.config.shards {
                 ("the shard does not exist", "correct the number")
             } else if state.bucket_shards().contains(&shard) {
                 ("the shard holds buckets", "give the section another shard")

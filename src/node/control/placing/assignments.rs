@@ -38,7 +38,7 @@ pub(crate) async fn set_assignment(
 pub(crate) async fn request_assignments(control: &Control) {
     let group = &control.group;
     let (own, reporter) = (group.node(), control.parts.problems.reporter());
-    let configured = control.parts.duties.placing.assigned();
+    let configured = &control.parts.assigned;
     let problem = |shard: &ShardId, why: &str, remedy: &str| {
         let message = format!("this node asks to keep the shard, and {why}");
         Problem::new(ProblemKind::PinWaits, message, remedy).in_shard(*shard)

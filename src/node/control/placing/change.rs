@@ -62,7 +62,7 @@ pub(crate) async fn set_rules(
 /// Returns the command that makes a change to the rules that this node knows.
 pub(super) fn rules_command(control: &Control, change: PlacementChange) -> CommandV6 {
     let (rules, seen) = control.group.machine().borrow().placements().rules();
-    let copies = if seen == NEVER { control.parts.duties.first_copies() } else { rules.copies };
+    let copies = if seen == NEVER { control.parts.first_copies } else { rules.copies };
     let rules = PlacementRules {
         copies: change.copies.unwrap_or(copies),
         moves: change.moves.unwrap_or(rules.moves),

@@ -1,13 +1,14 @@
 //! Work of the leader of the cluster group: it commits the changes of replicas that are due.
 
-use std::sync::Arc;
+use std::rc::Rc;
 
 use super::away::{away, silent};
 use super::change::set_first_rules;
 use crate::cluster::{ClusterState, CommandV6, Conditions, Level};
 use crate::ids::Nanos;
 use crate::node::control::question::commit_as;
-use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::core_parts::CoreParts;
+use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{CommandFormat, Group, GroupRole};
 use crate::uring::{Core, sleep};
 
@@ -17,12 +18,16 @@ const LOOK_INTERVAL: Nanos = Nanos::from_millis(250);
 const CHANGES_MAX: usize = 512;
 
 /// Plans and commits changes of replicas while this node leads, until the group stops.
-pub(crate) async fn lead_placement(group: Group<ClusterState>, board: Arc<DutyBoard>) {
+pub(crate) async fn lead_placement(
+    group: Group<ClusterState>,
+    parts: Rc<CoreParts>,
+    board: Rc<PlacingBoard>,
+) {
     let mut begun = None;
     loop {
         sleep(LOOK_INTERVAL).await;
         if group.watermarks().role == GroupRole::Leader {
-            set_first_rules(&group, board.first_copies()).await;
+            set_first_rules(&group, parts.first_copies).await;
         }
         match group.watermarks().role {
             GroupRole::Stopped => return,
@@ -33,17 +38,17 @@ pub(crate) async fn lead_placement(group: Group<ClusterState>, board: Arc<DutyBo
             }
         }
         let begun = *begun.get_or_insert(Core::current().now());
-        let Some(silent) = silent(&group, begun, board.health_rules().unhealthy_after) else { continue };
+        let Some(silent) = silent(&group, begun, parts.health_rules.unhealthy_after) else { continue };
         let away = away(&group, begun, false).into_iter().collect();
-        let surveyed = board.placing.surveyed();
+        let surveyed = board.surveyed();
         // Before the first survey, a node with a full disk would look like the best target.
         let is_early = surveyed.is_none() && group.machine().borrow().level() >= Level::SHARDS;
         let conditions = Conditions { away, silent, ..surveyed.unwrap_or_default() };
-        board.placing.set_conditions(conditions.clone());
+        board.set_conditions(conditions.clone());
         if is_early {
             continue;
         }
-        let mut due = board.placing.plan(&group.machine().borrow(), &conditions).changes.clone();
+        let mut due = board.plan(&group.machine().borrow(), &conditions).changes.clone();
         board.defer_leaving(&group.machine().borrow(), &conditions, &mut due);
         for changes in due.chunks(CHANGES_MAX) {
             for change in changes {

@@ -52,7 +52,7 @@ struct Overseer {
 
 /// Oversees the shards while this node leads the cluster, and otherwise fetches the findings, until the node stops.
 pub(crate) async fn oversee_placement(control: &Control) {
-    let (group, board) = (&control.group, &control.parts.duties.placing);
+    let (group, board) = (&control.group, &control.placing);
     let mut overseer = Overseer::default();
     while !control.is_stopping.get() {
         sleep(BUSY_INTERVAL).await;
@@ -88,7 +88,7 @@ async fn fetch_conditions(control: &Control) -> Option<Conditions> {
 impl Overseer {
     async fn look(&mut self, control: &Control, is_busy: bool) {
         let group = &control.group;
-        let (board, now) = (&control.parts.duties.placing, Core::current().now());
+        let (board, now) = (&control.placing, Core::current().now());
         let is_busy = is_busy || !self.leaderless.is_empty() || self.leaders.is_busy(now);
         if !is_busy && self.surveyed.is_some_and(|at| now.since(at) < REST_INTERVAL) {
             return;

@@ -106,7 +106,7 @@ pub(crate) async fn answer_placing(first: &MailSender<Request>, bytes: &[u8]) ->
 
 /// Answers a question on the first core.
 async fn answer(control: &Control, question: PlacingQuestion) -> Result<PlacingAnswer, NoAnswer> {
-    let (board, config) = (&control.parts.duties.placing, &control.parts.config);
+    let (board, config) = (&control.placing, &control.parts.config);
     Ok(match question {
         PlacingQuestion::Shards => PlacingAnswer::Shards(own_shards(control).await?),
         PlacingQuestion::Conditions => PlacingAnswer::Conditions(board.conditions()),
@@ -114,7 +114,7 @@ async fn answer(control: &Control, question: PlacingQuestion) -> Result<PlacingA
             PlacingAnswer::Offer(Offer::Declined)
         }
         PlacingQuestion::Offer(shard, to) => {
-            let core = &control.parts.cores[usize::from(config.core_of(shard.group()))];
+            let core = control.parts.core_of(shard.group());
             let offer: Reply<Offer> = ask(core, |replier| {
                 Request::call(move |node| {
                     let offering = offer_lead(node.shards.get(&shard), to, replier);
@@ -148,7 +148,7 @@ async fn own_shards(control: &Control) -> Result<MemberShards, NoAnswer> {
             shards.get_mut(id.0 as usize).into_iter().for_each(|shard| *shard = open);
         }
     }
-    for chosen in control.parts.duties.placing.chosen(|shard| shards[shard.0 as usize].leads) {
+    for chosen in control.placing.chosen(|shard| shards[shard.0 as usize].leads) {
         shards[chosen.0 as usize].is_chosen = true;
     }
     let (mut is_full, mut lost) = (false, Vec::new());

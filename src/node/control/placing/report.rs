@@ -17,16 +17,12 @@ pub(crate) fn placement_report(control: &Control, change: Option<PlacementChange
     let state = machine.borrow();
     let (rules, _) = state.placements().rules();
     let conditions = conditions(control, &state);
-    let moves = control.parts.duties.placing.plan(&state, &conditions);
+    let moves = control.placing.plan(&state, &conditions);
     let shards = state.shards().map(|shard| PlacedShard {
         shard: shard.0,
         replicas: replicas(&state, shard),
         waits_for: moves.waits.get(&shard).map(ToString::to_string),
-        pins: state
-            .assignments_of(shard)
-            .iter()
-            .map(|assignment| placed_pin(assignment, &moves.targets))
-            .collect(),
+        pins: state.assignments_of(shard).iter().map(|one| placed_pin(one, &moves.targets)).collect(),
     });
     PlacementReport {
         copies: Some(rules.copies).filter(|copies| *copies > 0),
@@ -86,7 +82,7 @@ fn plan(state: &ClusterState, targets: &Targets) -> Vec<PlannedMove> {
 
 /// Returns the conditions that the cluster's leader has observed. Without them, this node's connections decide.
 pub(crate) fn conditions(control: &Control, state: &ClusterState) -> Conditions {
-    control.parts.duties.placing.conditions().unwrap_or_else(|| {
+    control.placing.conditions().unwrap_or_else(|| {
         let (now, heard) = (Core::current().now(), control.heard.borrow());
         let unheard = |limit: Nanos| {
             let unheard = heard.iter().filter(|(_, one)| !one.is_heard && now.since(one.since) >= limit);
@@ -96,7 +92,7 @@ pub(crate) fn conditions(control: &Control, state: &ClusterState) -> Conditions 
             0 => Vec::new(),
             seconds => unheard(Nanos::from_secs(seconds.into())),
         };
-        let silent = unheard(control.parts.duties.health_rules().unhealthy_after);
+        let silent = unheard(control.parts.health_rules.unhealthy_after);
         Conditions { away, silent, ..Conditions::default() }
     })
 }

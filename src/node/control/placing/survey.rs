@@ -8,17 +8,17 @@ use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 
 use crate::cluster::{Level, ReplicaState};
-use crate::config::NodeConfig;
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::ask_about_copy;
 use crate::node::state::control::Control;
+use crate::node::state::core_parts::CoreParts;
 use crate::node::state::placement::Placement;
-use crate::node::state::request::{Request, ask_shard};
+use crate::node::state::request::ask_shard;
 use crate::shard::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
 use crate::types::copies::{CopyReport, FileAtRisk};
 use crate::types::members::MemberError;
 use crate::types::reply::{NoAnswer, Reply};
-use crate::uring::{Core, MailSender, sleep};
+use crate::uring::{Core, sleep};
 use crate::wire::{decode_value, encode_value};
 
 /// Number of shards that are asked at a time.
@@ -120,7 +120,7 @@ impl Survey<'_> {
             return if deletes { Finding::Moves } else { Finding::Verdict(CopyVerdict::default()) };
         }
         if self.is_here(placement, shard) {
-            let verdict = ask_here(&parts.cores, &parts.config, shard, self.question.clone()).await;
+            let verdict = ask_here(parts, shard, self.question.clone()).await;
             return Finding::Verdict(verdict.unwrap_or_else(|_| CopyVerdict::hindered(Obstacle::NoLeader)));
         }
         let (answering, silent): (Vec<NodeId>, Vec<NodeId>) =
@@ -178,27 +178,18 @@ fn name(list: &mut Vec<FileAtRisk>, shard: ShardId, files: FileList, growing: bo
     count.saturating_sub((list.len() - before) as u64)
 }
 
-fn ask_here(
-    cores: &[MailSender<Request>],
-    config: &NodeConfig,
-    shard: ShardId,
-    question: CopyQuestion,
-) -> Reply<CopyVerdict, NoAnswer> {
-    let core = &cores[usize::from(config.core_of(shard.group()))];
+fn ask_here(parts: &CoreParts, shard: ShardId, question: CopyQuestion) -> Reply<CopyVerdict, NoAnswer> {
+    let core = parts.core_of(shard.group());
     ask_shard(core, shard, async move |shard| Ok(Box::pin(shard.ask_about_copy(&question)).await))
 }
 
 /// Asks in one of this node's shards for another node, and returns the bytes of the verdict.
-pub(crate) async fn answer_about_copy(
-    cores: &[MailSender<Request>],
-    config: &NodeConfig,
-    bytes: &[u8],
-) -> Result<Vec<u8>, String> {
+pub(crate) async fn answer_about_copy(parts: &CoreParts, bytes: &[u8]) -> Result<Vec<u8>, String> {
     let (shard, question): (ShardId, CopyQuestion) =
         decode_value(bytes).map_err(|error| error.to_string())?;
-    if shard.0 >= config.shards {
+    if shard.0 >= parts.config.shards {
         return Err(format!("there is no shard {shard}"));
     }
-    let verdict = ask_here(cores, config, shard, question).await.map_err(|error| error.to_string())?;
+    let verdict = ask_here(parts, shard, question).await.map_err(|error| error.to_string())?;
     Ok(encode_value(&verdict).to_vec())
 }

@@ -56,7 +56,7 @@ async fn is_dead(control: &Control, member: NodeId) -> bool {
     if report.level >= Level::DUTIES.0 {
         return report.members.iter().any(|one| one.node == member.0 && one.state == "dead");
     }
-    let (now, limit) = (Core::current().now(), control.parts.duties.health_rules().dead_after);
+    let (now, limit) = (Core::current().now(), control.parts.health_rules.dead_after);
     control
         .heard
         .borrow()

@@ -18,7 +18,7 @@ pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
     if !state.placements().is_in_use() {
         return Vec::new();
     }
-    let plan = control.parts.duties.placing.plan(&state, &conditions(control, &state));
+    let plan = control.placing.plan(&state, &conditions(control, &state));
     let waits = plan.waits.iter().map(|(shard, wait)| wait_problem(*shard, wait, &state));
     waits
         .chain(

@@ -7,20 +7,19 @@ use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cluster::{NotHere, TakenLog};
-use crate::config::NodeConfig;
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::manifest::GrowingFile;
 use crate::node::control::question::ask_about_log;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{Request, ask_core};
+use crate::node::state::core_parts::CoreParts;
+use crate::node::state::request::ask_core;
 use crate::offline::generation::growing::is_further;
 use crate::offline::generation::taken::{Extent, Taken};
 use crate::offline::growing::StoppedShard;
 use crate::raft::{GroupRole, Member};
 use crate::tail::History;
 use crate::types::reply::NoAnswer;
-use crate::uring::MailSender;
 use crate::wire::{decode_value, encode_value};
 
 /// Time-out of a member's answer.
@@ -118,25 +117,17 @@ async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
     }
 }
 
-async fn ask_here(
-    cores: &[MailSender<Request>],
-    config: &NodeConfig,
-    shard: ShardId,
-) -> Result<ShardLog, NoAnswer> {
-    let core = &cores[usize::from(config.core_of(shard.group()))];
+async fn ask_here(parts: &CoreParts, shard: ShardId) -> Result<ShardLog, NoAnswer> {
+    let core = parts.core_of(shard.group());
     ask_core(core, async move |node| Ok(own_log(node, shard).await)).await
 }
 
 /// Answers the question of another member.
-pub(crate) async fn answer_survey(
-    cores: &[MailSender<Request>],
-    config: &NodeConfig,
-    shard: ShardId,
-) -> Result<Vec<u8>, String> {
-    if shard.0 >= config.shards {
+pub(crate) async fn answer_survey(parts: &CoreParts, shard: ShardId) -> Result<Vec<u8>, String> {
+    if shard.0 >= parts.config.shards {
         return Err(format!("there is no shard {shard}"));
     }
-    let log = ask_here(cores, config, shard).await.map_err(|error| error.to_string())?;
+    let log = ask_here(parts, shard).await.map_err(|error| error.to_string())?;
     Ok(encode_value(&log).to_vec())
 }
 
@@ -147,7 +138,7 @@ pub(crate) async fn survey(control: &Control, shard: ShardId, only: Option<&BTre
     let members = placement.nodes.iter().filter(|(id, _)| only.is_none_or(|only| only.contains(id)));
     let members = members.map(|(id, placed)| (*id, placed.member()));
     let asked = async |(id, member): (NodeId, Member)| match id == control.parts.config.node {
-        true => Some((id, ask_here(&control.parts.cores, &control.parts.config, shard).await.ok()?)),
+        true => Some((id, ask_here(&control.parts, shard).await.ok()?)),
         false => {
             Some((id, decode_value(&ask_about_log(group, (id, &member), shard, ANSWER_TIMEOUT).await?).ok()?))
         }
