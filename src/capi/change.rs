@@ -95,7 +95,7 @@ pub unsafe extern "C" fn ringway_apply(
 ) -> RingwayResult {
     call(|| {
         let changes = locked(&borrowed("batch", batch)?.0).clone();
-        commit(borrowed("engine", engine)?, shard, changes, (durability, timeout_millis), index)
+        commit(borrowed("engine", engine)?, shard, changes, durability, timeout_millis, index)
     })
 }
 
@@ -111,7 +111,7 @@ pub unsafe extern "C" fn ringway_register(
 ) -> RingwayResult {
     call(|| {
         let changes = vec![Change::register(text("path", path)?)];
-        commit(borrowed("engine", engine)?, shard, changes, (durability, timeout_millis), index)
+        commit(borrowed("engine", engine)?, shard, changes, durability, timeout_millis, index)
     })
 }
 
@@ -127,8 +127,8 @@ pub unsafe extern "C" fn ringway_delete(
 ) -> RingwayResult {
     call(|| {
         let changes = vec![Change::delete(text("path", path)?, text("reason", reason)?)];
-        let within = (RingwayDurability::Committed as i32, timeout_millis);
-        commit(borrowed("engine", engine)?, shard, changes, within, index)
+        let durability = RingwayDurability::Committed as i32;
+        commit(borrowed("engine", engine)?, shard, changes, durability, timeout_millis, index)
     })
 }
 
@@ -153,7 +153,8 @@ fn commit(
     engine: &RingwayEngine,
     shard: u32,
     changes: Vec<Change>,
-    (durability, timeout_millis): (i32, u64),
+    durability: i32,
+    timeout_millis: u64,
     index: *mut u64,
 ) -> Result<(), Fault> {
     let all = [RingwayDurability::Committed, RingwayDurability::Quorum, RingwayDurability::All];

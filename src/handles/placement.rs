@@ -63,7 +63,7 @@ impl EngineAdmin<'_> {
     ) -> Reply<CopyReport, MemberError> {
         let timeout = timeout.into();
         ask_control(self.engine.first_core(), async move |control| {
-            Box::pin(remove_member(control, (node, options), timeout)).await
+            Box::pin(remove_member(control, node, options, timeout)).await
         })
     }
 

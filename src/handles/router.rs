@@ -187,7 +187,7 @@ impl Router {
         *self.lock().stats.active.entry(first).or_default() += 1;
         let timeout = self.timeout;
         let sent = ask_control(self.engine.first_core(), async move |control| {
-            Box::pin(send(control, work, (targets, request), timeout)).await
+            Box::pin(send(control, work, targets, request, timeout)).await
         });
         let sent = sent.await;
         let mut state = self.lock();

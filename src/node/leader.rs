@@ -17,7 +17,7 @@ pub(crate) async fn choose_leader(
 ) -> Result<(), TransferLeaderError> {
     match transfer_leader(node, group, to).await {
         Err(TransferLeaderError::NotLeader { leader: Some(leader) }) => {
-            hand_over((&node.transport, &node.addresses), leader, group, to).await?;
+            hand_over(&node.transport, &node.addresses, leader, group, to).await?;
         }
         done => done?,
     }

@@ -34,7 +34,7 @@ pub(super) fn bridge<M: Machine>(node: &Rc<CoreNode>, group: &Group<M>) {
     let (node, group) = (Rc::clone(node), group.clone());
     drop(Core::current().spawn(Priority::Urgent, async move {
         let Some(leader) = group.leader_to_relieve().await else { return };
-        let outcome = hand_over((&node.transport, &node.addresses), leader, group.id(), group.node()).await;
+        let outcome = hand_over(&node.transport, &node.addresses, leader, group.id(), group.node()).await;
         if outcome.is_ok() {
             group.note_bridging();
         }

@@ -23,7 +23,7 @@ use crate::node::control::membership::moved::follow_moves;
 use crate::node::control::placing::assignments::request_assignments;
 use crate::node::control::placing::oversee::oversee_placement;
 use crate::node::shards::follow::follow_placement;
-use crate::node::shards::open::{open_shards, release_after_large_start};
+use crate::node::shards::open::{Shared, open_shards, release_after_large_start};
 use crate::node::shards::place::confirm_placement;
 use crate::node::state::admission::PeerAdmission;
 use crate::node::state::control::Control;
@@ -131,7 +131,13 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let serve_limiter = Rc::<ServeLimiter>::default();
     let shards =
         Rc::new(OpenShards::new(GenerationGuard::new(root.clone(), lineage.wire_id(config.cluster)).await));
-    let shared = (&transport, &addresses, &serve_limiter, trash.as_ref(), &*shards);
+    let shared = Shared {
+        transport: &transport,
+        addresses: &addresses,
+        serve_limiter: &serve_limiter,
+        trash: trash.as_ref(),
+        shards: &shards,
+    };
     open_shards(&parts, &root, &identity, &admission, shared, hooks).await?;
     release_after_large_start(&shards);
     let own = Rc::clone(&shards);

@@ -36,7 +36,6 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     let CoreNode { parts, root, identity, transport, addresses, admission, hooks, .. } = node;
     let config = &parts.config;
     let group_config = hooks.group_config(&config.raft);
-    let level_rules = (hooks.supported_level(), hooks.raises_new_level());
     let (above, name) = group_place(config, GroupId::CLUSTER);
     let path = above.join(name);
     let dir = folder(root, name).await.map_err(OpenError::disk(&path))?;
@@ -54,8 +53,14 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
         config: group_config,
     };
     let group = Group::open(options).await.map_err(OpenError::group(&path))?;
-    let (core, own, refusal) = (Core::current(), (config.node, identity.incarnation), Rc::default());
-    let tell = tell_forever(group.clone(), own, parts.cores.clone(), Rc::clone(&directory));
+    let (core, refusal) = (Core::current(), Rc::default());
+    let tell = tell_forever(
+        group.clone(),
+        config.node,
+        identity.incarnation,
+        parts.cores.clone(),
+        Rc::clone(&directory),
+    );
     let found = found_forever(group.clone(), Arc::clone(config), Rc::clone(&refusal));
     drop(core.spawn(Priority::Urgent, tell));
     drop(core.spawn(Priority::Urgent, reconcile_cluster(group.clone(), Rc::clone(admission))));
@@ -63,7 +68,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
     let placing = Rc::<PlacingBoard>::default();
     drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Rc::clone(parts), Rc::clone(&placing))));
-    let levels = LevelKeeper::new(root.clone(), *identity, level_rules);
+    let levels = LevelKeeper::new(root.clone(), *identity, hooks.supported_level(), hooks.raises_new_level());
     levels.begin(&group, admission, parts.problems.reporter());
     let facts = FactsHeard::begin(&group, root.clone(), parts.is_simulated());
     let duties =
@@ -94,10 +99,11 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
 ///
 /// A replica that begins anew goes through all earlier states of the cluster. Members that joined later are unknown in
 /// them, and one of those may lead: it would be refused for good. So the first placement is one in which this node is a
-/// member in its present incarnation, `own`. None counts while the log lacks entries that the node had acknowledged.
+/// member in its present incarnation. None counts while the log lacks entries that the node had acknowledged.
 async fn tell_forever(
     group: Group<ClusterState>,
-    own: (NodeId, Incarnation),
+    node: NodeId,
+    incarnation: Incarnation,
     cores: Vec<MailSender<Request>>,
     heard: Rc<HeardDirectory>,
 ) {
@@ -112,7 +118,7 @@ async fn tell_forever(
             sleep(RETRY).await;
             continue;
         }
-        let is_known = |now: &Placement| now.admits(own.0, own.1).is_ok() || counts_early;
+        let is_known = |now: &Placement| now.admits(node, incarnation).is_ok() || counts_early;
         let counts = |now: &Placement| last.as_deref() != Some(now) && (last.is_some() || is_known(now));
         if let Some(now) = now.filter(counts) {
             let now = Arc::new(now);

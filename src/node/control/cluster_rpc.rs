@@ -15,6 +15,7 @@ use crate::node::state::request::from_now;
 use crate::raft::{CommandBytes, Group, GroupRole};
 use crate::shard::{Addresses, Attempt};
 use crate::transport::{Peer, Stream, Transport};
+use crate::types::duties::DutyError;
 use crate::types::error::TransferLeaderError;
 use crate::types::reply::Reply;
 use crate::uring::{Core, deadline, sleep};
@@ -43,8 +44,8 @@ pub(crate) async fn serve(group: Group<ClusterState>, hand_over: HandOver, strea
     while let Ok(message) = receiver.receive().await {
         let Ok(Body::Propose(asked)) = message.decode() else { return };
         let attempt = if asked.bytes.is_empty() {
-            let roll = NodeDirectory::of(&group.machine().borrow());
-            Attempt::Applied(roll.changed, roll.encode().to_vec())
+            let directory = NodeDirectory::of(&group.machine().borrow());
+            Attempt::Applied(directory.changed, directory.encode().to_vec())
         } else if let Some((group, to)) = handed_over(asked.bytes) {
             let done = hand_over(group, to).await;
             Attempt::Applied(LogIndex(0), encode_handed(&done))
@@ -76,6 +77,16 @@ pub(crate) enum NoOutcome {
     Unknown,
     /// The group has stopped on this node.
     Stopped,
+}
+
+impl From<NoOutcome> for DutyError {
+    fn from(none: NoOutcome) -> Self {
+        match none {
+            NoOutcome::NoLeader { last } => Self::NoLeader { last },
+            NoOutcome::Unknown => Self::OutcomeUnknown,
+            NoOutcome::Stopped => Self::Stopped,
+        }
+    }
 }
 
 /// Makes the leader commit a command, and returns its outcome. The command may be committed twice, and has to allow
@@ -150,11 +161,12 @@ async fn propose_bytes(
 /// silent has a successor by then.
 async fn ask(control: &Control, of: NodeId, bytes: &[u8], until: Nanos) -> Attempt {
     let until = until.min(from_now(ANSWER_TIMEOUT));
-    ask_until((&control.transport, &control.addresses), of, bytes, until).await
+    ask_until(&control.transport, &control.addresses, of, bytes, until).await
 }
 
 async fn ask_until(
-    (transport, addresses): (&Transport, &Addresses),
+    transport: &Transport,
+    addresses: &Addresses,
     of: NodeId,
     bytes: &[u8],
     until: Nanos,
@@ -175,7 +187,8 @@ async fn ask_until(
 
 /// Asks the leader of a group to hand leadership to another node.
 pub(crate) async fn hand_over(
-    links: (&Transport, &Addresses),
+    transport: &Transport,
+    addresses: &Addresses,
     leader: NodeId,
     group: GroupId,
     to: NodeId,
@@ -183,7 +196,7 @@ pub(crate) async fn hand_over(
     let mut bytes = group.0.to_le_bytes().to_vec();
     bytes.extend(to.0.to_le_bytes());
     let until = Core::current().now().plus(PROPOSE_TIMEOUT).plus(ANSWER_TIMEOUT);
-    match ask_until(links, leader, &bytes, until).await {
+    match ask_until(transport, addresses, leader, &bytes, until).await {
         Attempt::Applied(_, answer) => decode_handed(&answer, to),
         Attempt::Unknown => Err(TransferLeaderError::TimedOut),
         Attempt::NotTaken(_) | Attempt::Stopped | Attempt::Foreign => {
@@ -247,15 +260,15 @@ pub(crate) async fn ask_forever(control: &Control) {
             control.addresses.borrow().keys().copied().filter(|other| *other != own).collect();
         if let Some(other) = others.get(turn % others.len().max(1)).copied() {
             turn += 1;
-            if let Some(roll) = roll_of(control, other).await {
-                control.directory.note(roll);
+            if let Some(directory) = directory_of(control, other).await {
+                control.directory.note(directory);
             }
         }
         sleep(QUERY_PAUSE).await;
     }
 }
 
-async fn roll_of(control: &Control, other: NodeId) -> Option<NodeDirectory> {
+async fn directory_of(control: &Control, other: NodeId) -> Option<NodeDirectory> {
     let until = Core::current().now().plus(ANSWER_TIMEOUT);
     let Attempt::Applied(LogIndex(_), bytes) = ask(control, other, &[], until).await else { return None };
     NodeDirectory::decode(&bytes).inspect_err(|error| tracing::warn!(%error, %other, "no roll of nodes")).ok()

@@ -83,12 +83,12 @@ pub(crate) async fn reach_level(control: &Control, level: Level, until: Nanos) -
 }
 
 /// Checks that a node that is about to join can take part at the cluster's level, and has it promise that level.
-pub(super) async fn check_newcomer(control: &Control, newcomer: (NodeId, &Member)) -> Result<(), String> {
+pub(super) async fn check_newcomer(control: &Control, node: NodeId, member: &Member) -> Result<(), String> {
     let level = control.group.machine().borrow().level();
     if level == Level::FIRST {
         return Ok(());
     }
-    match control.group.level_of(newcomer.0, newcomer.1, level, ANSWER_TIMEOUT).await {
+    match control.group.level_of(node, member, level, ANSWER_TIMEOUT).await {
         Ok(MemberLevel { supported, .. }) if supported < level => {
             Err(format!("its build has level {supported} and the cluster {level}; upgrade it first"))
         }

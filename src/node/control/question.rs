@@ -8,15 +8,15 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::cluster_rpc::NoOutcome;
 use crate::cluster::{
     Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome,
-    Way,
+    Refusal, Unfit, Way,
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::node::state::duty_keeper::Verdict;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
 use crate::shard::Attempt;
-use crate::types::duties::GroupReport;
-use crate::uring::{Core, sleep};
+use crate::types::duties::{DutyError, GroupReport};
+use crate::uring::{Core, deadline, sleep};
 use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_value};
 
 /// Pause between attempts to reach a leader.
@@ -128,16 +128,8 @@ pub(crate) async fn ask_about_log(
     group.ask_for_content(member, Question::ShardLog(shard).encode(), within).await.ok()
 }
 
-/// Commits a command as the leader, and returns the bytes of the answer.
-pub(super) async fn commit(group: &Group<ClusterState>, command: &[u8]) -> Attempt {
-    commit_as(group, (CommandFormat::V5, command)).await
-}
-
 /// Commits a command of this format as the leader.
-pub(crate) async fn commit_as(
-    group: &Group<ClusterState>,
-    (format, command): (CommandFormat, &[u8]),
-) -> Attempt {
+pub(crate) async fn commit_as(group: &Group<ClusterState>, format: CommandFormat, command: &[u8]) -> Attempt {
     let command = CommandBytes::copy_of(command).in_format(format);
     Attempt::of(group.propose(command, PROPOSE_TIMEOUT).await)
 }
@@ -160,7 +152,7 @@ pub(crate) async fn propose_v6(
     command: &CommandV6,
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
-    propose_as(group, (CommandFormat::V6, &command.encode()), until).await
+    propose_as(group, CommandFormat::V6, &command.encode(), until).await
 }
 
 /// Makes the leader commit a command of level 11, as `propose_as` does.
@@ -169,13 +161,14 @@ pub(crate) async fn propose_v11(
     command: &CommandV11,
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
-    propose_as(group, (CommandFormat::V11, &command.encode()), until).await
+    propose_as(group, CommandFormat::V11, &command.encode(), until).await
 }
 
 /// Makes the leader commit a command, and returns its outcome. The command may be committed twice, and allows that.
 pub(super) async fn propose_as(
     group: &Group<ClusterState>,
-    command: (CommandFormat, &[u8]),
+    format: CommandFormat,
+    command: &[u8],
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
     let (mut was_sent, mut last) = (false, None);
@@ -185,8 +178,8 @@ pub(super) async fn propose_as(
         let attempt = match marks.leader {
             _ if marks.role == GroupRole::Stopped => return Err(NoOutcome::Stopped),
             None => Attempt::NotTaken(None),
-            Some(leader) if leader == group.node() => commit_as(group, command).await,
-            Some(leader) => ask_leader(group, leader, command).await,
+            Some(leader) if leader == group.node() => commit_as(group, format, command).await,
+            Some(leader) => ask_leader(group, leader, format, command).await,
         };
         match attempt {
             Attempt::Applied(_, outcome) => {
@@ -202,10 +195,36 @@ pub(super) async fn propose_as(
     }
 }
 
+/// Makes the leader commit the command that `make` returns. If the command is stale, the call waits until this node has
+/// the newer state, and makes it again.
+pub(super) async fn commit_current(
+    group: &Group<ClusterState>,
+    make: &dyn Fn() -> (CommandFormat, ValueBytes),
+    until: Nanos,
+) -> Result<(), DutyError> {
+    loop {
+        let (format, command) = make();
+        match propose_as(group, format, &command, until).await? {
+            Outcome::Applied | Outcome::Unchanged => return Ok(()),
+            Outcome::Refused(Refusal::Stale { changed }) => {
+                let applied = || (group.machine().borrow().applied() >= changed).then_some(());
+                deadline(until, group.changed().until(applied))
+                    .await
+                    .map_err(|_| DutyError::OutcomeUnknown)?;
+            }
+            Outcome::Refused(Refusal::Unfit { node, reason: Unfit::Unknown }) => {
+                return Err(DutyError::Unknown { node });
+            }
+            Outcome::Refused(why) => return Err(DutyError::Refused { why: why.to_string() }),
+        }
+    }
+}
+
 async fn ask_leader(
     group: &Group<ClusterState>,
     leader: NodeId,
-    (format, command): (CommandFormat, &[u8]),
+    format: CommandFormat,
+    command: &[u8],
 ) -> Attempt {
     let Some(member) = group.agreed_members().remove(&leader) else { return Attempt::NotTaken(None) };
     let question = match format {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::duties::problems;
-use super::question::{CAPABILITIES, Question, commit, commit_as};
+use super::question::{CAPABILITIES, Question, commit_as};
 use crate::cluster::{Capability, Level};
 use crate::ids::{Nanos, NodeId};
 use crate::node::calls::trash::answer_question;
@@ -27,7 +27,7 @@ pub(super) fn serve_questions(keeper: &Rc<DutyKeeper>) {
     let answering = Rc::downgrade(keeper);
     keeper.group.serve_questions(Rc::new(move |peer, bytes| {
         let keeper = answering.upgrade();
-        Box::pin(async move { keeper.ok_or("the node stops")?.answer(peer, &bytes).await })
+        Box::pin(async move { answer(&*keeper.ok_or("the node stops")?, peer, &bytes).await })
     }));
 }
 
@@ -44,55 +44,49 @@ async fn answered(
     answered.map_err(|_| "the engine of this node has refused the request".to_owned())
 }
 
-impl DutyKeeper {
-    /// Answers the question of a member.
-    async fn answer(&self, peer: NodeId, bytes: &[u8]) -> Result<Vec<u8>, String> {
-        match Question::decode(bytes).map_err(|error| error.to_string())? {
-            Question::Propose(_) if self.group.machine().borrow().level() < Level::DUTIES => {
-                Err("the cluster's level is too low for this command".to_owned())
+/// Answers the question of a member.
+async fn answer(keeper: &DutyKeeper, peer: NodeId, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    match Question::decode(bytes).map_err(|error| error.to_string())? {
+        Question::Propose(command) => commit(keeper, Level::DUTIES, CommandFormat::V5, &command).await,
+        Question::ProposeV6(command) => commit(keeper, Level::PLACEMENT, CommandFormat::V6, &command).await,
+        Question::ProposeV11(command) => commit(keeper, Level::SHARDS, CommandFormat::V11, &command).await,
+        Question::Copies(bytes) => answer_about_copy(&keeper.parts, &bytes).await,
+        Question::ShardLog(shard) => answer_survey(&keeper.parts, shard).await,
+        Question::Placing(bytes) => answer_placing(&keeper.parts.cores[0], &bytes).await,
+        Question::Offers => Ok(encode_value(&keeper.own_offers()).to_vec()),
+        Question::Report => Ok(keeper.report().await.encode()),
+        Question::Problems => Ok(problems::encode(keeper.parts.problems.list())),
+        Question::Request { work, bytes } => {
+            let work = CAPABILITIES.get(usize::from(work)).ok_or("this build does not know the work")?;
+            let duty = keeper.board.duty();
+            if !duty.can(*work) {
+                return Err(format!("the duty of this node is {duty}, which does not include {work}"));
             }
-            Question::Propose(command) => {
-                let (status, bytes) = commit(&self.group, &command).await.encode();
-                Ok([&[status], &bytes[..]].concat())
-            }
-            Question::ProposeV6(_) if self.group.machine().borrow().level() < Level::PLACEMENT => {
-                Err("the cluster's level is too low for this command".to_owned())
-            }
-            Question::ProposeV6(command) => {
-                // The proposer may have another configuration. Its change is then stale, and it makes it again.
-                if !set_first_rules(&self.group, self.parts.first_copies).await {
-                    return Err("the cluster has not got its first rules of placement yet".to_owned());
-                }
-                let (status, bytes) = commit_as(&self.group, (CommandFormat::V6, &command)).await.encode();
-                Ok([&[status], &bytes[..]].concat())
-            }
-            Question::ProposeV11(_) if self.group.machine().borrow().level() < Level::SHARDS => {
-                Err("the cluster's level is too low for this command".to_owned())
-            }
-            Question::ProposeV11(command) => {
-                let (status, bytes) = commit_as(&self.group, (CommandFormat::V11, &command)).await.encode();
-                Ok([&[status], &bytes[..]].concat())
-            }
-            Question::Copies(bytes) => answer_about_copy(&self.parts, &bytes).await,
-            Question::ShardLog(shard) => answer_survey(&self.parts, shard).await,
-            Question::Placing(bytes) => answer_placing(&self.parts.cores[0], &bytes).await,
-            Question::Offers => Ok(encode_value(&self.own_offers()).to_vec()),
-            Question::Report => Ok(self.report().await.encode()),
-            Question::Problems => Ok(problems::encode(self.parts.problems.list())),
-            Question::Request { work, bytes } => {
-                let work = CAPABILITIES.get(usize::from(work)).ok_or("this build does not know the work")?;
-                let duty = self.board.duty();
-                if !duty.can(*work) {
-                    return Err(format!("the duty of this node is {duty}, which does not include {work}"));
-                }
-                answered(&self.requests, *work, peer, bytes).await
-            }
-            Question::Read(bytes) => answered(&self.reads, Capability::Query, peer, bytes).await,
-            Question::Trash(bytes) => {
-                let answer =
-                    ask_core(&self.parts.cores[0], async move |node| answer_question(node, &bytes).await);
-                answer.await.map_err(|error| error.to_string())
-            }
+            answered(&keeper.requests, *work, peer, bytes).await
+        }
+        Question::Read(bytes) => answered(&keeper.reads, Capability::Query, peer, bytes).await,
+        Question::Trash(bytes) => {
+            let answer =
+                ask_core(&keeper.parts.cores[0], async move |node| answer_question(node, &bytes).await);
+            answer.await.map_err(|error| error.to_string())
         }
     }
+}
+
+/// Commits another member's command, whose format exists from `level` on. Returns the bytes of the answer.
+async fn commit(
+    keeper: &DutyKeeper,
+    level: Level,
+    format: CommandFormat,
+    command: &[u8],
+) -> Result<Vec<u8>, String> {
+    if keeper.group.machine().borrow().level() < level {
+        return Err("the cluster's level is too low for this command".to_owned());
+    }
+    // The proposer of new rules may have another configuration. Its change is then stale, and it makes it again.
+    if format == CommandFormat::V6 && !set_first_rules(&keeper.group, keeper.parts.first_copies).await {
+        return Err("the cluster has not got its first rules of placement yet".to_owned());
+    }
+    let (status, bytes) = commit_as(&keeper.group, format, command).await.encode();
+    Ok([&[status], &bytes[..]].concat())
 }

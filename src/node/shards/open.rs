@@ -39,7 +39,14 @@ use crate::uring::{Core, Dir, Priority, release_freed_memory};
 const LARGE_START_SEGMENTS: u64 = 100_000;
 
 /// Parts of a core that all of its shards use.
-type Shared<'a> = (&'a Transport, &'a Addresses, &'a Rc<ServeLimiter>, Option<&'a Trash>, &'a OpenShards);
+#[derive(Clone, Copy)]
+pub(crate) struct Shared<'a> {
+    pub(crate) transport: &'a Transport,
+    pub(crate) addresses: &'a Addresses,
+    pub(crate) serve_limiter: &'a Rc<ServeLimiter>,
+    pub(crate) trash: Option<&'a Trash>,
+    pub(crate) shards: &'a OpenShards,
+}
 
 /// Opens the core's shards at a start, and records those that cannot be opened.
 pub(crate) async fn open_shards(
@@ -47,7 +54,7 @@ pub(crate) async fn open_shards(
     root: &Dir,
     identity: &Identity,
     admission: &Rc<PeerAdmission>,
-    shared @ (.., shards): Shared<'_>,
+    shared @ Shared { shards, .. }: Shared<'_>,
     hooks: &Hooks,
 ) -> Result<(), OpenError> {
     let (all, mut first) = ((0..parts.config.shards).map(ShardId), None);
@@ -145,8 +152,13 @@ impl CoreNode {
             let above = text(beside(&config.segments_dir(id)))?;
             trash.load_late(id, &above).await;
         }
-        let shared =
-            (&self.transport, &self.addresses, &self.serve_limiter, self.trash.as_ref(), &*self.shards);
+        let shared = Shared {
+            transport: &self.transport,
+            addresses: &self.addresses,
+            serve_limiter: &self.serve_limiter,
+            trash: self.trash.as_ref(),
+            shards: &self.shards,
+        };
         self.hooks.opens_shard(id);
         open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await
     }
@@ -208,7 +220,7 @@ async fn open_shard(
     root: &Dir,
     id: ShardId,
     identity: &Identity,
-    (transport, addresses, serve_limiter, trash, shards): Shared<'_>,
+    Shared { transport, addresses, serve_limiter, trash, shards }: Shared<'_>,
     hooks: &Hooks,
 ) -> Result<Shard, ShardOpenError> {
     let config = &parts.config;

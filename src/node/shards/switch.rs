@@ -304,8 +304,8 @@ async fn later_files(
     Ok((first, paths))
 }
 
-fn position((term, index): (Term, LogIndex)) -> LogPosition {
-    LogPosition { term, index }
+fn position(entry: (Term, LogIndex)) -> LogPosition {
+    LogPosition { term: entry.0, index: entry.1 }
 }
 
 fn text(error: impl Display) -> String {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::admission::PeerAdmission;
+use super::placement::members_of;
 use crate::broken::{self, Broken};
 use crate::cluster::{ClusterState, CommandV2, Level};
 use crate::ids::{LogIndex, Nanos, NodeId};
@@ -40,7 +41,7 @@ pub(crate) struct LevelKeeper {
 }
 
 impl LevelKeeper {
-    pub(crate) fn new(root: Dir, identity: Identity, (supported, raises_new): (Level, bool)) -> Rc<Self> {
+    pub(crate) fn new(root: Dir, identity: Identity, supported: Level, raises_new: bool) -> Rc<Self> {
         let (identity, writing) = (Cell::new(identity), Semaphore::new(1));
         let (is_raising, heard) = Default::default();
         Rc::new(Self { root, identity, supported, raises_new, is_raising, heard, writing })
@@ -220,13 +221,9 @@ impl Survey {
         if state.is_as_founded() && !admission.has_founded(state.shards().count()) {
             return None;
         }
-        let agreed = state.nodes().map(|node| {
-            let record = &node.record;
-            (record.id, Member { address: record.address.clone(), incarnation: record.incarnation })
-        });
         // A removed node may still take part in a group.
         let mut members = group.agreed_members();
-        members.extend(agreed);
+        members.extend(members_of(&state));
         Some(Self { members, seen: state.nodes_changed(), agreed: state.level() })
     }
 }

@@ -65,7 +65,7 @@ impl OpenShards {
     /// Records that an opening which began at `begun` has failed.
     pub(crate) fn fail(&self, parts: &CoreParts, id: ShardId, error: &ShardOpenError, begun: Nanos) {
         let mut unopened = self.unopened.borrow_mut();
-        let record = Unopened::after(unopened.remove(&id), (id, error), begun, &parts.problems);
+        let record = Unopened::after(unopened.remove(&id), id, error, begun, &parts.problems);
         unopened.insert(id, record);
         parts.presences.of(id).set_unopened(true);
     }

@@ -29,6 +29,13 @@ impl Placed {
     }
 }
 
+/// Returns the nodes of a state as the groups' logs record them.
+pub(crate) fn members_of(state: &ClusterState) -> BTreeMap<NodeId, Member> {
+    let member =
+        |record: &NodeRecord| Member { address: record.address.clone(), incarnation: record.incarnation };
+    state.nodes().map(|node| (node.record.id, member(&node.record))).collect()
+}
+
 /// Address of a member that has moved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Moved {

@@ -42,7 +42,8 @@ impl Unopened {
     /// Returns the record after an attempt that began at `begun`, and reports the problem.
     pub(crate) fn after(
         earlier: Option<Self>,
-        (id, ShardOpenError { error, concerns_node }): (ShardId, &ShardOpenError),
+        id: ShardId,
+        ShardOpenError { error, concerns_node }: &ShardOpenError,
         begun: Nanos,
         problems: &Problems,
     ) -> Self {

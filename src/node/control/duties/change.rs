@@ -2,18 +2,15 @@
 
 use super::send::check_member;
 use crate::cluster::{
-    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Outcome, Refusal,
-    Unfit, Way,
+    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Unfit, Way,
 };
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::level::reach_level;
-use crate::node::control::question::{lease_command, propose_as};
+use crate::node::control::question::{commit_current, lease_command};
 use crate::node::state::control::Control;
 use crate::raft::CommandFormat;
 use crate::types::duties::{DutyChange, DutyError, PlanChange};
 use crate::uring::{Core, deadline};
-use crate::wire::ValueBytes;
 
 /// Time within which the next writer of a directory has to answer, before the present one stops its engine.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
@@ -42,14 +39,14 @@ pub(crate) async fn change_duties(
                 let (plan, seen) = machine.borrow().duties().plan(of);
                 v5(CommandV5::SetPlan { node: of, plan: with(plan, &change), seen })
             };
-            commit(control, &planned, until).await
+            commit_current(&control.group, &planned, until).await
         }
         DutyChange::Depart(of) => {
             let planned = || {
                 let (plan, seen) = control.group.machine().borrow().duties().plan(of);
                 v5(CommandV5::SetPlan { node: of, plan: plan.departing(), seen })
             };
-            commit(control, &planned, until).await
+            commit_current(&control.group, &planned, until).await
         }
         DutyChange::Rule(id, rule)
             if rule.mode == LeaseMode::Off && control.group.machine().borrow().has_implied_rule(id) =>
@@ -66,7 +63,7 @@ pub(crate) async fn change_duties(
                     CommandV11::Leases(LeaseCommand::SetRule { kind, shard, rule }).encode(),
                 ),
             };
-            commit(control, &ruled, until).await
+            commit_current(&control.group, &ruled, until).await
         }
         DutyChange::HandOver(lease, to) => hand_over(control, lease, to, until).await,
         DutyChange::GiveWay(shard) => Box::pin(give_way(control, shard, until)).await,
@@ -117,7 +114,7 @@ async fn hand_over(
         }
     }
     let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
-    commit(control, &|| lease_command(vec![change]), until).await?;
+    commit_current(&control.group, &|| lease_command(vec![change]), until).await?;
     let is_done = || {
         let state = machine.borrow();
         let is_coming = |id| lease.shard.is_none() && state.successor(id) == Some(to);
@@ -151,7 +148,7 @@ async fn choose_writer(
     let _else_the_commit_fails = catch_up().await;
     let seen = machine.borrow().lease(lease).epoch;
     let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
-    commit(control, &|| lease_command(vec![change]), until).await?;
+    commit_current(&control.group, &|| lease_command(vec![change]), until).await?;
     catch_up().await.map_err(|_| DutyError::OutcomeUnknown)?;
     let has_ended = || (machine.borrow().next_writer(shard) != Some(to)).then_some(());
     deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)?;
@@ -194,8 +191,12 @@ pub(crate) async fn fix_bucket_shards(
         deadline(until, control.group.changed().until(are_told))
             .await
             .map_err(|_| DutyError::OutcomeUnknown)?;
-        commit(control, &|| (CommandFormat::V11, CommandV11::BucketShards(shards.clone()).encode()), until)
-            .await?;
+        commit_current(
+            &control.group,
+            &|| (CommandFormat::V11, CommandV11::BucketShards(shards.clone()).encode()),
+            until,
+        )
+        .await?;
     }
     deadline(until, control.group.changed().until(fixed)).await.map_err(|_| DutyError::OutcomeUnknown)
 }
@@ -213,35 +214,9 @@ async fn give_way(control: &Control, shard: ShardId, until: Nanos) -> Result<(),
         None => return Ok(()),
         Some(to) => {
             let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: false } };
-            commit(control, &|| lease_command(vec![change]), until).await?;
+            commit_current(&control.group, &|| lease_command(vec![change]), until).await?;
         }
     }
     let has_ended = || (machine.borrow().lease(lease).epoch != seen).then_some(());
     deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)
-}
-
-async fn commit(
-    control: &Control,
-    make: &dyn Fn() -> (CommandFormat, ValueBytes),
-    until: Nanos,
-) -> Result<(), DutyError> {
-    loop {
-        let (format, command) = make();
-        return match propose_as(&control.group, (format, &command), until).await {
-            Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),
-            Ok(Outcome::Refused(Refusal::Stale { changed })) => {
-                let applied = || (control.group.machine().borrow().applied() >= changed).then_some(());
-                let applied = control.group.changed().until(applied);
-                deadline(until, applied).await.map_err(|_| DutyError::OutcomeUnknown)?;
-                continue;
-            }
-            Ok(Outcome::Refused(Refusal::Unfit { node, reason: Unfit::Unknown })) => {
-                Err(DutyError::Unknown { node })
-            }
-            Ok(Outcome::Refused(why)) => Err(DutyError::Refused { why: why.to_string() }),
-            Err(NoOutcome::NoLeader { last }) => Err(DutyError::NoLeader { last }),
-            Err(NoOutcome::Unknown) => Err(DutyError::OutcomeUnknown),
-            Err(NoOutcome::Stopped) => Err(DutyError::Stopped),
-        };
-    }
 }

@@ -285,7 +285,7 @@ impl DutyKeeper {
         for changes in entries.filter(|changes| !changes.is_empty()) {
             let (count, until) = (changes.len(), Core::current().now().plus(PROPOSE_TIMEOUT));
             let (format, command) = lease_command(changes);
-            let outcome = Box::pin(propose_as(&self.group, (format, &command), until)).await;
+            let outcome = Box::pin(propose_as(&self.group, format, &command, until)).await;
             tracing::info!(count, ?outcome, "{what}");
         }
     }

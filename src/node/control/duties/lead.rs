@@ -10,7 +10,7 @@ use crate::cluster::{
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::question::{MemberReport, commit_as, lease_command, report_of};
 use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
-use crate::raft::Member;
+use crate::node::state::placement::members_of;
 use crate::shard::Attempt;
 use crate::types::duties::ClusterEvent;
 use crate::uring::{Core, Priority};
@@ -271,7 +271,7 @@ impl DutyKeeper {
             self.tell(ClusterEvent::FailoverStarted { lease: kind, from });
         }
         let (format, command) = lease_command(changes);
-        let attempt = commit_as(&self.group, (format, &command)).await;
+        let attempt = commit_as(&self.group, format, &command).await;
         let is_applied =
             matches!(&attempt, Attempt::Applied(_, bytes) if Outcome::decode(bytes) == Ok(Outcome::Applied));
         match (lease.shard, way) {
@@ -308,21 +308,11 @@ impl DutyKeeper {
         leases.iter().filter_map(change).collect()
     }
 
-    /// Returns the nodes of the cluster.
-    pub(crate) fn members(&self) -> BTreeMap<NodeId, Member> {
-        let machine = self.group.machine();
-        let state = machine.borrow();
-        let member = |record: &crate::cluster::NodeRecord| Member {
-            address: record.address.clone(),
-            incarnation: record.incarnation,
-        };
-        state.nodes().map(|node| (node.record.id, member(&node.record))).collect()
-    }
-
     /// Asks this node and those of the other members that `is_asked` about themselves. Returns the answers.
     pub(super) async fn reports(&self, is_asked: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, MemberReport> {
         let own = self.group.node();
-        let asked = self.members().into_iter().filter(|(node, _)| *node != own && is_asked(*node));
+        let members = members_of(&self.group.machine().borrow());
+        let asked = members.into_iter().filter(|(node, _)| *node != own && is_asked(*node));
         let asked: Vec<_> = asked
             .map(|(node, member)| {
                 let group = self.group.clone();

@@ -10,6 +10,7 @@ use crate::cluster::{
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
+use crate::node::state::placement::members_of;
 use crate::uring::{Core, Priority};
 use crate::wire::decode_value;
 
@@ -98,8 +99,8 @@ impl DutyKeeper {
     /// Returns the offers of this node and of the members that `is_asked`. No node is asked while none has a section.
     pub(super) async fn gather_offers(&self, is_asked: impl Fn(NodeId) -> bool) -> Offers {
         let (own, is_used) = (self.group.node(), self.group.machine().borrow().cut_shards().next().is_some());
-        let others =
-            self.members().into_iter().filter(|(node, _)| is_used && *node != own && is_asked(*node));
+        let members = members_of(&self.group.machine().borrow());
+        let others = members.into_iter().filter(|(node, _)| is_used && *node != own && is_asked(*node));
         let ask = |(node, member)| {
             let group = self.group.clone();
             Core::current().spawn(Priority::Urgent, async move {

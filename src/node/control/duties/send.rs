@@ -18,7 +18,8 @@ const PAUSE_MAX: Nanos = Nanos::from_millis(500);
 pub(crate) async fn send(
     control: &Control,
     work: Capability,
-    (targets, bytes): (Vec<NodeId>, Vec<u8>),
+    targets: Vec<NodeId>,
+    bytes: Vec<u8>,
     within: Nanos,
 ) -> Result<(NodeId, Vec<u8>), SendError> {
     let until = Core::current().now().plus(within);

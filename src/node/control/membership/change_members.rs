@@ -41,7 +41,7 @@ pub(crate) async fn change_members(
 ) -> Result<(), MemberError> {
     let until = Core::current().now().plus(within);
     if let MemberChange::Remove(leaving) = change {
-        return match Box::pin(remove_member(control, (leaving, RemovalOptions::default()), within)).await {
+        return match Box::pin(remove_member(control, leaving, RemovalOptions::default(), within)).await {
             Err(MemberError::CopiesNeeded { report, .. }) if report.moving > 0 => {
                 Err(MemberError::HoldsShards { node: leaving, shards: report.moving as usize })
             }
@@ -63,7 +63,8 @@ pub(crate) async fn change_members(
 /// Removes a node once its copies may go, and returns the report on them.
 pub(crate) async fn remove_member(
     control: &Control,
-    (leaving, options): (NodeId, RemovalOptions),
+    leaving: NodeId,
+    options: RemovalOptions,
     within: Nanos,
 ) -> Result<CopyReport, MemberError> {
     let until = Core::current().now().plus(within);
@@ -108,7 +109,7 @@ async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result
                 let checked = match life {
                     Ok(incarnation) => {
                         let member = Member { address: address.to_string(), incarnation };
-                        check_newcomer(control, (id, &member)).await.map(|()| incarnation)
+                        check_newcomer(control, id, &member).await.map(|()| incarnation)
                     }
                     Err(why) => Err(why.to_string()),
                 };

@@ -99,20 +99,14 @@ async fn raise_level_of_new(control: Rc<Control>) {
 }
 
 /// Reason for which a node's incarnation is not known.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum NoLife {
     /// The node refused this one, because it knows this node with another incarnation.
+    #[error("its data root is another one than the cluster knows")]
     Other,
     /// The node did not answer, or refused this node for another reason.
+    #[error("{0}")]
     Unreachable(String),
-}
-
-impl fmt::Display for NoLife {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Other => f.write_str("its data root is another one than the cluster knows"),
-            Self::Unreachable(why) => f.write_str(why),
-        }
-    }
 }
 
 fn not_reached(node: NodeId, why: NoLife) -> BootstrapError {

@@ -27,7 +27,7 @@ pub(crate) async fn name_founding(group: Group<ClusterState>) {
             continue;
         }
         let command = CommandV9::SetFounding { id: ClusterId(Core::current().random()) };
-        let attempt = commit_as(&group, (CommandFormat::V9, &command.encode())).await;
+        let attempt = commit_as(&group, CommandFormat::V9, &command.encode()).await;
         tracing::debug!(?attempt, "an id of the cluster's founding was proposed");
         sleep(RETRY).await;
     }

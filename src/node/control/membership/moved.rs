@@ -16,7 +16,7 @@ use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::node::control::cluster_rpc::propose;
 use crate::node::state::control::Control;
-use crate::node::state::placement::Moved;
+use crate::node::state::placement::{Moved, members_of};
 use crate::node::state::request::Request;
 use crate::raft::{GroupRole, Member};
 use crate::transport::Peer;
@@ -84,15 +84,7 @@ async fn tell_own(control: &Control) {
 /// Returns the addresses that the members have agreed on. A follower that was killed may have the cluster's state in
 /// its log without knowing that it is committed. The members of the group's log do as well then.
 fn members(control: &Control) -> BTreeMap<NodeId, Member> {
-    let machine = control.group.machine();
-    let state = machine.borrow();
-    let records = state.nodes().map(|node| &node.record);
-    let agreed: BTreeMap<NodeId, Member> = records
-        .map(|record| {
-            let NodeRecord { id, address, incarnation, .. } = record.clone();
-            (id, Member { address, incarnation })
-        })
-        .collect();
+    let agreed = members_of(&control.group.machine().borrow());
     match agreed.is_empty() {
         true => control.group.members().into_iter().map(|member| (member.node, member.member)).collect(),
         false => agreed,

@@ -1,7 +1,6 @@
 //! Commits the assignments of an operator, and keeps the assignments that this node has requested equal to its
 //! configuration.
 
-use super::change::no_outcome;
 use crate::cluster::{AssignmentCommand, ClusterState, CommandV11, Level, Outcome, Refusal};
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::level::reach_level;
@@ -91,7 +90,7 @@ async fn commit(
     command: AssignmentCommand,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    match propose_v11(group, &CommandV11::Assignments(command), until).await.map_err(no_outcome)? {
+    match propose_v11(group, &CommandV11::Assignments(command), until).await? {
         Outcome::Applied | Outcome::Unchanged => {
             let _committed_anyway = group.read_barrier(COMMIT_TIMEOUT).await;
             Ok(())

@@ -3,17 +3,16 @@
 //! A cluster that has never had rules gets its *first rules* from the leader's configuration, a moment after it has
 //! reached level 6. An operator's change may come earlier. It is then made to the first rules, so that neither is lost.
 
-use crate::cluster::{ClusterState, CommandV6, Level, Outcome, PlacementRules, Refusal};
+use crate::cluster::{ClusterState, CommandV6, Level, PlacementRules};
 use crate::ids::{LogIndex, Nanos};
-use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::level::reach_level;
-use crate::node::control::question::{commit_as, propose_v6};
+use crate::node::control::question::{commit_as, commit_current};
 use crate::node::state::control::Control;
 use crate::raft::{CommandFormat, Group};
 use crate::shard::Attempt;
 use crate::types::duties::DutyError;
 use crate::types::placement::PlacementChange;
-use crate::uring::{Core, deadline};
+use crate::uring::Core;
 
 /// Log index of the latest change of the rules, in a cluster that has never had any.
 const NEVER: LogIndex = LogIndex(0);
@@ -31,7 +30,7 @@ pub(crate) async fn set_first_rules(group: &Group<ClusterState>, copies: u32) ->
     }
     let rules = PlacementRules { copies, ..PlacementRules::default() };
     let command = CommandV6::SetRules { rules, seen: NEVER }.encode();
-    let attempt = commit_as(group, (CommandFormat::V6, &command)).await;
+    let attempt = commit_as(group, CommandFormat::V6, &command).await;
     tracing::info!(copies, ?attempt, "the cluster gets its number of copies");
     matches!(attempt, Attempt::Applied(..))
 }
@@ -43,8 +42,9 @@ pub(crate) async fn set_rules(
     until: Nanos,
 ) -> Result<(), DutyError> {
     reach_level(control, Level::PLACEMENT, until).await?;
-    let is_recorded = commit_change(control, change, until).await?;
-    if is_recorded || change.copies.is_none() {
+    commit_change(control, change, until).await?;
+    let unrecorded = CommandV6::SetRules { rules: PlacementRules::default(), seen: NEVER };
+    if change.copies.is_none() || rules_command(control, change) != unrecorded {
         return Ok(());
     }
     // "A copy on every node" equals the rules of a cluster without any, so the state has not recorded the choice. A
@@ -72,34 +72,7 @@ pub(super) fn rules_command(control: &Control, change: PlacementChange) -> Comma
     CommandV6::SetRules { rules, seen }
 }
 
-/// Commits a change. Returns false if the cluster may still have never had rules.
-async fn commit_change(control: &Control, change: PlacementChange, until: Nanos) -> Result<bool, DutyError> {
-    let group = &control.group;
-    loop {
-        let command = rules_command(control, change);
-        let leaves_no_record =
-            command == CommandV6::SetRules { rules: PlacementRules::default(), seen: NEVER };
-        return match propose_v6(group, &command, until).await {
-            Ok(Outcome::Applied | Outcome::Unchanged) => Ok(!leaves_no_record),
-            Ok(Outcome::Refused(Refusal::Stale { changed })) => {
-                applied(group, changed, until).await?;
-                continue;
-            }
-            Ok(Outcome::Refused(why)) => Err(DutyError::Refused { why: why.to_string() }),
-            Err(none) => Err(no_outcome(none)),
-        };
-    }
-}
-
-pub(super) fn no_outcome(none: NoOutcome) -> DutyError {
-    match none {
-        NoOutcome::NoLeader { last } => DutyError::NoLeader { last },
-        NoOutcome::Unknown => DutyError::OutcomeUnknown,
-        NoOutcome::Stopped => DutyError::Stopped,
-    }
-}
-
-async fn applied(group: &Group<ClusterState>, index: LogIndex, until: Nanos) -> Result<(), DutyError> {
-    let is_applied = || (group.machine().borrow().applied() >= index).then_some(());
-    deadline(until, group.changed().until(is_applied)).await.map_err(|_| DutyError::OutcomeUnknown)
+async fn commit_change(control: &Control, change: PlacementChange, until: Nanos) -> Result<(), DutyError> {
+    commit_current(&control.group, &|| (CommandFormat::V6, rules_command(control, change).encode()), until)
+        .await
 }

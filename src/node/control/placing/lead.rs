@@ -56,7 +56,7 @@ pub(crate) async fn lead_placement(
                 tracing::info!(%shard, %node, %reason, to = ?change.to, "a replica is to change");
             }
             let command = CommandV6::Change { changes: changes.to_vec() }.encode();
-            let attempt = commit_as(&group, (CommandFormat::V6, &command)).await;
+            let attempt = commit_as(&group, CommandFormat::V6, &command).await;
             tracing::debug!(?attempt, "changes of replicas were proposed");
         }
     }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use super::survey::{ShardLog, Survey, survey};
 use crate::cluster::{ClusterState, CommandV11, GenerationCommand, Holder, Level, Outcome, Refusal, Role};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
-use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
@@ -184,15 +183,12 @@ async fn commit(
     command: GenerationCommand,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    match propose_v11(group, &CommandV11::Generation(command), until).await {
-        Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),
+    match propose_v11(group, &CommandV11::Generation(command), until).await? {
+        Outcome::Applied | Outcome::Unchanged => Ok(()),
         // A repeated proposal finds the generation that its first attempt has begun.
-        Ok(Outcome::Refused(Refusal::Stale { .. })) => {
+        Outcome::Refused(Refusal::Stale { .. }) => {
             Err(DutyError::Refused { why: "the shard was recovered meanwhile; look again".to_owned() })
         }
-        Ok(Outcome::Refused(why)) => Err(DutyError::Refused { why: why.to_string() }),
-        Err(NoOutcome::NoLeader { last }) => Err(DutyError::NoLeader { last }),
-        Err(NoOutcome::Unknown) => Err(DutyError::OutcomeUnknown),
-        Err(NoOutcome::Stopped) => Err(DutyError::Stopped),
+        Outcome::Refused(why) => Err(DutyError::Refused { why: why.to_string() }),
     }
 }
