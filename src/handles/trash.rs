@@ -2,9 +2,8 @@
 
 use super::engine::Engine;
 use crate::ids::{NodeId, ShardId};
-use crate::node::calls::trash::answer_question;
-use crate::node::calls::trash_question::{Page, TrashQuestion};
-use crate::node::control::trash::ask_about_trash;
+use crate::node::calls::trash::{Page, TrashQuestion, answer_question};
+use crate::node::control::question::ask_about_trash;
 use crate::node::state::request::{ask_control, ask_core};
 use crate::segment::SegmentVersion;
 use crate::types::reply::Reply;

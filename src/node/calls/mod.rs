@@ -7,4 +7,3 @@ pub(crate) mod health;
 pub(crate) mod read;
 pub(crate) mod tail;
 pub(crate) mod trash;
-pub(crate) mod trash_question;

@@ -11,7 +11,7 @@ use crate::cluster::{Bootstrap, ClusterState, Command, NodeRecord, Outcome, Repl
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::node::control::membership::founding::name_founding;
+use crate::node::control::membership::found::name_founding;
 use crate::node::control::membership::reconcile::reconcile_cluster;
 use crate::node::control::placing::lead::lead_placement;
 use crate::node::state::control::{Control, HeardDirectory};

@@ -15,7 +15,6 @@ pub(crate) mod duties;
 pub(crate) mod level;
 pub(crate) mod membership;
 pub(crate) mod placing;
-mod question;
+pub(crate) mod question;
 pub(crate) mod recovery;
 mod serve;
-pub(crate) mod trash;

@@ -7,11 +7,12 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::cluster_rpc::NoOutcome;
 use crate::cluster::{
-    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome,
-    Refusal, Unfit, Way,
+    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level,
+    Outcome, Refusal, Unfit, Way,
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
+use crate::node::state::control::Control;
 use crate::node::state::duty_keeper::Verdict;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
 use crate::shard::Attempt;
@@ -21,8 +22,10 @@ use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_va
 
 /// Pause between attempts to reach a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
-/// Time-out of one answer of a leader.
+/// Time-out of one answer of a leader, or of a member with which this node has no connection.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Time-out of a member's answer about its trash.
+const TRASH_TIMEOUT: Nanos = Nanos::from_secs(20);
 
 /// Capabilities in the order of their numbers in `Question::Request`.
 pub(super) const CAPABILITIES: [Capability; 4] =
@@ -126,6 +129,23 @@ pub(crate) async fn ask_about_log(
     within: Nanos,
 ) -> Option<Vec<u8>> {
     group.ask_for_content(member, Question::ShardLog(shard).encode(), within).await.ok()
+}
+
+/// Puts an encoded `TrashQuestion` to a member, and returns the answer.
+pub(crate) async fn ask_about_trash(
+    control: &Control,
+    member: NodeId,
+    question: Vec<u8>,
+) -> Result<Vec<u8>, String> {
+    let group = &control.group;
+    if group.machine().borrow().level() < Level::TRASH {
+        return Err(format!("other nodes are asked from level {} of the cluster on", Level::TRASH));
+    }
+    let is_lost = control.heard.borrow().get(&member).is_some_and(|presence| !presence.is_heard);
+    let within = if is_lost { ANSWER_TIMEOUT } else { TRASH_TIMEOUT };
+    let known = group.agreed_members().remove(&member).ok_or("there is no such node")?;
+    let answer = group.ask_for_content((member, &known), Question::Trash(question).encode(), within).await;
+    answer.map_err(|error| error.to_string())
 }
 
 /// Commits a command of this format as the leader.

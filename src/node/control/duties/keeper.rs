@@ -4,6 +4,7 @@
 //!   case, and grants each lease (`lead.rs`).
 //! - On every node it notes which leases the node holds, and hands them over when the cluster asks for that
 //!   (`hold.rs`).
+//! - On every node it reports the changes of the members and of the shards' placement as events.
 //!
 //! While no lease is on, the keeper only looks at the members now and then.
 
@@ -13,13 +14,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::lead::Leading;
-use crate::cluster::{ClusterState, Level};
+use crate::cluster::{ClusterState, Level, MoveReason, Replica, ReplicaState, ShardReplicas};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_keeper::{DutyKeeper, Holding, RequestQueue};
 use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{Group, GroupRole};
 use crate::types::duties::ClusterEvent;
+use crate::types::placement::Holders;
 use crate::uring::{Core, Dir, Notify, Priority, deadline};
 
 /// Interval between two looks while no lease is on.
@@ -113,5 +115,43 @@ impl DutyKeeper {
         }
         now.difference(&before).for_each(|node| self.tell(ClusterEvent::Joined(*node)));
         before.difference(&now).for_each(|node| self.tell(ClusterEvent::Left(*node)));
+    }
+
+    /// Reports the replicas that have changed since the last call, and the begin and the end of moves.
+    fn note_placement(&self) {
+        let now = Arc::clone(self.group.machine().borrow().placements().shards());
+        let before = self.placement.borrow_mut().replicas.replace(Arc::clone(&now));
+        let Some(before) = before.filter(|before| *before != now) else { return };
+        let present = |replicas: &ShardReplicas| {
+            let is_present = |replica: &Replica| replica.state == ReplicaState::Present;
+            Holders::new(replicas.iter().filter(|(_, one)| is_present(one)).map(|(node, _)| *node))
+        };
+        let empty = ShardReplicas::new();
+        let moves = |replicas: &ShardReplicas| {
+            let is_moved = |state| {
+                matches!(state, ReplicaState::Copying | ReplicaState::Leaving | ReplicaState::Deleting)
+            };
+            replicas.values().any(|one| is_moved(one.state) && one.reason != MoveReason::Rules)
+        };
+        let moving = now.values().filter(|replicas| moves(replicas)).count();
+        let since = self.placement.borrow().moving_since;
+        if let (true, None) = (moving > 0, since) {
+            self.placement.borrow_mut().moving_since = Some(Core::current().now());
+            let shards = u32::try_from(moving).unwrap_or(u32::MAX);
+            self.tell(ClusterEvent::RebalanceStarted { shards });
+        }
+        for (shard, replicas) in now.iter() {
+            let known = before.get(shard).unwrap_or(&empty);
+            for (node, replica) in replicas.iter().filter(|(node, one)| known.get(*node) != Some(*one)) {
+                let (shard, node, state, reason) = (*shard, *node, replica.state, replica.reason);
+                let sources = present(replicas);
+                self.tell(ClusterEvent::ReplicaChanged { shard, node, state, sources, reason });
+            }
+        }
+        if let (0, Some(since)) = (moving, since) {
+            self.placement.borrow_mut().moving_since = None;
+            let seconds = Core::current().now().since(since).0 / Nanos::SECOND.0;
+            self.tell(ClusterEvent::RebalanceCompleted { seconds });
+        }
     }
 }

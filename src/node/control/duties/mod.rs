@@ -5,7 +5,7 @@
 //!    the leases. `hold` follows the leases of this node, notes them on the `DutyBoard`, and hands them over.
 //! 3. Each shard's log enforces the leases (`shard::Shard::demand_fence`).
 //! 4. `report` and `problems` gather the state of all members, and `vacancy` says why no node can use a lease.
-//! 5. `placed` reports changes of the shards' placement, and `send` takes the engine's requests to other nodes.
+//! 5. `send` takes the engine's requests to other nodes.
 //! 6. Shards that replicate cuts choose their writers differently. `sections` is each node's side, and `offers` is the
 //!    leader's.
 
@@ -14,7 +14,6 @@ mod hold;
 mod keeper;
 mod lead;
 mod offers;
-mod placed;
 pub(super) mod problems;
 pub(crate) mod report;
 mod sections;

@@ -1,4 +1,4 @@
-//! Founds a cluster on request of the embedder.
+//! Founds a cluster on request of the embedder, and gives that founding a random id (decision D35).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,17 +6,22 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
+use crate::cluster::{ClusterState, CommandV9, Level};
+use crate::ids::{ClusterId, Incarnation, Nanos, NodeId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
 use crate::node::control::level::raise_level;
+use crate::node::control::question::commit_as;
 use crate::node::state::control::Control;
-use crate::raft::Member;
+use crate::raft::{CommandFormat, Group, GroupRole, Member};
 use crate::transport::{DialError, Peer, RefusedCode};
 use crate::types::error::BootstrapError;
 use crate::uring::{Core, Priority, deadline, sleep};
 
 /// Pause between attempts to reach a member or a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
+/// Pause before the proposal of the founding's id is repeated. It fails only without a quorum, which is a problem of
+/// its own.
+const NAMING_RETRY: Nanos = Nanos::from_millis(200);
 
 /// Time for which a node whose configuration names no other one listens before it founds a cluster. An emptied node
 /// that had founded a cluster alone would otherwise found a second one with the same id. The other members may pause
@@ -96,6 +101,30 @@ async fn raise_level_of_new(control: Rc<Control>) {
         Err(error) => tracing::info!(%error, "the new cluster keeps its level for now"),
     }
     control.levels.is_raising.set(false);
+}
+
+/// Proposes a random id whenever this node leads a cluster without one. Ends when the cluster has an id.
+pub(crate) async fn name_founding(group: Group<ClusterState>) {
+    loop {
+        let changed = group.changed().notified();
+        let (level, founding) = {
+            let machine = group.machine();
+            let state = machine.borrow();
+            (state.level(), state.founding())
+        };
+        let role = group.watermarks().role;
+        if founding.is_some() || role == GroupRole::Stopped {
+            return;
+        }
+        if role != GroupRole::Leader || level < Level::FOUNDING {
+            changed.await;
+            continue;
+        }
+        let command = CommandV9::SetFounding { id: ClusterId(Core::current().random()) };
+        let attempt = commit_as(&group, CommandFormat::V9, &command.encode()).await;
+        tracing::debug!(?attempt, "an id of the cluster's founding was proposed");
+        sleep(NAMING_RETRY).await;
+    }
 }
 
 /// Reason for which a node's incarnation is not known.

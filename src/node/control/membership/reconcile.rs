@@ -19,7 +19,7 @@ use crate::broken::{self, Broken};
 use crate::cluster::{Admission, ClusterState, Command, NodeRecord, ReplicaState, Role, ShardReplicas};
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::node::control::placing::away::away;
+use crate::node::control::placing::lead::away;
 use crate::node::control::placing::progress::ProgressReporter;
 use crate::node::state::admission::{PeerAdmission, Returned};
 use crate::node::state::placement::Placement;

@@ -14,7 +14,6 @@
 //!   run on the leader of the cluster group, and ask the members by `question`. The `PlacingBoard` keeps the results.
 
 pub(crate) mod assignments;
-pub(super) mod away;
 pub(crate) mod change;
 pub(crate) mod inquiry;
 pub(super) mod lead;
