@@ -55,10 +55,10 @@ fn slow_the_example_of_a_log_goes_on_after_its_first_writer() {
 }
 
 #[test]
-fn the_program_in_the_readme_has_25_lines_at_most_and_runs_twice() {
+fn the_program_of_the_embedding_page_has_25_lines_at_most_and_runs_twice() {
     let program = include_str!("../../examples/minimal.rs");
     assert!(program.lines().count() <= 25);
-    assert!(include_str!("../../README.md").contains(program));
+    assert!(include_str!("../../docs/embedding.md").contains(program));
     let dir = tempfile::tempdir().expect("a directory");
     for _ in 0..2 {
         let done =
