@@ -66,7 +66,8 @@ struct RecordKey {
 }
 
 impl RecordKey {
-    fn new((next, secrets): Secrets) -> Result<Self, TlsError> {
+    fn new(secrets: Secrets) -> Result<Self, TlsError> {
+        let (next, secrets) = secrets;
         let (algorithm, key, iv) = match &secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv),

@@ -5,26 +5,16 @@
 //! 15, describes the bytes.
 
 use crate::ids::{GroupId, Incarnation, LogIndex, Term};
-use crate::uring::{Buffer, Dir, Errno, OpenOptions};
-use crate::wire::field_at;
+use crate::uring::{Dir, Errno};
+use crate::wire::{CodecError, Reader, RecordError, RecordFormat, RecordLayout};
 
+use super::read::{open_existing, read_start};
 use super::replace::replace_needed;
 
-const MAGIC: [u8; 8] = *b"RWYLOGMK";
 const VERSION: u32 = 1;
-const AT_VERSION: usize = 8;
-const AT_LOST: usize = 12;
-const AT_INCARNATION: usize = 16;
-const AT_NEWEST_FILE: usize = 32;
-const AT_MEMBER_FROM: usize = 40;
-const AT_EARLIER_UNTIL: usize = 48;
-const AT_OWED_TERM: usize = 56;
-const AT_OWED_INDEX: usize = 64;
-const AT_CHECKSUM: usize = 72;
 const BYTES: usize = 76;
-
-const _: () = assert!(AT_NEWEST_FILE == AT_INCARNATION + Incarnation::BYTES);
-const _: () = assert!(BYTES == AT_CHECKSUM + 4);
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYLOGMK", version: VERSION, layout: RecordLayout::Fixed(BYTES) };
 
 /// Facts about one group's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -78,13 +68,8 @@ impl LogMark {
     /// `LogMarkError`. The file is not changed.
     pub async fn load(root: &Dir, group: GroupId) -> Result<Option<Self>, LogMarkError> {
         let disk = |errno| LogMarkError::Disk { errno };
-        let file = match root.open(&name(group), OpenOptions::default()).await {
-            Ok(file) => file,
-            Err(Errno::NOT_FOUND) => return Ok(None),
-            Err(errno) => return Err(disk(errno)),
-        };
-        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
-        Self::decode(buffer.memory().get(..count.map_err(disk)?).unwrap_or_default()).map(Some)
+        let Some(file) = open_existing(root, &name(group)).await.map_err(disk)? else { return Ok(None) };
+        Self::decode(read_start(&file, BYTES + 1).await.map_err(disk)?.filled()).map(Some)
     }
 
     /// Replaces the mark of a group's log. The mark is durable when this returns.
@@ -97,20 +82,17 @@ impl LogMark {
 
     /// Returns the bytes of the file.
     #[must_use]
-    pub fn encode(&self) -> [u8; BYTES] {
-        let mut out = [0; BYTES];
-        out[..AT_VERSION].copy_from_slice(&MAGIC);
-        out[AT_VERSION..AT_LOST].copy_from_slice(&VERSION.to_le_bytes());
-        out[AT_LOST..AT_INCARNATION].copy_from_slice(&u32::from(self.is_lost).to_le_bytes());
-        out[AT_INCARNATION..AT_NEWEST_FILE].copy_from_slice(&self.incarnation.0);
-        out[AT_NEWEST_FILE..AT_MEMBER_FROM].copy_from_slice(&self.newest_file.to_le_bytes());
-        out[AT_MEMBER_FROM..AT_EARLIER_UNTIL].copy_from_slice(&self.member_from.0.to_le_bytes());
-        out[AT_EARLIER_UNTIL..AT_OWED_TERM].copy_from_slice(&self.earlier_until.0.to_le_bytes());
-        out[AT_OWED_TERM..AT_OWED_INDEX].copy_from_slice(&self.owed.0.0.to_le_bytes());
-        out[AT_OWED_INDEX..AT_CHECKSUM].copy_from_slice(&self.owed.1.0.to_le_bytes());
-        let checksum = crc32fast::hash(&out[..AT_CHECKSUM]);
-        out[AT_CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
-        out
+    pub fn encode(&self) -> Vec<u8> {
+        let (owed_term, owed_index) = self.owed;
+        FORMAT.encode(|writer| {
+            writer.u32(self.is_lost.into());
+            writer.put(&self.incarnation.0);
+            writer.u64(self.newest_file);
+            writer.u64(self.member_from.0);
+            writer.u64(self.earlier_until.0);
+            writer.u64(owed_term.0);
+            writer.u64(owed_index.0);
+        })
     }
 
     /// Reads a mark from the bytes of its file.
@@ -118,28 +100,24 @@ impl LogMark {
     /// # Errors
     /// `Damaged` or `Version`.
     pub fn decode(bytes: &[u8]) -> Result<Self, LogMarkError> {
-        let bytes = <&[u8; BYTES]>::try_from(bytes).map_err(|_| LogMarkError::Damaged)?;
-        let word = |at| u32::from_le_bytes(field_at(bytes, at));
-        let number = |at| u64::from_le_bytes(field_at(bytes, at));
-        if bytes[..AT_VERSION] != MAGIC || crc32fast::hash(&bytes[..AT_CHECKSUM]) != word(AT_CHECKSUM) {
-            return Err(LogMarkError::Damaged);
+        match FORMAT.decode(bytes, Self::read) {
+            Err(RecordError::Version { found }) => Err(LogMarkError::Version { found }),
+            decoded => decoded.ok().flatten().ok_or(LogMarkError::Damaged),
         }
-        if word(AT_VERSION) != VERSION {
-            return Err(LogMarkError::Version { found: word(AT_VERSION) });
-        }
-        let is_lost = match word(AT_LOST) {
-            0 => false,
-            1 => true,
-            _ => return Err(LogMarkError::Damaged),
+    }
+
+    /// Reads the fields. Returns `None` if the flag is neither 0 nor 1.
+    fn read(fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
+        let lost = fields.u32()?;
+        let mark = Self {
+            is_lost: lost == 1,
+            incarnation: Incarnation(fields.array()?),
+            newest_file: fields.u64()?,
+            member_from: LogIndex(fields.u64()?),
+            earlier_until: LogIndex(fields.u64()?),
+            owed: (Term(fields.u64()?), LogIndex(fields.u64()?)),
         };
-        Ok(Self {
-            incarnation: Incarnation(field_at(bytes, AT_INCARNATION)),
-            is_lost,
-            newest_file: number(AT_NEWEST_FILE),
-            member_from: LogIndex(number(AT_MEMBER_FROM)),
-            earlier_until: LogIndex(number(AT_EARLIER_UNTIL)),
-            owed: (Term(number(AT_OWED_TERM)), LogIndex(number(AT_OWED_INDEX))),
-        })
+        Ok((lost <= 1).then_some(mark))
     }
 }
 
@@ -168,7 +146,7 @@ mod tests {
             let whole = mark.encode();
             assert_eq!(LogMark::decode(&whole), Ok(mark));
             for bit in 0..BYTES * 8 {
-                let mut bytes = whole;
+                let mut bytes = whole.clone();
                 bytes[bit / 8] ^= 1 << (bit % 8);
                 assert_eq!(LogMark::decode(&bytes), Err(LogMarkError::Damaged), "bit {bit}");
             }
@@ -180,10 +158,9 @@ mod tests {
 
     #[test]
     fn a_mark_of_a_later_version_is_told_from_a_damaged_one() {
-        let mut bytes = MARK.encode();
-        bytes[AT_VERSION] = 2;
-        let checksum = crc32fast::hash(&bytes[..AT_CHECKSUM]);
-        bytes[AT_CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
+        let bytes = RecordFormat { version: 2, ..FORMAT }.encode(|writer| writer.zeros(60));
         assert_eq!(LogMark::decode(&bytes), Err(LogMarkError::Version { found: 2 }));
+        let unknown_flag = FORMAT.encode(|writer| writer.put(&[2; 60]));
+        assert_eq!(LogMark::decode(&unknown_flag), Err(LogMarkError::Damaged));
     }
 }

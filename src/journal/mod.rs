@@ -15,6 +15,7 @@ mod change;
 mod events;
 mod log_mark;
 mod queue;
+mod read;
 mod replace;
 mod session;
 
@@ -28,5 +29,6 @@ pub use queue::{
     Held, Kept, Line, NAME as QUEUE, Queue, QueueFault, QueueFigures, QueueFileError, QueueFull, Refused,
     Sent, put_batch, put_head, replay,
 };
+pub(crate) use read::{open_existing, read_start, read_whole};
 pub use replace::replace;
 pub use session::{NAME as SESSION, SessionFileError, SessionRecord};

@@ -25,10 +25,13 @@ pub async fn replace<B: AsRef<[u8]>>(
 /// # Errors
 /// The errors of `replace`.
 pub async fn replace_needed(dir: &Dir, name: &str, bytes: &[u8]) -> Result<(), Errno> {
-    let (new, len) = (format!("{name}.new"), bytes.len() as u64);
-    match replace(dir, name, async |_| Ok(bytes)).await {
-        Err(errno) if errno.is_disk_full() && Core::current().ballast().take((dir, &new), len).await => {}
+    let full = match replace(dir, name, async |_| Ok(bytes)).await {
+        Err(errno) if errno.is_disk_full() => errno,
         done => return done,
+    };
+    let (new, len) = (format!("{name}.new"), bytes.len() as u64);
+    if !Core::current().ballast().take((dir, &new), len).await {
+        return Err(full);
     }
     let file = dir.open(&new, OpenOptions { write: true, ..OpenOptions::default() }).await?;
     file.truncate(len).await?;

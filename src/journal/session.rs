@@ -5,25 +5,19 @@
 //! its bytes.
 
 use crate::ids::SessionId;
-use crate::uring::{Buffer, Dir, Errno, OpenOptions};
-use crate::wire::field_at;
+use crate::uring::{Dir, Errno};
+use crate::wire::{RecordError, RecordFormat, RecordLayout};
 
+use super::read::{open_existing, read_start};
 use super::replace::replace_needed;
 
 /// Name of the file in a shard's folder.
 pub const NAME: &str = "session";
 const SET_ASIDE: &str = "session.damaged";
-const MAGIC: [u8; 8] = *b"RWYSESSN";
 const VERSION: u32 = 1;
-const AT_VERSION: usize = 8;
-const AT_ZERO: usize = 12;
-const AT_SESSION: usize = 16;
-const AT_RESERVED: usize = 32;
-const AT_CHECKSUM: usize = 40;
 const BYTES: usize = 44;
-
-const _: () = assert!(AT_RESERVED == AT_SESSION + SessionId::BYTES);
-const _: () = assert!(BYTES == AT_CHECKSUM + 4);
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYSESSN", version: VERSION, layout: RecordLayout::Fixed(BYTES) };
 
 /// Content of a session file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -91,14 +85,8 @@ impl SessionRecord {
     /// `SessionFileError`. The file is not changed.
     pub async fn load(dir: &Dir) -> Result<Option<Self>, SessionFileError> {
         let disk = |errno| SessionFileError::Disk { errno };
-        let file = match dir.open(NAME, OpenOptions::default()).await {
-            Ok(file) => file,
-            Err(Errno::NOT_FOUND) => return Ok(None),
-            Err(errno) => return Err(disk(errno)),
-        };
-        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
-        let bytes = buffer.memory().get(..count.map_err(disk)?).unwrap_or_default();
-        Self::decode(bytes).map(Some)
+        let Some(file) = open_existing(dir, NAME).await.map_err(disk)? else { return Ok(None) };
+        Self::decode(read_start(&file, BYTES + 1).await.map_err(disk)?.filled()).map(Some)
     }
 
     /// Replaces the record. The new record is durable when this returns.
@@ -120,15 +108,12 @@ impl SessionRecord {
 
     /// Returns the bytes of the file.
     #[must_use]
-    pub fn encode(&self) -> [u8; BYTES] {
-        let mut out = [0; BYTES];
-        out[..AT_VERSION].copy_from_slice(&MAGIC);
-        out[AT_VERSION..AT_ZERO].copy_from_slice(&VERSION.to_le_bytes());
-        out[AT_SESSION..AT_RESERVED].copy_from_slice(&self.session.0);
-        out[AT_RESERVED..AT_CHECKSUM].copy_from_slice(&self.reserved.to_le_bytes());
-        let checksum = crc32fast::hash(&out[..AT_CHECKSUM]);
-        out[AT_CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
-        out
+    pub fn encode(&self) -> Vec<u8> {
+        FORMAT.encode(|writer| {
+            writer.zeros(4);
+            writer.put(&self.session.0);
+            writer.u64(self.reserved);
+        })
     }
 
     /// Reads a record from the bytes of its file.
@@ -136,30 +121,18 @@ impl SessionRecord {
     /// # Errors
     /// `SessionFileError`, but never `Disk`.
     pub fn decode(bytes: &[u8]) -> Result<Self, SessionFileError> {
-        let Ok(bytes) = <&[u8; BYTES]>::try_from(bytes) else {
-            return Err(SessionFileError::Size { bytes: bytes.len() });
-        };
-        if bytes[..AT_VERSION] != MAGIC {
-            return Err(SessionFileError::Magic);
-        }
-        let (expected, found) = (crc32fast::hash(&bytes[..AT_CHECKSUM]), u32_at(bytes, AT_CHECKSUM));
-        if expected != found {
-            return Err(SessionFileError::Checksum { expected, found });
-        }
-        match u32_at(bytes, AT_VERSION) {
-            VERSION => {}
-            found => return Err(SessionFileError::Version { found }),
-        }
-        if u32_at(bytes, AT_ZERO) != 0 {
-            return Err(SessionFileError::Reserved);
-        }
-        let session = SessionId(field_at(bytes, AT_SESSION));
-        Ok(Self { session, reserved: u64::from_le_bytes(field_at(bytes, AT_RESERVED)) })
+        let decoded = FORMAT.decode(bytes, |fields| {
+            fields.zeros(4)?;
+            Ok(Self { session: SessionId(fields.array()?), reserved: fields.u64()? })
+        });
+        decoded.map_err(|error| match error {
+            RecordError::Size => SessionFileError::Size { bytes: bytes.len() },
+            RecordError::Magic => SessionFileError::Magic,
+            RecordError::Checksum { expected, found } => SessionFileError::Checksum { expected, found },
+            RecordError::Version { found } => SessionFileError::Version { found },
+            RecordError::Fields(_) => SessionFileError::Reserved,
+        })
     }
-}
-
-fn u32_at(bytes: &[u8; BYTES], at: usize) -> u32 {
-    u32::from_le_bytes(field_at(bytes, at))
 }
 
 #[cfg(test)]
@@ -178,7 +151,7 @@ mod tests {
         let whole = RECORD.encode();
         for at in 0..BYTES {
             for bit in 0..8 {
-                let mut bytes = whole;
+                let mut bytes = whole.clone();
                 bytes[at] ^= 1 << bit;
                 let error = SessionRecord::decode(&bytes).expect_err("one bit is another");
                 assert!(error.is_damage(), "{at}.{bit}: {error}");
@@ -189,20 +162,12 @@ mod tests {
         assert_eq!(SessionRecord::decode(&longer), Err(SessionFileError::Size { bytes: BYTES + 1 }));
     }
 
-    fn sealed(change: impl Fn(&mut [u8; BYTES])) -> [u8; BYTES] {
-        let mut bytes = RECORD.encode();
-        change(&mut bytes);
-        let checksum = crc32fast::hash(&bytes[..AT_CHECKSUM]);
-        bytes[AT_CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
-        bytes
-    }
-
     #[test]
     fn a_later_version_is_no_damage_and_a_used_reserved_field_is() {
-        let later = SessionRecord::decode(&sealed(|bytes| bytes[AT_VERSION] = 2));
-        assert_eq!(later, Err(SessionFileError::Version { found: 2 }));
+        let later = RecordFormat { version: 2, ..FORMAT }.encode(|writer| writer.zeros(28));
+        assert_eq!(SessionRecord::decode(&later), Err(SessionFileError::Version { found: 2 }));
         assert!(!SessionFileError::Version { found: 2 }.is_damage());
-        let future = SessionRecord::decode(&sealed(|bytes| bytes[AT_ZERO] = 1));
+        let future = SessionRecord::decode(&FORMAT.encode(|writer| writer.put(&[1; 28])));
         assert_eq!(future, Err(SessionFileError::Reserved));
     }
 }

@@ -7,9 +7,9 @@ use crate::config::NodeConfig;
 use crate::digest::chunk_digest;
 use crate::host::digests::kernel;
 use crate::ids::{LogIndex, NodeId, ShardId};
-use crate::journal::replace;
+use crate::journal::{read_whole, replace};
 use crate::limits::TAIL_SLOT_BYTES;
-use crate::root::layout::{beside, folder, read_whole};
+use crate::root::layout::{beside, folder};
 use crate::segment::{PRIVATE_FOLDER, TAILS_FOLDER, copy_start, quarantine_appends};
 use crate::tail::{History, Listing, TailRecord};
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
@@ -115,7 +115,7 @@ impl StoppedShard {
             own.rewrite(&common).await?;
         } else if let Ok(found) = tails.open(&data(&name), OpenOptions::default()).await {
             let why = "the record of this copy of a growing file is damaged or missing";
-            self.quarantine(&found, (&tails, &data(&name)), &record.path, why).await?;
+            self.quarantine(&found, &tails, &data(&name), &record.path, why).await?;
         }
         tails.rename(&new, &tails, &data(&name)).await.map_err(&failed)?;
         tails.sync().await.map_err(&failed)?;
@@ -125,13 +125,16 @@ impl StoppedShard {
     async fn quarantine(
         &self,
         file: &File,
-        from: (&Dir, &str),
+        from: &Dir,
+        name: &str,
         path: &str,
         why: &str,
     ) -> Result<(), RootError> {
         let failed = disk("set a growing file aside in", &self.private());
         let quarantine = folder(&open(&self.private()).await?, "quarantine").await.map_err(&failed)?;
-        quarantine_appends(&quarantine, file, from, path, why).await.map_err(|error| failed(error.errno))
+        quarantine_appends(&quarantine, file, from, name, path, why)
+            .await
+            .map_err(|error| failed(error.errno))
     }
 
     fn private(&self) -> PathBuf {
@@ -161,7 +164,7 @@ impl StoppedCopy {
             if self.is_whole && !self.record.is_writer {
                 file.truncate(self.history().len()).await.map_err(disk("cut a growing file in", &tails))?;
             }
-            self.shard.quarantine(&file, (&folder, &name), &self.record.path, why).await?;
+            self.shard.quarantine(&file, &folder, &name, &self.record.path, why).await?;
         }
         let (folder, failed) = (open(&tails).await?, disk("remove the record of a growing file in", &tails));
         for end in ["data", "engine", "record"] {

@@ -8,9 +8,9 @@ use crate::ids::{Nanos, NodeId};
 use super::call::Call;
 use super::group::Group;
 use super::machine::Machine;
-use super::network::{CallError, ChannelUse};
+use super::network::CallError;
 use super::serve::{Server, text};
-use super::types::{Member, RaftId};
+use super::types::Member;
 
 /// Callback for the address that a member tells.
 pub type OnAddress = Rc<dyn Fn(NodeId, SocketAddr)>;
@@ -32,9 +32,9 @@ impl<M: Machine> Group<M> {
         address: SocketAddr,
         within: Nanos,
     ) -> Result<(), CallError> {
-        let call = (Call::Address, address.to_string().into_bytes());
-        let target = (RaftId::of(node.0), member);
-        self.rpc_pool().call(target, ChannelUse::Signs, call, within).await.map(drop)
+        self.call_member(node, member, Call::Address, address.to_string().into_bytes(), within)
+            .await
+            .map(drop)
     }
 }
 

@@ -10,9 +10,9 @@ use crate::wire::{CodecError, Reader, Writer};
 use super::call::Call;
 use super::group::Group;
 use super::machine::Machine;
-use super::network::{CallError, ChannelUse};
+use super::network::CallError;
 use super::serve::{Server, text};
-use super::types::{Member, RaftId};
+use super::types::Member;
 
 /// Longest version of a program, in bytes.
 const VERSION_BYTES_MAX: usize = 64;
@@ -47,9 +47,7 @@ impl<M: Machine> Group<M> {
         member: &Member,
         within: Nanos,
     ) -> Result<MemberFacts, CallError> {
-        let target = (RaftId::of(node.0), member);
-        let answer =
-            self.rpc_pool().call(target, ChannelUse::Signs, (Call::Facts, Vec::new()), within).await?;
+        let answer = self.call_member(node, member, Call::Facts, Vec::new(), within).await?;
         read(&answer).map_err(CallError::Answer)
     }
 }

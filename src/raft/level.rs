@@ -11,9 +11,9 @@ use crate::wire::{CodecError, Reader, Writer};
 use super::call::Call;
 use super::group::Group;
 use super::machine::Machine;
-use super::network::{CallError, ChannelUse};
+use super::network::CallError;
 use super::serve::{Server, text};
-use super::types::{Member, RaftId};
+use super::types::Member;
 
 /// Start of the refusal of a call that a member's build does not know. It is the same since the first release.
 const UNKNOWN_CALL: &str = "there is no call ";
@@ -42,16 +42,15 @@ impl<M: Machine> Group<M> {
     /// `CallError`. The node may have made the promise all the same.
     pub async fn level_of(
         &self,
-        (node, member): (NodeId, &Member),
+        node: NodeId,
+        member: &Member,
         promise: Level,
         within: Nanos,
     ) -> Result<MemberLevel, CallError> {
         if node == self.node() {
             return self.server().promise_level(promise).await.map_err(|text| CallError::Refused { text });
         }
-        let call = (Call::Level, write_level(promise));
-        let target = (RaftId::of(node.0), member);
-        match self.rpc_pool().call(target, ChannelUse::Signs, call, within).await {
+        match self.call_member(node, member, Call::Level, write_level(promise), within).await {
             Ok(answer) => read_member_level(&answer).map_err(CallError::Answer),
             Err(CallError::Refused { text }) if text.starts_with(UNKNOWN_CALL) => {
                 Ok(MemberLevel { supported: Level::FIRST, promised: Level::FIRST })

@@ -54,7 +54,9 @@ impl OwnLog {
     pub(super) async fn open(
         root: Option<Dir>,
         dir: &Dir,
-        (group, node, incarnation): (GroupId, NodeId, Incarnation),
+        group: GroupId,
+        node: NodeId,
+        incarnation: Incarnation,
     ) -> Result<Self, OpenError> {
         let newest = newest_file(dir).await.map_err(OpenError::Log)?;
         let known = match &root {

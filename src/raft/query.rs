@@ -33,7 +33,7 @@ impl<M: Machine> Group<M> {
         question: Vec<u8>,
         within: Nanos,
     ) -> Result<Vec<u8>, CallError> {
-        self.ask_over(ChannelUse::Signs, to, question, within).await
+        self.call_member(to.0, to.1, Call::Query, question, within).await
     }
 
     /// Asks a member for up to a few MiB. The answer delays no heartbeat.
@@ -46,32 +46,18 @@ impl<M: Machine> Group<M> {
         question: Vec<u8>,
         within: Nanos,
     ) -> Result<Vec<u8>, CallError> {
-        self.ask_over(ChannelUse::Snapshots, to, question, within).await
+        let (id, member) = (RaftId::of(to.0.0), to.1);
+        self.rpc_pool().call(id, member, ChannelUse::Snapshots, Call::Query, question, within).await
     }
 
     /// Returns whether a member answers in this group, at any level of the cluster.
     pub async fn answers(&self, to: (NodeId, &Member), within: Nanos) -> bool {
-        self.succeeds(to, Call::LogState, within).await
+        self.call_member(to.0, to.1, Call::LogState, Vec::new(), within).await.is_ok()
     }
 
     /// Returns whether a member leads the group and a quorum has just confirmed that. The caller need not be a member.
     pub async fn leads_quorum(&self, to: (NodeId, &Member), within: Nanos) -> bool {
-        self.succeeds(to, Call::Barrier, within).await
-    }
-
-    async fn succeeds(&self, (node, member): (NodeId, &Member), call: Call, within: Nanos) -> bool {
-        let target = (RaftId::of(node.0), member);
-        self.rpc_pool().call(target, ChannelUse::Signs, (call, Vec::new()), within).await.is_ok()
-    }
-
-    async fn ask_over(
-        &self,
-        channel: ChannelUse,
-        (node, member): (NodeId, &Member),
-        question: Vec<u8>,
-        within: Nanos,
-    ) -> Result<Vec<u8>, CallError> {
-        self.rpc_pool().call((RaftId::of(node.0), member), channel, (Call::Query, question), within).await
+        self.call_member(to.0, to.1, Call::Barrier, Vec::new(), within).await.is_ok()
     }
 }
 

@@ -99,7 +99,8 @@ impl Argument {
 impl<M: Machine> Server<M> {
     pub(super) fn new(
         group: GroupId,
-        (own, log): (OwnLog, Log),
+        own: OwnLog,
+        log: Log,
         raft: Raft<Types, StateMachineStore<M>>,
         state_store: StateMachineStore<M>,
         sleep: Rc<Sleep>,
@@ -319,7 +320,7 @@ impl<M: Machine> Server<M> {
         let number = self.0.begun.get() + 1;
         self.0.begun.set(number);
         let dir = self.0.state_store.dir();
-        let begun = Incoming::begin(dir, number, from, (offer.head.point, offer.bytes)).await?;
+        let begun = Incoming::begin(dir, number, from, offer.head.point, offer.bytes).await?;
         let before = self.0.incoming.replace(Some(begun));
         if let Some(before) = before {
             before.give_up(dir).await;

@@ -110,8 +110,9 @@ async fn begin(server: &Server<State>, offer: &SnapshotOffer, bytes: &[u8]) {
 /// Returns a snapshot that has arrived and was checked.
 async fn arrived(
     folder: &tempfile::TempDir,
-    (bytes, offer): (Vec<u8>, SnapshotOffer),
+    snapshot: impl Future<Output = (Vec<u8>, SnapshotOffer)>,
 ) -> (SnapshotOffer, SnapshotFile) {
+    let (bytes, offer) = snapshot.await;
     let name = format!("arrived-{}", offer.head.point);
     std::fs::write(folder.path().join(&name), bytes).expect("room");
     let file = open(folder).await.open(&name, OpenOptions::default()).await.expect("it is there");
@@ -346,14 +347,14 @@ fn entries_that_come_while_a_snapshot_is_taken_in_commit_nothing_that_contradict
     on_core(async {
         let group = group(open(&folder).await).await;
         let server = group.server();
-        let (offer, file) = arrived(&other, snapshot_of(2, 5).await).await;
+        let (offer, file) = arrived(&other, snapshot_of(2, 5)).await;
         let entries = blanks(2, 9);
         let (taken, refused) =
             join(server.install(offer, file), call(server, PEER, Call::Append, &entries)).await;
         taken.expect("taken in");
         assert!(refused.expect_err("entry 5 is of term 2").contains("committed here"));
         assert_eq!(group.machine().borrow().applied(), LogIndex(5));
-        let (offer, file) = arrived(&other, snapshot_of(3, 7).await).await;
+        let (offer, file) = arrived(&other, snapshot_of(3, 7)).await;
         server.install(offer, file).await.expect("the group goes on");
         group.shut_down().await.expect("closed");
     });
@@ -365,13 +366,13 @@ fn a_snapshot_is_checked_after_the_entries_that_arrived_before_it() {
     on_core(async {
         let group = group(open(&folder).await).await;
         let server = group.server();
-        let (offer, file) = arrived(&other, snapshot_of(2, 5).await).await;
+        let (offer, file) = arrived(&other, snapshot_of(2, 5)).await;
         let entries = blanks(2, 9);
         let (appended, refused) =
             join(call(server, PEER, Call::Append, &entries), server.install(offer, file)).await;
         appended.expect("they came first");
         assert!(refused.expect_err("entry 5 is of term 1").contains("committed here"));
-        let (offer, file) = arrived(&other, snapshot_of(3, 12).await).await;
+        let (offer, file) = arrived(&other, snapshot_of(3, 12)).await;
         server.install(offer, file).await.expect("the group goes on");
         assert_eq!(group.machine().borrow().applied(), LogIndex(12));
         group.shut_down().await.expect("closed");
@@ -387,8 +388,8 @@ fn of_two_snapshots_at_once_that_contradict_each_other_one_is_refused() {
             let group = group(open(&folder).await).await;
             let server = group.server();
             let [first, second] = points.map(|(term, entries)| snapshot_of(term, entries));
-            let (offer, file) = arrived(&other, first.await).await;
-            let (other_offer, other_file) = arrived(&other, second.await).await;
+            let (offer, file) = arrived(&other, first).await;
+            let (other_offer, other_file) = arrived(&other, second).await;
             // Both snapshots come from the same leader.
             let vote = Vote::new_committed(2, RaftId::of(PEER.0));
             let (offer, other_offer) =

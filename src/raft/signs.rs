@@ -174,8 +174,9 @@ impl<M: Machine> Group<M> {
                 }
                 let (signs, asked, pool) = (Arc::clone(&signs), Rc::clone(&asked), self.rpc_pool().clone());
                 drop(Core::current().spawn(Priority::Urgent, async move {
-                    let (target, call) = ((RaftId::of(node.0), &member), (Call::Sign, own.to_vec()));
-                    let answer = pool.call(target, ChannelUse::Signs, call, signs.silence).await;
+                    let (to, sign) = (RaftId::of(node.0), own.to_vec());
+                    let answer =
+                        pool.call(to, &member, ChannelUse::Signs, Call::Sign, sign, signs.silence).await;
                     if let Some(session) = answer.ok().and_then(|answer| Session::try_from(answer).ok()) {
                         signs.heard(node, session, Core::current().now());
                     }

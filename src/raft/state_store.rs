@@ -72,10 +72,10 @@ type SnapshotOf = Snapshot<super::types::Leader, Membership, SnapshotFile>;
 impl<M: Machine> StateMachineStore<M> {
     /// Opens the state in the latest snapshot of `dir`, or an empty state if there is none.
     pub(super) async fn open(
-        (group, own): (GroupId, OwnLog),
+        group: GroupId,
+        own: OwnLog,
         dir: Dir,
         scheduler: Option<WriteScheduler>,
-        hook: Option<Hook<M>>,
         changed: Rc<Notify>,
     ) -> Result<Self, SnapshotFault> {
         let (machine, current) = match snapshot::latest::<M>(&dir, group, &own).await? {
@@ -95,7 +95,7 @@ impl<M: Machine> StateMachineStore<M> {
             current: RefCell::new(current),
             since_snapshot: Cell::new(0),
             arrived: RefCell::new(None),
-            hook: RefCell::new(hook),
+            hook: RefCell::new(None),
             changed,
         })))
     }

@@ -21,12 +21,9 @@ struct Stores;
 impl StoreBuilder<Types, Log, StateMachineStore<State>, tempfile::TempDir> for Stores {
     async fn build(&self) -> Result<(tempfile::TempDir, Log, StateMachineStore<State>), StorageError<Types>> {
         let folder = scratch();
-        let own = (GroupId(1), OwnLog::NOBODY);
-        let log = Log::open(open(&folder).await, own.clone(), (None, LOG_FILE_BYTES))
-            .await
-            .expect("an empty directory");
-        let state_store =
-            StateMachineStore::open(own, open(&folder).await, None, None, Rc::new(Notify::default()));
+        let (group, changed) = (GroupId(1), Rc::new(Notify::default()));
+        let log = Log::open(open(&folder).await, group, LOG_FILE_BYTES).await.expect("an empty directory");
+        let state_store = StateMachineStore::open(group, OwnLog::NOBODY, open(&folder).await, None, changed);
         Ok((folder, log, state_store.await.expect("an empty directory")))
     }
 }

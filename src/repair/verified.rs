@@ -7,18 +7,12 @@
 use std::collections::BTreeSet;
 
 use crate::ids::{LogIndex, SegmentId};
-use crate::wire::field_at;
+use crate::wire::{CodecError, Reader, RecordFormat, RecordLayout, Writer};
 
 /// Name of the record in a shard's folder.
 pub const NAME: &str = "verified";
-const MAGIC: [u8; 8] = *b"RWYVERIF";
-const VERSION: u32 = 1;
-/// Bytes of the magic, the version and the checksum.
-const HEAD_BYTES: usize = 16;
-/// Bytes of an id: log index and ordinal.
-const ID_BYTES: usize = 12;
-/// Bytes of a range: first id, last id and time.
-const RANGE_BYTES: usize = 2 * ID_BYTES + 8;
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYVERIF", version: 1, layout: RecordLayout::ChecksumOfFields };
 /// Number of ranges. Above it, the ranges with the oldest times are forgotten, so that their segments are read soon.
 const RANGES_MAX: usize = 1024;
 /// Number of damaged segments in the record. The others are found again by the scrub.
@@ -73,58 +67,48 @@ impl VerifiedTimes {
     /// Returns the bytes of the record (docs/formats.md, section 21).
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut body = Vec::new();
-        put_id(&mut body, self.cursor.unwrap_or_default());
-        let damaged = self.damaged.len().min(DAMAGED_MAX);
-        for count in [damaged, self.ranges.len()] {
-            body.extend(u32::try_from(count).expect("bounded").to_le_bytes());
-        }
-        self.damaged.iter().take(damaged).for_each(|id| put_id(&mut body, *id));
-        for range in &self.ranges {
-            put_id(&mut body, range.first);
-            put_id(&mut body, range.last);
-            body.extend(range.at.to_le_bytes());
-        }
-        [&MAGIC[..], &VERSION.to_le_bytes(), &crc32fast::hash(&body).to_le_bytes(), &body].concat()
+        FORMAT.encode(|writer| {
+            put_id(writer, self.cursor.unwrap_or_default());
+            let damaged = self.damaged.len().min(DAMAGED_MAX);
+            for count in [damaged, self.ranges.len()] {
+                writer.u32(u32::try_from(count).expect("bounded"));
+            }
+            self.damaged.iter().take(damaged).for_each(|id| put_id(writer, *id));
+            for range in &self.ranges {
+                put_id(writer, range.first);
+                put_id(writer, range.last);
+                writer.u64(range.at);
+            }
+        })
     }
 
     /// Decodes the record. Returns `None` if the bytes are damaged.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (head, body) = bytes.split_first_chunk::<HEAD_BYTES>()?;
-        let is_sound = head[..8] == MAGIC
-            && u32::from_le_bytes(field_at(head, 8)) == VERSION
-            && u32::from_le_bytes(field_at(head, 12)) == crc32fast::hash(body);
-        let (start, rest) = body.split_first_chunk::<{ ID_BYTES + 8 }>().filter(|_| is_sound)?;
-        let count = |at| u32::from_le_bytes(field_at(start, at)) as usize;
-        let (damaged, ranges) = (count(ID_BYTES), count(ID_BYTES + 4));
-        if rest.len() != damaged * ID_BYTES + ranges * RANGE_BYTES {
-            return None;
+        FORMAT.decode(bytes, Self::read).ok()
+    }
+
+    fn read(fields: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let cursor = Some(read_id(fields)?).filter(|id| *id != SegmentId::default());
+        let (damaged_count, range_count) = (fields.u32()?, fields.u32()?);
+        let mut times = Self { cursor, ..Self::default() };
+        for _ in 0..damaged_count {
+            times.damaged.insert(read_id(fields)?);
         }
-        let (damaged, ranges) = rest.split_at(damaged * ID_BYTES);
-        let range = |bytes: &[u8]| Range {
-            first: id_at(bytes, 0),
-            last: id_at(bytes, ID_BYTES),
-            at: u64::from_le_bytes(field_at(bytes, 2 * ID_BYTES)),
-        };
-        Some(Self {
-            cursor: Some(id_at(start, 0)).filter(|id| *id != SegmentId::default()),
-            damaged: damaged.chunks_exact(ID_BYTES).map(|bytes| id_at(bytes, 0)).collect(),
-            ranges: ranges.chunks_exact(RANGE_BYTES).map(range).collect(),
-        })
+        for _ in 0..range_count {
+            times.ranges.push(Range { first: read_id(fields)?, last: read_id(fields)?, at: fields.u64()? });
+        }
+        Ok(times)
     }
 }
 
-fn put_id(out: &mut Vec<u8>, id: SegmentId) {
-    out.extend(id.index.0.to_le_bytes());
-    out.extend(id.ordinal.to_le_bytes());
+fn put_id(writer: &mut Writer<'_>, id: SegmentId) {
+    writer.u64(id.index.0);
+    writer.u32(id.ordinal);
 }
 
-fn id_at(bytes: &[u8], at: usize) -> SegmentId {
-    SegmentId {
-        index: LogIndex(u64::from_le_bytes(field_at(bytes, at))),
-        ordinal: u32::from_le_bytes(field_at(bytes, at + 8)),
-    }
+fn read_id(fields: &mut Reader<'_>) -> Result<SegmentId, CodecError> {
+    Ok(SegmentId { index: LogIndex(fields.u64()?), ordinal: fields.u32()? })
 }
 
 #[cfg(test)]

@@ -10,8 +10,8 @@ use std::{fs, io};
 
 use super::identity::BYTES as IDENTITY_BYTES;
 use crate::ids::UnixNanos;
-use crate::journal::replace;
-use crate::uring::{Buffer, Dir, Errno, OpenOptions};
+use crate::journal::{read_start, replace};
+use crate::uring::{Dir, Errno, OpenOptions};
 use crate::wire::field_at;
 
 const NAME: &str = "birth";
@@ -27,8 +27,7 @@ pub(super) async fn is_copy(root: &Dir, identity: &[u8; IDENTITY_BYTES]) -> Resu
     let read = async {
         let file = root.open(NAME, OpenOptions::default()).await?;
         let born = file.stat().await?.born;
-        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
-        let noted = decode(buffer.memory().get(..count?).unwrap_or_default(), identity);
+        let noted = decode(read_start(&file, BYTES + 1).await?.filled(), identity);
         Ok::<_, Errno>(noted.zip(born).map(|(noted, born)| noted != born))
     };
     match read.await {

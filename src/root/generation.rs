@@ -2,22 +2,14 @@
 
 use crate::cluster::Lineage;
 use crate::ids::{ClusterId, Incarnation};
-use crate::journal::replace;
-use crate::uring::{Buffer, Dir, Errno, OpenOptions};
-use crate::wire::{decode_value, encode_value, field_at};
+use crate::journal::{read_whole, replace};
+use crate::uring::{Dir, Errno};
+use crate::wire::{RecordError, RecordFormat, RecordLayout, decode_value, encode_value};
 
 const NAME: &str = "generation";
-const MAGIC: [u8; 8] = *b"RWYGENER";
 const VERSION: u32 = 1;
-const AT_VERSION: usize = 8;
-const AT_PHASE: usize = 12;
-const AT_INCARNATION: usize = 16;
-const AT_LOGS: usize = 32;
-const AT_CHECKSUM: usize = 48;
-const HEAD_BYTES: usize = 52;
-
-const _: () = assert!(AT_LOGS == AT_INCARNATION + Incarnation::BYTES);
-const _: () = assert!(AT_CHECKSUM == AT_LOGS + ClusterId::BYTES);
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYGENER", version: VERSION, layout: RecordLayout::ChecksumAt(48) };
 
 /// Relation of the data root to the last generation of the lineage in the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,16 +47,8 @@ pub(crate) enum GenerationFileError {
 impl RootGeneration {
     /// Reads the file. Returns `None` if there is none: the root belongs to the first generation.
     pub(crate) async fn load(root: &Dir) -> Result<Option<Self>, GenerationFileError> {
-        let file = match root.open(NAME, OpenOptions::default()).await {
-            Ok(file) => file,
-            Err(Errno::NOT_FOUND) => return Ok(None),
-            Err(errno) => return Err(GenerationFileError::Disk(errno)),
-        };
-        let stat = file.stat().await.map_err(GenerationFileError::Disk)?;
-        let bytes = usize::try_from(stat.bytes).map_err(|_| GenerationFileError::Damaged)?;
-        let (count, buffer) = file.read_at(Buffer::heap(bytes.max(1)), 0..bytes, 0).await;
-        let count = count.map_err(GenerationFileError::Disk)?;
-        Self::decode(buffer.memory().get(..count).unwrap_or_default()).map(Some)
+        let bytes = read_whole(root, NAME).await.map_err(GenerationFileError::Disk)?;
+        bytes.as_deref().map(Self::decode).transpose()
     }
 
     /// Replaces the file, durably.
@@ -78,48 +62,35 @@ impl RootGeneration {
             Phase::Present => 2,
             Phase::Next => 3,
         };
-        let mut out = vec![0; HEAD_BYTES];
-        out[..AT_VERSION].copy_from_slice(&MAGIC);
-        out[AT_VERSION..AT_PHASE].copy_from_slice(&VERSION.to_le_bytes());
-        out[AT_PHASE..AT_INCARNATION].copy_from_slice(&phase.to_le_bytes());
-        out[AT_INCARNATION..AT_LOGS].copy_from_slice(&self.incarnation.0);
-        out[AT_LOGS..AT_CHECKSUM].copy_from_slice(&self.logs.0);
-        out.extend_from_slice(&encode_value(&self.lineage));
-        let checksum = checksum(&out);
-        out[AT_CHECKSUM..HEAD_BYTES].copy_from_slice(&checksum.to_le_bytes());
-        out
+        FORMAT.encode(|writer| {
+            writer.u32(phase);
+            writer.put(&self.incarnation.0);
+            writer.put(&self.logs.0);
+            writer.zeros(4); // the checksum's place
+            writer.put(&encode_value(&self.lineage));
+        })
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, GenerationFileError> {
-        let damaged = GenerationFileError::Damaged;
-        let Some(head) = bytes.first_chunk::<HEAD_BYTES>() else { return Err(damaged) };
-        let word = |at| u32::from_le_bytes(field_at(head, at));
-        if head[..AT_VERSION] != MAGIC || checksum(bytes) != word(AT_CHECKSUM) {
-            return Err(damaged);
-        }
-        if word(AT_VERSION) != VERSION {
-            return Err(GenerationFileError::Version { found: word(AT_VERSION) });
-        }
-        let phase = match word(AT_PHASE) {
+        let decoded = FORMAT.decode(bytes, |fields| {
+            let phase = fields.u32()?;
+            let (incarnation, logs) = (Incarnation(fields.array()?), ClusterId(fields.array()?));
+            let _checksum = fields.u32()?;
+            Ok((phase, incarnation, logs, fields.take(fields.left())?))
+        });
+        let (phase, incarnation, logs, lineage) = match decoded {
+            Err(RecordError::Version { found }) => return Err(GenerationFileError::Version { found }),
+            decoded => decoded.map_err(|_| GenerationFileError::Damaged)?,
+        };
+        let phase = match phase {
             1 => Phase::Recovering,
             2 => Phase::Present,
             3 => Phase::Next,
-            _ => return Err(damaged),
+            _ => return Err(GenerationFileError::Damaged),
         };
-        let lineage: Lineage = decode_value(&bytes[HEAD_BYTES..]).map_err(|_| damaged.clone())?;
-        lineage.check().map_err(|_| damaged)?;
-        let (incarnation, logs) =
-            (Incarnation(field_at(head, AT_INCARNATION)), ClusterId(field_at(head, AT_LOGS)));
-        Ok(Self { phase, incarnation, logs, lineage })
+        let lineage = decode_value(lineage).ok().filter(|lineage: &Lineage| lineage.check().is_ok());
+        Ok(Self { phase, incarnation, logs, lineage: lineage.ok_or(GenerationFileError::Damaged)? })
     }
-}
-
-/// Checksum of everything but itself.
-fn checksum(bytes: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&bytes[..AT_CHECKSUM]);
-    hasher.update(&bytes[HEAD_BYTES..]);
-    hasher.finalize()
 }
 
 #[cfg(test)]

@@ -14,10 +14,10 @@ use std::os::unix::fs::MetadataExt;
 use crate::cluster::Level;
 use crate::config::NodeConfig;
 use crate::ids::{ClusterId, Incarnation, NodeId};
-use crate::journal::replace;
+use crate::journal::{open_existing, read_start, replace};
 use crate::root::birth;
-use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
-use crate::wire::field_at;
+use crate::uring::{Core, Dir, Errno};
+use crate::wire::{RecordFormat, RecordLayout, field_at};
 
 pub(crate) const NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"RWYIDENT";
@@ -25,18 +25,7 @@ const MAGIC: [u8; 8] = *b"RWYIDENT";
 const SEALED: u32 = 1 << 31;
 /// Bit of the version of a root whose cluster was recovered. Builds that know no generations refuse the root.
 const RECOVERED: u32 = 1 << 30;
-const AT_VERSION: usize = 8;
-const AT_SHARDS: usize = 12;
-const AT_CLUSTER: usize = 16;
-const AT_NODE: usize = 32;
-const AT_INCARNATION: usize = 40;
-const AT_INODE: usize = 56;
-const AT_CHECKSUM: usize = 64;
 pub(super) const BYTES: usize = 68;
-
-const _: () = assert!(AT_NODE == AT_CLUSTER + ClusterId::BYTES);
-const _: () = assert!(AT_INODE == AT_INCARNATION + Incarnation::BYTES);
-const _: () = assert!(BYTES == AT_CHECKSUM + 4);
 
 /// Content of the `identity` file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -285,14 +274,9 @@ struct Found {
 impl Found {
     async fn read(root: &Dir) -> Result<Option<Self>, IdentityError> {
         let disk = |errno| IdentityError::Disk { errno };
-        let file = match root.open(NAME, OpenOptions::default()).await {
-            Ok(file) => file,
-            Err(Errno::NOT_FOUND) => return Ok(None),
-            Err(errno) => return Err(disk(errno)),
-        };
+        let Some(file) = open_existing(root, NAME).await.map_err(disk)? else { return Ok(None) };
         let stat = file.stat().await.map_err(disk)?;
-        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
-        let (identity, own_inode) = decode(buffer.memory().get(..count.map_err(disk)?).unwrap_or_default())?;
+        let (identity, own_inode) = decode(read_start(&file, BYTES + 1).await.map_err(disk)?.filled())?;
         let mut found = Self { identity, is_copy: own_inode != stat.inode, without_birth: None };
         if !found.is_copy && stat.born.is_some() {
             let bytes = encode(&identity, own_inode);
@@ -324,46 +308,41 @@ impl IdentityError {
     }
 }
 
-fn encode(identity: &Identity, inode: u64) -> [u8; BYTES] {
-    let mut out = [0; BYTES];
-    out[..AT_VERSION].copy_from_slice(&MAGIC);
-    out[AT_VERSION..AT_SHARDS].copy_from_slice(&identity.version().to_le_bytes());
-    out[AT_SHARDS..AT_CLUSTER].copy_from_slice(&identity.shards.to_le_bytes());
-    out[AT_CLUSTER..AT_NODE].copy_from_slice(&identity.cluster.0);
-    out[AT_NODE..AT_INCARNATION].copy_from_slice(&identity.node.0.to_le_bytes());
-    out[AT_INCARNATION..AT_INODE].copy_from_slice(&identity.incarnation.0);
-    out[AT_INODE..AT_CHECKSUM].copy_from_slice(&inode.to_le_bytes());
-    let checksum = crc32fast::hash(&out[..AT_CHECKSUM]);
-    out[AT_CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
-    out
+fn format(version: u32) -> RecordFormat {
+    RecordFormat { magic: MAGIC, version, layout: RecordLayout::Fixed(BYTES) }
 }
 
+fn encode(identity: &Identity, inode: u64) -> [u8; BYTES] {
+    let bytes = format(identity.version()).encode(|writer| {
+        writer.u32(identity.shards);
+        writer.put(&identity.cluster.0);
+        writer.u64(identity.node.0);
+        writer.put(&identity.incarnation.0);
+        writer.u64(inode);
+    });
+    field_at(&bytes, 0)
+}
+
+/// Returns the identity in the bytes of a file, and the inode number that the file was written with.
 pub(crate) fn decode(bytes: &[u8]) -> Result<(Identity, u64), IdentityError> {
-    let Ok(bytes) = <&[u8; BYTES]>::try_from(bytes) else {
+    if bytes.len() != BYTES {
         return Err(IdentityError::Damaged { why: "it has the wrong size" });
-    };
-    if bytes[..AT_VERSION] != MAGIC {
-        return Err(IdentityError::Damaged { why: "it does not begin as an identity" });
     }
-    let version = u32::from_le_bytes(field_at(bytes, AT_VERSION));
+    let Some(rest) = bytes.strip_prefix(&MAGIC) else {
+        return Err(IdentityError::Damaged { why: "it does not begin as an identity" });
+    };
+    let version = u32::from_le_bytes(field_at(rest, 0));
     let (is_sealed, is_recovered) = (version & SEALED != 0, version & RECOVERED != 0);
     let level = Level(version & !(SEALED | RECOVERED));
     if !(Level::FIRST..=Level::READ).contains(&level) {
         return Err(IdentityError::UnknownVersion { found: version });
     }
-    if crc32fast::hash(&bytes[..AT_CHECKSUM]) != u32::from_le_bytes(field_at(bytes, AT_CHECKSUM)) {
-        return Err(IdentityError::Damaged { why: "its checksum differs" });
-    }
-    let identity = Identity {
-        cluster: ClusterId(field_at(bytes, AT_CLUSTER)),
-        node: NodeId(u64::from_le_bytes(field_at(bytes, AT_NODE))),
-        incarnation: Incarnation(field_at(bytes, AT_INCARNATION)),
-        shards: u32::from_le_bytes(field_at(bytes, AT_SHARDS)),
-        level,
-        is_sealed,
-        is_recovered,
-    };
-    Ok((identity, u64::from_le_bytes(field_at(bytes, AT_INODE))))
+    let decoded = format(version).decode(bytes, |fields| {
+        let (shards, cluster) = (fields.u32()?, ClusterId(fields.array()?));
+        let (node, incarnation) = (NodeId(fields.u64()?), Incarnation(fields.array()?));
+        Ok((Identity { cluster, node, incarnation, shards, level, is_sealed, is_recovered }, fields.u64()?))
+    });
+    decoded.map_err(|_| IdentityError::Damaged { why: "its checksum differs" })
 }
 
 #[cfg(test)]
@@ -371,6 +350,8 @@ mod tests {
     use super::*;
     use crate::wire::page::{hex, vector};
 
+    const AT_VERSION: usize = 8;
+    const AT_SHARDS: usize = 12;
     const ID: Identity = Identity {
         cluster: ClusterId([7; 16]),
         node: NodeId(3),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::config::NodeConfig;
 use crate::ids::GroupId;
 use crate::types::error::OpenError;
-use crate::uring::{Buffer, Dir, Errno, OpenOptions};
+use crate::uring::{Dir, Errno};
 
 /// Empty file in the folder of a shard that other nodes hold.
 pub const ELSEWHERE: &str = "elsewhere";
@@ -34,17 +34,6 @@ pub(crate) async fn folder(above: &Dir, name: &str) -> Result<Dir, Errno> {
     let dir = above.make_dir(name).await?;
     above.sync().await?;
     Ok(dir)
-}
-
-/// Reads a small file as a whole. Returns `None` if there is none.
-pub(crate) async fn read_whole(dir: &Dir, name: &str) -> Result<Option<Vec<u8>>, Errno> {
-    let file = match dir.open(name, OpenOptions::default()).await {
-        Err(Errno::NOT_FOUND) => return Ok(None),
-        file => file?,
-    };
-    let bytes = usize::try_from(file.stat().await?.bytes).map_err(|_| Errno::INVALID)?;
-    let (count, buffer) = file.read_at(Buffer::heap(bytes.max(1)), 0..bytes, 0).await;
-    Ok(Some(buffer.memory()[..count?].to_vec()))
 }
 
 #[cfg(test)]

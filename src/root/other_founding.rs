@@ -1,8 +1,7 @@
 //! Note in the data root that the other members run a cluster of another founding. A cluster that is founded again from
 //! the same configuration has the same id, so only this note keeps `ringway recover` from seeing a lost majority in it.
 
-use super::layout::read_whole;
-use crate::journal::replace;
+use crate::journal::{read_whole, replace};
 use crate::uring::{Dir, Errno};
 
 /// Name of the file. It has a sentence for people.

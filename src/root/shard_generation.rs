@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::layout::read_whole;
 use crate::ids::{ClusterId, LogIndex, ShardId};
-use crate::journal::replace;
+use crate::journal::{read_whole, replace};
 use crate::uring::{Dir, Errno};
-use crate::wire::{Reader, Writer};
+use crate::wire::{RecordFormat, RecordLayout};
 
 /// Empty file in the root of a node whose cluster has placed its shards, from level 11 on.
 pub(crate) const PLACED: &str = "placed";
-const MAGIC: [u8; 8] = *b"RWYSHGEN";
-const VERSION: u32 = 1;
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYSHGEN", version: 1, layout: RecordLayout::Fixed(40) };
 
 fn generation_name(shard: ShardId) -> String {
     format!("generation.{}", shard.group().folder())
@@ -36,22 +35,14 @@ pub(crate) async fn write(root: &Dir, name: &str, bytes: Vec<u8>) -> Result<(), 
 }
 
 fn encode(cluster: ClusterId, id: LogIndex) -> Vec<u8> {
-    let mut out = Vec::new();
-    let mut writer = Writer::new(&mut out);
-    writer.put(&MAGIC);
-    writer.u32(VERSION);
-    writer.put(&cluster.0);
-    writer.u64(id.0);
-    let checksum = crc32fast::hash(&out);
-    out.extend_from_slice(&checksum.to_le_bytes());
-    out
+    FORMAT.encode(|writer| {
+        writer.put(&cluster.0);
+        writer.u64(id.0);
+    })
 }
 
 fn decode(bytes: &[u8]) -> Option<(ClusterId, LogIndex)> {
-    let mut reader = Reader::new(bytes);
-    reader.array::<12>().ok()?;
-    let (cluster, id) = (ClusterId(reader.array().ok()?), LogIndex(reader.u64().ok()?));
-    (encode(cluster, id) == bytes).then_some((cluster, id))
+    FORMAT.decode(bytes, |fields| Ok((ClusterId(fields.array()?), LogIndex(fields.u64()?)))).ok()
 }
 
 /// Returns the name of the list of a shard's files that only this node has.
@@ -77,6 +68,13 @@ pub(crate) async fn add_to_list(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::page::hex;
+
+    #[test]
+    fn a_generation_has_the_released_bytes() {
+        let released = "525759534847454e010000000707070707070707070707070707070706050403020100003a96df91";
+        assert_eq!(hex(&encode(ClusterId([7; 16]), LogIndex(0x0102_0304_0506))), released);
+    }
 
     #[test]
     fn a_generation_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {

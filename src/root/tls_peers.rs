@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use crate::auth::Tls;
 use crate::ids::NodeId;
-use crate::journal::replace;
-use crate::uring::{Buffer, Dir, Errno, OpenOptions};
+use crate::journal::{open_existing, read_start, replace};
+use crate::uring::{Dir, Errno};
 
 pub(crate) const NAME: &str = "tls-peers";
 /// Largest file that is read: more than the numbers of all members that a cluster can have.
@@ -17,13 +17,8 @@ const BYTES_MAX: usize = 64 * 1024;
 /// # Errors
 /// The disk's error.
 pub(crate) async fn load(root: &Dir, tls: &Tls) -> Result<BTreeSet<NodeId>, Errno> {
-    let file = match root.open(NAME, OpenOptions::default()).await {
-        Ok(file) => file,
-        Err(Errno::NOT_FOUND) => return Ok(BTreeSet::new()),
-        Err(errno) => return Err(errno),
-    };
-    let (count, buffer) = file.read_at(Buffer::heap(BYTES_MAX), 0..BYTES_MAX, 0).await;
-    let text = String::from_utf8_lossy(buffer.memory().get(..count?).unwrap_or_default()).into_owned();
+    let Some(file) = open_existing(root, NAME).await? else { return Ok(BTreeSet::new()) };
+    let text = String::from_utf8_lossy(read_start(&file, BYTES_MAX).await?.filled()).into_owned();
     let nodes: BTreeSet<NodeId> = text.lines().filter_map(|line| line.parse().ok().map(NodeId)).collect();
     nodes.iter().for_each(|node| tls.saw(Some(*node), None));
     Ok(nodes)

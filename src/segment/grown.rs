@@ -178,7 +178,7 @@ impl Store {
         path: &RelativePath,
         why: &str,
     ) -> Result<(), DiskError> {
-        quarantine_appends(&self.0.folders.quarantine, file, from, path.as_str(), why).await
+        quarantine_appends(&self.0.folders.quarantine, file, from.0, from.1, path.as_str(), why).await
     }
 
     /// Returns the copies of growing files in `quarantine/`: the name there, the former path, and the reason.
@@ -234,7 +234,7 @@ impl Store {
         tails.rename(name, staging, &version.to_string()).await.map_err(failed(Doing::Rename, name))?;
         self.0.staged.borrow_mut().insert(version);
         let Ok(chunks) = verified else { return Err(LandGrownError::Differs { expected: want.root }) };
-        let staged = Rc::new(Staging::new(Rc::clone(&self.0), want.clone(), chunks, (file, false), claim));
+        let staged = Rc::new(Staging::new(Rc::clone(&self.0), want.clone(), chunks, file, false, claim));
         staged.fill();
         self.0.landings.borrow_mut().insert(version.id, Rc::downgrade(&staged));
         Landing(staged).land().await.map_err(LandGrownError::Land)
@@ -248,7 +248,8 @@ impl Store {
 pub async fn quarantine_appends(
     quarantine: &Dir,
     file: &File,
-    from: (&Dir, &str),
+    folder: &Dir,
+    file_name: &str,
     path: &str,
     why: &str,
 ) -> Result<(), DiskError> {
@@ -256,12 +257,12 @@ pub async fn quarantine_appends(
     // No other file has this inode while the copy exists, so the rename replaces none.
     let name = format!("{APPENDS}{:x}-{:x}", found.inode, found.modified.0);
     file.sync_data().await.map_err(failed(Doing::SyncData, path))?;
-    if look_at(from.0, from.1, path).await?.is_some() {
+    if look_at(folder, file_name, path).await?.is_some() {
         write_file(quarantine, &format!("{name}.why"), format!("{path}\n{why}\n").as_bytes()).await?;
-        from.0.rename(from.1, quarantine, &name).await.map_err(failed(Doing::Rename, path))?;
+        folder.rename(file_name, quarantine, &name).await.map_err(failed(Doing::Rename, path))?;
     }
     quarantine.sync().await.map_err(failed(Doing::SyncFolder, "quarantine"))?;
-    from.0.sync().await.map_err(failed(Doing::SyncFolder, path))
+    folder.sync().await.map_err(failed(Doing::SyncFolder, path))
 }
 
 /// Copies the first bytes of a file into an empty one, or shares them where the file system can.

@@ -96,6 +96,14 @@ impl Modes {
     }
 }
 
+/// Owner, group and mode of a file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Access {
+    pub(super) owner: u32,
+    pub(super) group: u32,
+    pub(super) mode: u32,
+}
+
 impl Inner {
     /// Returns the mode with which a staging file is created. For most files that is their final one.
     pub(super) fn staged_mode(&self, id: SegmentId) -> u32 {
@@ -136,11 +144,11 @@ impl Inner {
         }
     }
 
-    /// Sets the permissions of a staged file with this owner, group and mode, which is about to get a name in `folder`.
+    /// Sets the permissions of a staged file, which has the access `staged` and is about to get a name in `folder`.
     pub(super) async fn set_access(
         &self,
         staging: &Staging,
-        staged: (u32, u32, u32),
+        staged: Access,
         folder: &Dir,
     ) -> Result<(), Errno> {
         let (Some(modes), want) = (self.modes.get(), &staging.want) else { return Ok(()) };
@@ -151,7 +159,7 @@ impl Inner {
         let given = self.attributes_of(want.id).map(|attributes| attributes.mode_of_copy());
         let (owner, group) = match older {
             Some(older) => (older.owner, older.group),
-            None => (staged.0, inherited.group.unwrap_or(staged.1)),
+            None => (staged.owner, inherited.group.unwrap_or(staged.group)),
         };
         let (mode, acl) = match (given, older) {
             (None, Some(older)) => {
@@ -165,10 +173,11 @@ impl Inner {
             (Some(mode), _) => (mode, inherited.acl.clone()),
         };
         // An earlier pull may have staged the content for another folder.
-        if staging.is_resumed.get() || acl != inherited.acl || (owner, group) != (staged.0, staged.1) {
+        if staging.is_resumed.get() || acl != inherited.acl || (owner, group) != (staged.owner, staged.group)
+        {
             return Ok(AccessRules { owner, group, mode, acl }.give_to(&staging.file.duplicate()?)?);
         }
-        if mode != given.unwrap_or(staged.2)
+        if mode != given.unwrap_or(staged.mode)
             && let Err(errno) = staging.file.set_mode(mode, None).await
         {
             tracing::debug!(name, %errno, "the file system takes no mode");

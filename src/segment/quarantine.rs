@@ -284,7 +284,7 @@ impl Inner {
             Err(errno) if errno.is_disk_full() => {
                 return match look_at(folder, path.name(), path.as_str()).await? {
                     Some(still) if still == *found => {
-                        self.move_named_to_trash(version, path, (folder, path.name())).await;
+                        self.move_named_to_trash(version, path, folder, path.name()).await;
                         folder.remove(path.name()).await.map_err(failed(Doing::Unlink, path))
                     }
                     Some(_) | None => Err(failed(Doing::Rename, path)(errno)),
@@ -294,18 +294,18 @@ impl Inner {
         }
         let came = look_at(staging, &gone, path.as_str()).await?;
         if came == Some(*found) {
-            self.move_named_to_trash(version, path, (staging, &gone)).await;
+            self.move_named_to_trash(version, path, staging, &gone).await;
             return staging.remove(&gone).await.map_err(failed(Doing::Unlink, path));
         }
         if let Some(came) = came
             && self.is_proposed(&came).await?
-            && self.rename_to_free((staging, &gone), (folder, path.name())).await.is_ok()
+            && self.rename_to_free(staging, &gone, folder, path.name()).await.is_ok()
         {
             return Ok(());
         }
         let aside = self.set_exchanged_aside(&gone, path).await;
         if aside.is_err() {
-            let back = self.rename_to_free((staging, &gone), (folder, path.name())).await;
+            let back = self.rename_to_free(staging, &gone, folder, path.name()).await;
             tracing::warn!(%path, ?back, "a file under a final name could not be moved to quarantine");
         }
         aside
@@ -319,7 +319,7 @@ impl Inner {
         if stat.kind == FileKind::Regular && gone.means(&found) {
             let record = self.inventory.table().known(gone.version().id).map(|(record, _)| record.clone());
             record.inspect(|record| self.expect_record(record, TrashCause::Deleted));
-            self.move_to_trash(gone.version(), (staging, &name)).await;
+            self.move_to_trash(gone.version(), staging, &name).await;
             return staging.remove(&name).await.map_err(failed(Doing::Unlink, &name));
         }
         let whence = self.path_of(gone.version().id);
@@ -358,7 +358,7 @@ impl Inner {
         let label = format!("{:x}-{:x}-{:x}", found.inode, found.modified.0, found.bytes);
         let quarantine = &self.folders.quarantine;
         tracing::warn!(whence, %why, label, "moved a file to .ringway/quarantine");
-        let name = self.name_aside((folder, at), &label).await.map_err(failed(Doing::Rename, whence))?;
+        let name = self.name_aside(folder, at, &label).await.map_err(failed(Doing::Rename, whence))?;
         let text = format!("{whence}\n{why}\n");
         if let Err(error) = write_file(quarantine, &format!("{name}.why"), text.as_bytes()).await {
             // The log has the reason, and the file is safe.
@@ -370,10 +370,10 @@ impl Inner {
     /// Gives a file a free name in `quarantine/`, and returns that name. A plain rename would replace a file that was
     /// moved there before. If both names were links to the same file, a plain rename would do nothing and report
     /// success.
-    async fn name_aside(&self, from: (&Dir, &str), label: &str) -> Result<String, Errno> {
+    async fn name_aside(&self, folder: &Dir, from: &str, label: &str) -> Result<String, Errno> {
         for number in 0..QUARANTINE_NAMES_MAX {
             let name = if number == 0 { label.to_owned() } else { format!("{label}-{number}") };
-            match self.rename_to_free(from, (&self.folders.quarantine, &name)).await {
+            match self.rename_to_free(folder, from, &self.folders.quarantine, &name).await {
                 Ok(()) => return Ok(name),
                 Err(Errno::EXISTS) => {}
                 Err(errno) => return Err(errno),

@@ -245,7 +245,7 @@ impl Inner {
             return Err(ReadError::Changed { expected: source.identity, found: Some(found) }.into());
         }
         let staging =
-            Rc::new(Staging::new(Rc::clone(&self), want.clone(), chunks.clone(), (file, false), claim));
+            Rc::new(Staging::new(Rc::clone(&self), want.clone(), chunks.clone(), file, false, claim));
         staging.fill();
         self.landings.borrow_mut().insert(version.id, Rc::downgrade(&staging));
         Ok(Some((Landing(staging), shared)))

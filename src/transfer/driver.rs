@@ -15,7 +15,7 @@ use crate::transport::Peer;
 use crate::uring::{Core, Notify, Permit, Priority, Task, sleep_until};
 
 use super::failure::{Failure, Fetched};
-use super::fetch::Fetcher;
+use super::fetch::{Fetcher, Route};
 use super::plan::{Plan, Start, Want};
 use super::resolve::Resolver;
 use super::reuse_content::Place;
@@ -159,7 +159,7 @@ impl Driver {
             (_, Err(failure)) => Err(failure),
             (Some(peer), Ok(segment)) => {
                 let tell = |node, told: Told| self.told(node, told);
-                self.fetcher.fetch(segment, (source, peer, want.work), &shares, &tell).await
+                self.fetcher.fetch(segment, Route { source, peer, work: want.work }, &shares, &tell).await
             }
         };
         self.tasks.borrow_mut().remove(&want.id);
@@ -243,20 +243,25 @@ impl Driver {
             }
         }
         self.members.borrow_mut().extend(segments.iter().map(|segment| (segment.id, number)));
-        let task = Core::current().spawn(Priority::Bulk, Rc::clone(self).batch(number, of, segments));
+        let (work, source) = of;
+        let task =
+            Core::current().spawn(Priority::Bulk, Rc::clone(self).batch(number, work, source, segments));
         self.batches.borrow_mut().insert(number, task);
     }
 
     async fn batch(
         self: Rc<Self>,
         number: BatchNumber,
-        (work, source): (Work, NodeId),
+        work: Work,
+        source: NodeId,
         segments: Vec<segment::Want>,
     ) {
         let ids: Vec<SegmentId> = segments.iter().map(|segment| segment.id).collect();
         let is_member = |id| self.is_member(number, id);
         let done = match self.peer(source) {
-            Some(peer) => self.fetcher.fetch_together(segments, (source, peer, work), &is_member).await,
+            Some(peer) => {
+                self.fetcher.fetch_together(segments, Route { source, peer, work }, &is_member).await
+            }
             None => ids.into_iter().map(|id| (id, Err(Failure::Unreachable))).collect(),
         };
         for (id, done) in done {

@@ -34,6 +34,17 @@ use super::share::{Share, Tell};
 /// Range of all chunks of a segment, whatever their number.
 pub(super) const WHOLE: Range<u32> = 0..u32::MAX;
 
+/// Node that a fetch asks, and the kind of work that the fetch counts as.
+#[derive(Clone, Copy, Debug)]
+pub struct Route {
+    /// Id of the source node.
+    pub source: NodeId,
+    /// Peer that is dialled for the source node.
+    pub peer: Peer,
+    /// Kind of the work, which has a stream and a share of the rate of its own.
+    pub work: Work,
+}
+
 /// Segment that is being received from one node.
 pub(super) struct Receiving<'a> {
     pub(super) asker: &'a Asker,
@@ -129,7 +140,7 @@ impl Fetcher {
     pub async fn fetch(
         &self,
         want: segment::Want,
-        (source, peer, work): (NodeId, Peer, Work),
+        Route { source, peer, work }: Route,
         shares: &[Share],
         tell: Tell<'_>,
     ) -> Result<Fetched, Failure> {

@@ -144,8 +144,7 @@ impl Helper {
                 // Answers may still be on their way when no more is wanted. The guard then ends the stream.
                 let _middle = asker.or_hang_up();
                 let ask = pin!(ask(&asker, &want, &asked));
-                let of = (want.id, source);
-                let take = pin!(take(of, &mut answers, &asked, (&lending, &mut writer)));
+                let take = pin!(take(want.id, source, &mut answers, &asked, &lending, &mut writer));
                 select(ask, take).await.factor_first().0
             };
             let listen = pin!(async {
@@ -229,10 +228,12 @@ async fn ask(asker: &Asker, want: &Want, asked: &Asked) -> Result<(), Failure> {
 
 /// Receives the chunks in the order in which they were requested.
 async fn take(
-    (segment, source): (SegmentId, NodeId),
+    segment: SegmentId,
+    source: NodeId,
     answers: &mut Answers,
     asked: &Asked,
-    (lending, writer): (&Lending, &mut ChunkWriter<Lending>),
+    lending: &Lending,
+    writer: &mut ChunkWriter<Lending>,
 ) -> Result<(), Failure> {
     // A chunk cannot be late before it was requested.
     while let Some(index) = asked.changed.until(|| asked.first_due()).await {

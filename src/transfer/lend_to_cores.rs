@@ -98,6 +98,11 @@ fn count_of(want: &Want, part: &Range<u32>) -> u32 {
     part.end.min(chunk_count(want.len).unwrap_or_default()).saturating_sub(part.start)
 }
 
+/// Returns the chunks of `within` that come after the requested ones.
+fn after_asked(within: &Range<u32>, asked: &Range<u32>) -> Range<u32> {
+    asked.end.max(within.start)..within.end
+}
+
 fn others(hired: &[ReservedCore]) -> u32 {
     u32::try_from(hired.len()).expect("no more than LEND_CORES_MAX")
 }
@@ -146,7 +151,7 @@ impl Fetcher {
         asked: Range<u32>,
     ) -> Result<(), Failure> {
         let hired = std::mem::take(&mut from.hired);
-        let behind = asked.end.max(within.start)..within.end;
+        let behind = after_asked(&within, &asked);
         let count = |part| lacking(from.landing, part);
         let is_worth_it = |_: &&Rc<Helpers>| count(&within) >= LEND_CHUNKS_MIN && count(&behind) > 0;
         let Some(helpers) = self.helpers.as_ref().filter(is_worth_it) else {
@@ -155,8 +160,7 @@ impl Fetcher {
         };
         match from.landing.outline().await {
             Ok(outline) => {
-                let with = (helpers, hired, &outline);
-                Box::pin(self.receive_lending(from, within, (asked, behind), with)).await
+                Box::pin(self.receive_lending(from, within, asked, helpers, hired, &outline)).await
             }
             Err(error) => {
                 let segment = from.landing.want().id;
@@ -183,12 +187,14 @@ impl Fetcher {
         &self,
         from: &mut Receiving<'_>,
         within: Range<u32>,
-        (asked, behind): (Range<u32>, Range<u32>),
-        (helpers, hired, outline): (&Rc<Helpers>, Vec<ReservedCore>, &Outline),
+        asked: Range<u32>,
+        helpers: &Rc<Helpers>,
+        hired: Vec<ReservedCore>,
+        outline: &Outline,
     ) -> Result<(), Failure> {
         let (landing, source, peer, work) = (from.landing, from.source, from.peer, from.work);
         let board = Rc::new(SharedFetch {
-            pieces: RefCell::new(Pieces::new(missing(landing, &behind))),
+            pieces: RefCell::new(Pieces::new(missing(landing, &after_asked(&within, &asked)))),
             others: Cell::new(0),
             out: Cell::new(0),
             changed: Notify::default(),
@@ -287,11 +293,10 @@ impl Fetcher {
         let (pieces, taken) = mailbox(LEND_PIECES_MAX);
         let (news, told) = mailbox(LEND_NEWS_MAX);
         board.others.set(board.others.get() + 1);
-        let heard = (Rc::clone(board), Rc::clone(&held));
         let (lent, loan) = (landing.lend(), loan(taken, news));
-        let counted = (loan.source, Rc::clone(&self.stats));
+        let (source, stats) = (loan.source, Rc::clone(&self.stats));
         hired.lend(loan);
-        let hears = hear((lent, hired), told, heard, counted);
+        let hears = hear(lent, hired, told, Rc::clone(board), Rc::clone(&held), source, stats);
         drop(Core::current().spawn(Priority::Bulk, hears));
         Assignment { board, held, pieces }
     }
@@ -333,10 +338,13 @@ async fn first_word(
 
 /// Handles the reports on one loan to its end. The core stays reserved until then.
 async fn hear(
-    (lent, hired): (Lent, ReservedCore),
+    lent: Lent,
+    hired: ReservedCore,
     mut told: MailReceiver<HelperEvent>,
-    (board, held): (Rc<SharedFetch>, Rc<AssignmentState>),
-    (source, stats): (NodeId, Rc<TransferStats>),
+    board: Rc<SharedFetch>,
+    held: Rc<AssignmentState>,
+    source: NodeId,
+    stats: Rc<TransferStats>,
 ) {
     let mut is_over = false;
     let mut next = first_word(&mut told, &board, &held).await;

@@ -44,7 +44,7 @@ pub use bucket::Passed;
 pub use directory::{Directory, Served, ServedFiles, Stamp};
 pub use driver::{Driver, Hook};
 pub use failure::{Failure, Fetched};
-pub use fetch::Fetcher;
+pub use fetch::{Fetcher, Route};
 pub use helper::{HelpRequest, Helper};
 pub use helpers::Helpers;
 pub use pace::{LimitFigures, Limits, Pace, Pacer};

@@ -64,6 +64,17 @@ struct ServePermit<'a> {
     pace: &'a Pace,
 }
 
+/// Stream of one peer, with the segments, limits and counters by which its requests are answered.
+struct Serving<'a> {
+    sender: &'a StreamSender,
+    /// Permits for the segments that this peer is served at a time.
+    places: &'a Semaphore,
+    pace: &'a Pace,
+    holdings: &'a Holdings,
+    stats: &'a TransferStats,
+    who: Who,
+}
+
 /// Chunk that is ready to be sent.
 enum Loaded {
     /// Chunk in the page cache.
@@ -115,6 +126,8 @@ pub async fn serve(
     let who = stream.who();
     let places = serve_limiter.0.of(who);
     let (sender, mut receiver) = stream.split();
+    let serving =
+        Serving { sender: &sender, places: &places, pace: &pace, holdings: &holdings, stats: &stats, who };
     let mut next = None;
     loop {
         let message = match next.take() {
@@ -134,11 +147,9 @@ pub async fn serve(
                         _ => next = Some(more),
                     }
                 }
-                answer_together(&sender, (&places, &pace), &holdings, &fetches, (&stats, who)).await
+                serving.answer_together(&fetches).await
             }
-            (Ok(Body::Fetch(fetch)), _) => {
-                answer(&sender, (&places, &pace), &holdings, &fetch, (&stats, who)).await
-            }
+            (Ok(Body::Fetch(fetch)), _) => serving.answer(&fetch).await,
             (Ok(Body::ListPage(request)), Some(pages)) => list(&sender, pages, &request).await,
             _ => {
                 tracing::warn!(peer = ?who, kind = %message.kind, "a peer sent an invalid request for segments");
@@ -161,109 +172,101 @@ async fn list(sender: &StreamSender, pages: &Pages, request: &ListPage<'_>) -> R
     sender.send(ListReply { request: request.request, end, entries, next }).await
 }
 
-/// Answers requests for small segments in their order. All are read before the first is sent, so that they share the
-/// calls to the kernel. A request that cannot be served in this way is answered alone.
-async fn answer_together(
-    sender: &StreamSender,
-    limits: (&Semaphore, &Pace),
-    holdings: &Holdings,
-    fetches: &[Fetch],
-    counted: (&TransferStats, Who),
-) -> Result<(), StreamError> {
-    sender.ready().await?;
-    let permit = limits.0.try_take();
-    let reads = fetches.iter().filter(|_| permit.is_some()).map(|fetch| holdings.read_small(fetch));
-    let (mut sent, mut last) = (0, None);
-    let spare = Vec::from_iter(
-        (READS_MAX..fetches.len()).map_while(|_| Core::current().spare_descriptors().try_take()),
-    );
-    let contents: Vec<_> = stream::iter(reads).buffered(READS_MAX + spare.len()).collect().await;
-    drop(spare);
-    for content in contents.into_iter().map_while(|content| content) {
-        let (body, bytes) = (Chunk { request: fetches[sent].request, chunk: 0 }, content.filled().len());
-        last = Some(sender.start_payload(body, content, 0..bytes).await.map_err(|(error, _)| error)?);
-        count_served(counted, bytes);
-        sent += 1;
+impl Serving<'_> {
+    /// Answers requests for small segments in their order. All are read before the first is sent, so that they share
+    /// the calls to the kernel. A request that cannot be served in this way is answered alone.
+    async fn answer_together(&self, fetches: &[Fetch]) -> Result<(), StreamError> {
+        let Self { sender, places, holdings, .. } = *self;
+        sender.ready().await?;
+        let permit = places.try_take();
+        let reads = fetches.iter().filter(|_| permit.is_some()).map(|fetch| holdings.read_small(fetch));
+        let (mut sent, mut last) = (0, None);
+        let spare = Vec::from_iter(
+            (READS_MAX..fetches.len()).map_while(|_| Core::current().spare_descriptors().try_take()),
+        );
+        let contents: Vec<_> = stream::iter(reads).buffered(READS_MAX + spare.len()).collect().await;
+        drop(spare);
+        for content in contents.into_iter().map_while(|content| content) {
+            let (body, bytes) = (Chunk { request: fetches[sent].request, chunk: 0 }, content.filled().len());
+            last = Some(sender.start_payload(body, content, 0..bytes).await.map_err(|(error, _)| error)?);
+            self.count_served(bytes);
+            sent += 1;
+        }
+        if let Some(delivery) = last {
+            delivery.await.0?;
+        }
+        drop(permit);
+        for fetch in &fetches[sent..] {
+            Box::pin(self.answer(fetch)).await?;
+        }
+        Ok(())
     }
-    if let Some(delivery) = last {
-        delivery.await.0?;
-    }
-    drop(permit);
-    for fetch in &fetches[sent..] {
-        Box::pin(answer(sender, limits, holdings, fetch, counted)).await?;
-    }
-    Ok(())
-}
 
-fn count_served((stats, who): (&TransferStats, Who), bytes: usize) {
-    stats.bytes_served.add(bytes as u64);
-    if let Who::Node(node) = who {
-        stats.peers.count(node, |peer| peer.bytes_served.add(bytes as u64));
-    }
-}
-
-async fn answer(
-    sender: &StreamSender,
-    (places, pace): (&Semaphore, &Pace),
-    holdings: &Holdings,
-    fetch: &Fetch,
-    (stats, who): (&TransferStats, Who),
-) -> Result<(), StreamError> {
-    let refuse = async |code| sender.send(FetchRefused { request: fetch.request, code }).await;
-    if let (KEEP_CHUNK, Holdings::Store(store)) = (fetch.first_chunk, holdings) {
-        let is_kept = store.keep_for_peer(SegmentVersion { id: fetch.segment, root: fetch.root });
-        return refuse(if is_kept { Refusal::BadRange } else { Refusal::NotHere }).await;
-    }
-    if !places.has_room() {
-        tracing::debug!(peer = ?who, segment = %fetch.segment, "refused as one too many");
-        return refuse(Refusal::Busy).await;
-    }
-    let mut permit = ServePermit { places, place: Some(places.take()), pace };
-    let mut open = match holdings.open(fetch.segment, fetch.root).await {
-        Ok(open) => open,
-        Err(code) => return refuse(code).await,
-    };
-    if fetch.want_list {
-        match open.chunk_list(holdings, fetch).await {
-            Ok(chunks) => send_list(sender, fetch.request, &chunks).await?,
-            Err(code) => return refuse(code).await,
+    fn count_served(&self, bytes: usize) {
+        self.stats.bytes_served.add(bytes as u64);
+        if let Who::Node(node) = self.who {
+            self.stats.peers.count(node, |peer| peer.bytes_served.add(bytes as u64));
         }
     }
-    let end = fetch.first_chunk.saturating_add(fetch.chunk_count).min(open.chunk_count());
-    if fetch.first_chunk > end {
-        return refuse(Refusal::BadRange).await;
-    }
-    let mut ahead = None;
-    for chunk in fetch.first_chunk..end {
-        let loaded = match ahead.take() {
-            Some(loaded) => loaded,
-            None => {
-                sender.ready().await?;
-                open.load(sender, &mut permit, chunk).await?
-            }
-        };
-        let loaded = match loaded {
-            Ok(loaded) => loaded,
+
+    async fn answer(&self, fetch: &Fetch) -> Result<(), StreamError> {
+        let Self { sender, places, pace, holdings, stats, who } = *self;
+        let refuse = async |code| sender.send(FetchRefused { request: fetch.request, code }).await;
+        if let (KEEP_CHUNK, Holdings::Store(store)) = (fetch.first_chunk, holdings) {
+            let is_kept = store.keep_for_peer(SegmentVersion { id: fetch.segment, root: fetch.root });
+            return refuse(if is_kept { Refusal::BadRange } else { Refusal::NotHere }).await;
+        }
+        if !places.has_room() {
+            tracing::debug!(peer = ?who, segment = %fetch.segment, "refused as one too many");
+            return refuse(Refusal::Busy).await;
+        }
+        let mut permit = ServePermit { places, place: Some(places.take()), pace };
+        let mut open = match holdings.open(fetch.segment, fetch.root).await {
+            Ok(open) => open,
             Err(code) => return refuse(code).await,
         };
-        let (bytes, is_relayed) = (loaded.bytes(), matches!(open, Open::Partial(..)));
-        let send = loaded.send(sender, Chunk { request: fetch.request, chunk });
-        // A buffer is taken only when the peer has granted credit: the peer's own payloads arrive in the same buffers.
-        let next = async {
-            if chunk + 1 >= end || sender.ready().await.is_err() {
-                return None;
+        if fetch.want_list {
+            match open.chunk_list(holdings, fetch).await {
+                Ok(chunks) => send_list(sender, fetch.request, &chunks).await?,
+                Err(code) => return refuse(code).await,
             }
-            Some(open.load(sender, &mut permit, chunk + 1).await)
-        };
-        let (sent, loaded) = join(send, next).await;
-        sent?;
-        count_served((stats, who), bytes);
-        if is_relayed {
-            stats.bytes_relayed.add(bytes as u64);
         }
-        ahead = loaded.transpose()?;
+        let end = fetch.first_chunk.saturating_add(fetch.chunk_count).min(open.chunk_count());
+        if fetch.first_chunk > end {
+            return refuse(Refusal::BadRange).await;
+        }
+        let mut ahead = None;
+        for chunk in fetch.first_chunk..end {
+            let loaded = match ahead.take() {
+                Some(loaded) => loaded,
+                None => {
+                    sender.ready().await?;
+                    open.load(sender, &mut permit, chunk).await?
+                }
+            };
+            let loaded = match loaded {
+                Ok(loaded) => loaded,
+                Err(code) => return refuse(code).await,
+            };
+            let (bytes, is_relayed) = (loaded.bytes(), matches!(open, Open::Partial(..)));
+            let send = loaded.send(sender, Chunk { request: fetch.request, chunk });
+            // A buffer is taken only when the peer has granted credit: its own payloads arrive in the same buffers.
+            let next = async {
+                if chunk + 1 >= end || sender.ready().await.is_err() {
+                    return None;
+                }
+                Some(open.load(sender, &mut permit, chunk + 1).await)
+            };
+            let (sent, loaded) = join(send, next).await;
+            sent?;
+            self.count_served(bytes);
+            if is_relayed {
+                stats.bytes_relayed.add(bytes as u64);
+            }
+            ahead = loaded.transpose()?;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 async fn send_list(sender: &StreamSender, request: u32, chunks: &VerifiedChunks) -> Result<(), StreamError> {

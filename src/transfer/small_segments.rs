@@ -14,12 +14,11 @@ use crate::digest::{ChunkList, chunk_digests};
 use crate::ids::{Digest, NodeId, SegmentId};
 use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, INLINE_CHANGES_MAX, LEAF_BYTES};
 use crate::segment::{self, Landing, VerifiedChunk, WholeSegment};
-use crate::transport::Peer;
 use crate::uring::{Buffer, join_in_groups, yield_now};
 use crate::wire::Body;
 
 use super::failure::{Failure, Fetched};
-use super::fetch::{Fetcher, unstaged, unwritten};
+use super::fetch::{Fetcher, Route, unstaged, unwritten};
 use super::plan::Want;
 use super::session::{Answers, Lane, Request};
 
@@ -70,7 +69,7 @@ impl Fetcher {
     pub(super) async fn fetch_together(
         &self,
         wants: Vec<segment::Want>,
-        from: (NodeId, Peer, Work),
+        from: Route,
         is_wanted: &dyn Fn(SegmentId) -> bool,
     ) -> Outcomes {
         let mut done = Outcomes::with_capacity(wants.len());
@@ -83,7 +82,7 @@ impl Fetcher {
         }
         let came = self.receive_together(&missing, from).await;
         let mut verified = Vec::with_capacity(missing.len());
-        for (id, came) in self.verify_together(missing, came, from.0) {
+        for (id, came) in self.verify_together(missing, came, from.source) {
             match came {
                 Ok(one) if is_wanted(id) => verified.push(one),
                 Ok(_) => {} // The segment was forgotten: no task waits for its result.
@@ -96,11 +95,7 @@ impl Fetcher {
 
     /// Returns the content or the failure of each segment, in their order. If the stream fails, so do all segments that
     /// have not arrived yet.
-    async fn receive_together(
-        &self,
-        wants: &[segment::Want],
-        from: (NodeId, Peer, Work),
-    ) -> Vec<Result<Buffer, Failure>> {
+    async fn receive_together(&self, wants: &[segment::Want], from: Route) -> Vec<Result<Buffer, Failure>> {
         let mut came = Vec::with_capacity(wants.len());
         if !wants.is_empty()
             && let Err(failure) = self.receive_all(wants, from, &mut came).await
@@ -113,7 +108,7 @@ impl Fetcher {
     async fn receive_all(
         &self,
         wants: &[segment::Want],
-        (source, peer, work): (NodeId, Peer, Work),
+        Route { source, peer, work }: Route,
         came: &mut Vec<Result<Buffer, Failure>>,
     ) -> Result<(), Failure> {
         let Request { asker, mut answers } = self.sessions.request((source, Lane::Whole, work), peer).await?;

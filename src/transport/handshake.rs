@@ -105,7 +105,7 @@ pub(super) async fn dial(
     say(&mut outbound, &Body::Proof(wire::Proof { mac: proof.0 })).await.map_err(dial_error)?;
     stands(&mut intake, &mut session).await?;
     let (inbound, mut ahead) = intake.finish();
-    let (tls, rest) = join((inbound, outbound), certificate);
+    let (tls, rest) = join(inbound, outbound, certificate);
     ahead.extend(rest);
     Ok(Proven { socket, tls, ahead, session, peer, class, group, core_count: core_count.max(1) })
 }
@@ -171,7 +171,7 @@ pub(super) async fn answer(ours: &Ours, socket: Socket, first: Vec<u8>) -> Resul
         return Err(Refusal::Tls(error));
     }
     let (inbound, mut ahead) = intake.finish();
-    let (tls, rest) = join((inbound, outbound), certificate);
+    let (tls, rest) = join(inbound, outbound, certificate);
     ahead.extend(rest);
     Ok(Proven { socket, tls, ahead, session, peer, class, group, core_count: 1 })
 }

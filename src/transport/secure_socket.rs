@@ -79,7 +79,8 @@ pub(super) fn halves(socket: &Socket, tls: Option<TlsSession>, records: usize) -
 
 /// Joins both halves of a socket again. Returns the session, and the received text that nobody has read.
 pub(super) fn join(
-    (inbound, outbound): (Inbound, Outbound),
+    inbound: Inbound,
+    outbound: Outbound,
     certificate: Option<CertificateFacts>,
 ) -> (Option<TlsSession>, Vec<u8>) {
     let (Some(opening), Some(sealing), Some(certificate)) = (inbound.tls, outbound.tls, certificate) else {

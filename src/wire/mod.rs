@@ -5,6 +5,7 @@
 //! - `frame` joins header and body, and verifies their checksum.
 //! - `kind` lists every kind of frame, `body` the fields of each kind, and `word` the enumerations in them.
 //! - `field` and `codec` convert single fields to bytes and back.
+//! - `record` gives a small stored record its magic, version and checksum.
 //! - `value` and `archive` hold the rkyv archives of commands and snapshots.
 //!
 //! The module is pure: it uses no socket, no clock and no file. A frame that decodes is the only encoding of its value,
@@ -25,6 +26,7 @@ mod header;
 mod kind;
 #[cfg(test)]
 pub mod page;
+mod record;
 mod value;
 mod word;
 
@@ -41,6 +43,7 @@ pub use header::{
     HEADER_BYTES, Header, HeaderError, MAGIC, PROTOCOL, PROTOCOL_MIN, TAG_BYTES, VERSION, VERSION_MIN,
 };
 pub use kind::{Body, BodyError, FieldForm, Kind};
+pub use record::{RecordError, RecordFormat, RecordLayout};
 pub use value::{
     DecodeError, VALUE_ALIGNMENT, ValueBytes, access_value, aligned, decode_value, encode_value,
     encode_value_in,

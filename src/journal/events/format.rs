@@ -7,18 +7,12 @@ use std::fmt;
 
 use crate::ids::LogIndex;
 use crate::limits::EVENT_BYTES_MAX;
-use crate::wire::{CodecError, Reader, Writer, field_at};
+use crate::wire::{CodecError, Reader, RecordError, RecordFormat, RecordLayout, Writer, field_at};
 
-const MAGIC: [u8; 8] = *b"RWYEVENT";
-const VERSION: u32 = 1;
-const AT_VERSION: usize = 8;
-const AT_SALT: usize = 16;
-const AT_LIFE: usize = 24;
-const AT_AFTER: usize = 32;
-const AT_INSTALLED: usize = 40;
-const AT_CHECKSUM: usize = 48;
 /// Size of a file's head.
 pub(super) const HEAD_BYTES: usize = 52;
+const HEAD_FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYEVENT", version: 1, layout: RecordLayout::Fixed(HEAD_BYTES) };
 
 const AT_SUM: usize = 4;
 const AT_CLOSED: usize = 8;
@@ -69,15 +63,10 @@ pub enum EventsFault {
 /// Returns the head of a file.
 #[must_use]
 pub fn put_events_head(head: &EventsHead) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD_BYTES);
-    let mut writer = Writer::new(&mut out);
-    writer.put(&MAGIC);
-    writer.u32(VERSION);
-    writer.zeros(4);
-    [head.salt, head.life, head.after, head.installed.0].into_iter().for_each(|field| writer.u64(field));
-    let checksum = crc32fast::hash(&out);
-    Writer::new(&mut out).u32(checksum);
-    out
+    HEAD_FORMAT.encode(|writer| {
+        writer.zeros(4);
+        [head.salt, head.life, head.after, head.installed.0].into_iter().for_each(|field| writer.u64(field));
+    })
 }
 
 /// Appends a batch to `out`.
@@ -130,17 +119,15 @@ pub fn read_events(bytes: &[u8]) -> Result<(EventsHead, Vec<EventBatch>), Events
 }
 
 pub(super) fn read_head(bytes: &[u8]) -> Result<EventsHead, EventsFault> {
-    let head = bytes.get(..HEAD_BYTES).filter(|head| head[..AT_VERSION] == MAGIC).ok_or(EventsFault::Head)?;
-    if crc32fast::hash(&head[..AT_CHECKSUM]) != u32::from_le_bytes(field_at(head, AT_CHECKSUM)) {
-        return Err(EventsFault::Head);
+    let head = HEAD_FORMAT.decode(bytes.get(..HEAD_BYTES).unwrap_or_default(), |fields| {
+        let _unused = fields.u32()?;
+        let (salt, life, after) = (fields.u64()?, fields.u64()?, fields.u64()?);
+        Ok(EventsHead { salt, life, after, installed: LogIndex(fields.u64()?) })
+    });
+    match head {
+        Err(RecordError::Version { found }) => Err(EventsFault::Version { found }),
+        head => head.map_err(|_| EventsFault::Head),
     }
-    match u32::from_le_bytes(field_at(head, AT_VERSION)) {
-        VERSION => {}
-        found => return Err(EventsFault::Version { found }),
-    }
-    let field = |at| u64::from_le_bytes(field_at(head, at));
-    let (salt, life, after) = (field(AT_SALT), field(AT_LIFE), field(AT_AFTER));
-    Ok(EventsHead { salt, life, after, installed: LogIndex(field(AT_INSTALLED)) })
 }
 
 /// Returns the batch at the start of `rest` and the bytes after it. Returns `None` if there is no valid batch.
@@ -236,10 +223,7 @@ mod tests {
         let mut foreign = put_events_head(&HEAD);
         put_events_batch(&mut foreign, HEAD.salt + 1, &batches()[0]).expect("short");
         assert_eq!(read_events(&foreign), Ok((HEAD, Vec::new())));
-        let mut later = put_events_head(&HEAD);
-        later[AT_VERSION] = 2;
-        let sum = crc32fast::hash(&later[..AT_CHECKSUM]);
-        later[AT_CHECKSUM..].copy_from_slice(&sum.to_le_bytes());
+        let later = RecordFormat { version: 2, ..HEAD_FORMAT }.encode(|writer| writer.zeros(36));
         assert_eq!(read_events(&later), Err(EventsFault::Version { found: 2 }));
         let long = vec![0; EVENT_BYTES_MAX + 1];
         let mut out = vec![1];

@@ -18,16 +18,13 @@ use crate::ids::{SessionId, UnixNanos};
 use crate::limits::{
     IO_ALIGNMENT, PATH_BYTES_MAX, QUEUE_CHANGE_BYTES_MAX, REFUSAL_BYTES_MAX, REFUSALS_KEPT_MAX,
 };
-use crate::wire::{CodecError, Reader, Writer, field_at};
+use crate::wire::{CodecError, Reader, RecordError, RecordFormat, RecordLayout, Writer, field_at};
 
 use super::error::{QueueFault, QueueFileError};
 
-const MAGIC: [u8; 8] = *b"RWYQUEUE";
-const VERSION: u32 = 1;
-const AT_VERSION: usize = 8;
-const AT_SALT: usize = 16;
-const AT_HEAD_CHECKSUM: usize = 24;
 const HEAD_BYTES: usize = 28;
+const HEAD_FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYQUEUE", version: 1, layout: RecordLayout::Fixed(HEAD_BYTES) };
 
 /// Alignment of the batches, including the first.
 pub(super) const BLOCK_BYTES: usize = IO_ALIGNMENT;
@@ -49,7 +46,7 @@ const SENT: u8 = 2;
 const DONE: u8 = 3;
 const REFUSED: u8 = 4;
 
-const _: () = assert!(AT_HEAD_CHECKSUM + 4 == HEAD_BYTES && HEAD_BYTES <= SECTOR_BYTES);
+const _: () = assert!(HEAD_BYTES <= SECTOR_BYTES);
 const _: () = assert!(AT_CHECKSUM + 4 == HEADER_BYTES && HEADER_BYTES <= SECTOR_BYTES);
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(SECTOR_BYTES));
 
@@ -117,16 +114,11 @@ pub struct Kept {
 /// Returns the first block of a file.
 #[must_use]
 pub fn put_head(salt: u64) -> Vec<u8> {
-    let mut out = Vec::with_capacity(BLOCK_BYTES);
-    let mut writer = Writer::new(&mut out);
-    writer.put(&MAGIC);
-    writer.u32(VERSION);
-    writer.zeros(4);
-    writer.u64(salt);
-    let checksum = crc32fast::hash(&out);
-    let mut writer = Writer::new(&mut out);
-    writer.u32(checksum);
-    writer.zeros(BLOCK_BYTES - HEAD_BYTES);
+    let mut out = HEAD_FORMAT.encode_with_capacity(BLOCK_BYTES, |writer| {
+        writer.zeros(4);
+        writer.u64(salt);
+    });
+    out.resize(BLOCK_BYTES, 0);
     out
 }
 
@@ -240,15 +232,13 @@ fn corrupt(offset: usize, fault: QueueFault) -> QueueFileError {
 
 /// Checks the head of a file and returns the file's salt.
 fn read_head(bytes: &[u8]) -> Result<u64, QueueFileError> {
-    let head = bytes.get(..HEAD_BYTES).filter(|head| head[..AT_VERSION] == MAGIC);
-    let head = head.ok_or_else(|| corrupt(0, QueueFault::Head))?;
-    let checksum = u32::from_le_bytes(field_at(head, AT_HEAD_CHECKSUM));
-    if crc32fast::hash(&head[..AT_HEAD_CHECKSUM]) != checksum {
-        return Err(corrupt(0, QueueFault::Head));
-    }
-    match u32::from_le_bytes(field_at(head, AT_VERSION)) {
-        VERSION => Ok(u64::from_le_bytes(field_at(head, AT_SALT))),
-        found => Err(QueueFileError::Version { found }),
+    let salt = HEAD_FORMAT.decode(bytes.get(..HEAD_BYTES).unwrap_or_default(), |fields| {
+        let _unused = fields.u32()?;
+        fields.u64()
+    });
+    match salt {
+        Err(RecordError::Version { found }) => Err(QueueFileError::Version { found }),
+        salt => salt.map_err(|_| corrupt(0, QueueFault::Head)),
     }
 }
 

@@ -138,10 +138,7 @@ fn impossible_numbers_are_refused() {
 
 #[test]
 fn a_later_version_and_another_file_are_told_apart() {
-    let mut later = put_head(SALT);
-    later[AT_VERSION] = 2;
-    let checksum = crc32fast::hash(&later[..AT_HEAD_CHECKSUM]);
-    later[AT_HEAD_CHECKSUM..HEAD_BYTES].copy_from_slice(&checksum.to_le_bytes());
+    let later = RecordFormat { version: 2, ..HEAD_FORMAT }.encode(|writer| writer.zeros(12));
     assert_eq!(replay(&later), Err(QueueFileError::Version { found: 2 }));
     let head_is_bad = Err(QueueFileError::Corrupt { offset: 0, fault: QueueFault::Head });
     assert_eq!(replay(b""), head_is_bad);

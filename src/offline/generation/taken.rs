@@ -3,17 +3,16 @@
 //! its bytes.
 
 use crate::ids::{ClusterId, LogIndex, ShardId};
-use crate::journal::replace;
+use crate::journal::{read_whole, replace};
 use crate::limits::{GENERATIONS_MAX, PATH_BYTES_MAX};
 use crate::offline::growing::StoppedCopy;
-use crate::root::layout::read_whole;
 use crate::tail::History;
 use crate::uring::{Dir, Errno};
-use crate::wire::{Reader, Writer};
+use crate::wire::{Reader, RecordFormat, RecordLayout, Writer};
 
 const NAME: &str = "generation-growing";
-const MAGIC: [u8; 8] = *b"RWYTAKEN";
-const VERSION: u32 = 1;
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYTAKEN", version: 1, layout: RecordLayout::ChecksumLast };
 
 /// Extent of one copy of a growing file.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,10 +47,10 @@ impl Taken {
 
     /// Returns what `encode` has written, or `None` for all other bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (covered, checksum) = bytes.split_last_chunk()?;
-        let mut reader = Reader::new(covered);
-        let is_ours = reader.array::<8>().ok()? == MAGIC && reader.u32().ok()? == VERSION;
-        (is_ours && crc32fast::hash(covered) == u32::from_le_bytes(*checksum)).then_some(())?;
+        FORMAT.decode(bytes, |fields| Ok(Self::read(fields))).ok()?
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let mut taken = Self::default();
         while reader.left() > 0 {
             let (generation, count) = (ClusterId(reader.array().ok()?), reader.u64().ok()?);
@@ -59,7 +58,7 @@ impl Taken {
                 let shard = ShardId(reader.u32().ok()?);
                 let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
                 let id = Some(LogIndex(reader.u64().ok()?)).filter(|id| id.0 > 0);
-                Some(Extent { shard, path, id, history: History::read(&mut reader).ok()? })
+                Some(Extent { shard, path, id, history: History::read(reader).ok()? })
             };
             taken.0.push((generation, (0..count).map(extent).collect::<Option<_>>()?));
         }
@@ -84,10 +83,10 @@ impl Taken {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        let mut writer = Writer::new(&mut out);
-        writer.put(&MAGIC);
-        writer.u32(VERSION);
+        FORMAT.encode(|writer| self.write(writer))
+    }
+
+    fn write(&self, writer: &mut Writer<'_>) {
         for (generation, files) in &self.0 {
             writer.put(&generation.0);
             writer.u64(files.len() as u64);
@@ -95,18 +94,28 @@ impl Taken {
                 writer.u32(shard.0);
                 writer.bytes(path.as_bytes(), PATH_BYTES_MAX).expect("a path has a bounded length");
                 writer.u64(id.map_or(0, |id| id.0));
-                history.write(&mut writer).expect("a history has a bounded number of terms");
+                history.write(writer).expect("a history has a bounded number of terms");
             }
         }
-        let checksum = crc32fast::hash(&out);
-        out.extend_from_slice(&checksum.to_le_bytes());
-        out
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::page::hex;
+
+    #[test]
+    fn a_record_of_taken_appends_has_the_released_bytes() {
+        let history = History::from_label("3.1@0", 4).expect("a history");
+        let extent = Extent { shard: ShardId(2), path: "wal".to_owned(), id: Some(LogIndex(5)), history };
+        let released = [
+            "52575954414b454e01000000070707070707070707070707070707070100000000000000",
+            "020000000300000077616c0500000000000000040000000000000001000000",
+            "030000000000000001000000000000000000000000000000328f9d1f",
+        ];
+        assert_eq!(hex(&Taken(vec![(ClusterId([7; 16]), vec![extent])]).encode()), released.concat());
+    }
 
     #[test]
     fn a_record_of_taken_appends_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {

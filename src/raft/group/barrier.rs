@@ -7,10 +7,10 @@ use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
-use crate::raft::network::{CallError, ChannelUse};
+use crate::raft::network::CallError;
 use crate::raft::rpc::read_number;
 use crate::raft::state_store::StateMachineStore;
-use crate::raft::types::{LogPosition, RaftId, Types};
+use crate::raft::types::{LogPosition, Types};
 use crate::uring::{Core, deadline};
 
 use super::error::BarrierError;
@@ -67,9 +67,8 @@ impl<M: Machine> Group<M> {
         }
         let member = self.members().into_iter().find(|member| member.node == leader);
         let member = member.ok_or(BarrierError::NoLeader)?.member;
-        let call = (Call::Barrier, Vec::new());
-        let target = (RaftId::of(leader.0), &member);
-        let answer = self.rpc_pool().call(target, ChannelUse::Signs, call, self.config().election_max).await;
+        let answer =
+            self.call_member(leader, &member, Call::Barrier, Vec::new(), self.config().election_max).await;
         let answer = answer.map_err(BarrierError::Leader)?;
         let index = read_number(&answer).map_err(|error| BarrierError::Leader(CallError::Answer(error)))?;
         Ok(LogIndex(index))

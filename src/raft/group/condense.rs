@@ -19,15 +19,10 @@ use super::error::OpenError;
 /// # Errors
 /// Returns the error that opening the group would return, or the error of the disk.
 pub async fn condense<M: Machine>(dir: &Dir, group: GroupId) -> Result<M, OpenError> {
-    let state_store = StateMachineStore::<M>::open(
-        (group, OwnLog::NOBODY),
-        dir.clone(),
-        None,
-        None,
-        Rc::new(Notify::default()),
-    )
-    .await?;
-    let log = Log::open(dir.clone(), (group, OwnLog::NOBODY), (None, LOG_FILE_BYTES)).await?;
+    let state_store =
+        StateMachineStore::<M>::open(group, OwnLog::NOBODY, dir.clone(), None, Rc::new(Notify::default()))
+            .await?;
+    let log = Log::open(dir.clone(), group, LOG_FILE_BYTES).await?;
     let read = read_up_to(&log, &state_store, log.committed().index).await;
     let closed = log.close().await;
     read?;

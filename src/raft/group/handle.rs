@@ -14,9 +14,10 @@ use openraft_rt::WatchReceiver;
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
 use crate::limits::PROPOSALS_IN_FLIGHT_MAX;
 use crate::raft::beats::Beats;
+use crate::raft::call::Call;
 use crate::raft::log::{KeepFrom, Log, LogStopped};
 use crate::raft::machine::Machine;
-use crate::raft::network::RpcPool;
+use crate::raft::network::{CallError, ChannelUse, RpcPool};
 use crate::raft::payload::CommandBytes;
 use crate::raft::serve::Server;
 use crate::raft::state_store::{BeforeReplacingLog, StateMachineStore};
@@ -76,9 +77,9 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// `OpenError`. If the files are damaged, the disk is left unchanged.
     pub async fn open(options: GroupOptions<M>) -> Result<Self, OpenError> {
-        let replica = (options.group, options.node, options.transport.incarnation());
-        let reading =
-            StoredGroup::read(options.root.clone(), &options.dir, replica, options.scheduler.clone());
+        let GroupOptions { root, dir, group, node, scheduler, .. } = &options;
+        let incarnation = options.transport.incarnation();
+        let reading = StoredGroup::read(root.clone(), dir, *group, *node, incarnation, scheduler.clone());
         let stored = Box::pin(reading).await?;
         Self::open_stored(options, stored).await
     }
@@ -102,9 +103,8 @@ impl<M: Machine> Group<M> {
             let _nothing_was_written = log.close().await;
             return Err(OpenError::Gap { snapshot: snapshot.index, purged: purged.index });
         }
-        let own = (own, log.clone());
         let beats = Rc::new(Beats::new(config.election_max));
-        let rpc_pool = RpcPool::new(replica, own.clone(), (transport, Rc::clone(&beats)), resolve);
+        let rpc_pool = RpcPool::new(replica, own.clone(), log.clone(), transport, Rc::clone(&beats), resolve);
         let id = RaftId::of(node.0);
         let raft =
             Raft::new(id, Arc::new(openraft), rpc_pool.clone(), log.clone(), state_store.clone()).await;
@@ -114,7 +114,8 @@ impl<M: Machine> Group<M> {
         let raft = raft.map_err(|fatal| OpenError::Start { why: fatal.to_string() })?;
         beats.follow(raft.metrics());
         let sleep = Sleep::new(ticker(raft.clone(), config.heartbeat), beats, Rc::clone(&changed));
-        let server = Server::new(group, own, raft.clone(), state_store.clone(), Rc::clone(&sleep));
+        let server =
+            Server::new(group, own, log.clone(), raft.clone(), state_store.clone(), Rc::clone(&sleep));
         let this = Self(Rc::new(Inner {
             replica,
             config,
@@ -418,6 +419,18 @@ impl<M: Machine> Group<M> {
 
     pub(in crate::raft) fn rpc_pool(&self) -> &RpcPool {
         &self.0.rpc_pool
+    }
+
+    /// Makes a call on the channel that never waits behind entries, and returns the member's answer.
+    pub(in crate::raft) async fn call_member(
+        &self,
+        node: NodeId,
+        member: &Member,
+        call: Call,
+        bytes: Vec<u8>,
+        within: Nanos,
+    ) -> Result<Vec<u8>, CallError> {
+        self.0.rpc_pool.call(RaftId::of(node.0), member, ChannelUse::Signs, call, bytes, within).await
     }
 
     /// Returns the reason for which the group stopped, as far as it is known.

@@ -26,14 +26,9 @@ pub struct Inspected {
 /// # Errors
 /// Returns the error that opening the group would return.
 pub async fn inspect<M: Machine>(dir: &Dir, group: GroupId) -> Result<Inspected, OpenError> {
-    let state_store = StateMachineStore::<M>::open(
-        (group, OwnLog::NOBODY),
-        dir.clone(),
-        None,
-        None,
-        Rc::new(Notify::default()),
-    )
-    .await?;
+    let state_store =
+        StateMachineStore::<M>::open(group, OwnLog::NOBODY, dir.clone(), None, Rc::new(Notify::default()))
+            .await?;
     let (log, snapshot) = (summary(dir, group).await?, state_store.applied());
     let purged = log.purged;
     if purged > snapshot {

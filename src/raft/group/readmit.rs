@@ -9,9 +9,9 @@ use crate::ids::{Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::edit::Step;
 use crate::raft::machine::Machine;
-use crate::raft::network::{CallError, ChannelUse};
+use crate::raft::network::CallError;
 use crate::raft::rpc::{LogVerdict, read_log_state, write_verdict};
-use crate::raft::types::{LogPosition, RaftId};
+use crate::raft::types::LogPosition;
 use crate::uring::timeout;
 
 use super::error::MembersError;
@@ -34,10 +34,9 @@ impl<M: Machine> Group<M> {
         let Some(known) = self.members().into_iter().find(|member| member.node == node) else {
             return Err(MembersError::Unknown { node });
         };
-        let target = (RaftId::of(node.0), &known.member);
         let refused = |error: CallError| MembersError::Refused { why: error.to_string() };
-        let call = |call| self.rpc_pool().call(target, ChannelUse::Signs, call, within);
-        let state = call((Call::LogState, Vec::new())).await.map_err(refused)?;
+        let call = |call, bytes| self.call_member(node, &known.member, call, bytes, within);
+        let state = call(Call::LogState, Vec::new()).await.map_err(refused)?;
         let lost = read_log_state(&state).map_err(|error| refused(CallError::Answer(error)))?;
         let Some(challenge) = lost else {
             self.rpc_pool().forget_loss(node);
@@ -46,7 +45,7 @@ impl<M: Machine> Group<M> {
         let position = self.commit_members_again(within).await?;
         let vote = self.raft().server_metrics().borrow_watched().vote;
         let verdict = LogVerdict { vote, position, challenge };
-        call((Call::Admit, write_verdict(&verdict))).await.map_err(refused)?;
+        call(Call::Admit, write_verdict(&verdict)).await.map_err(refused)?;
         self.rpc_pool().forget_loss(node);
         Ok(())
     }

@@ -24,10 +24,9 @@ use crate::ids::{Nanos, NodeId};
 use crate::raft::beats::Beats;
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
-use crate::raft::network::ChannelUse;
 use crate::raft::rpc::{LogVerdict, write_verdict};
 use crate::raft::signs::{NodeSigns, Session, Watched};
-use crate::raft::types::{LogPosition, RaftId};
+use crate::raft::types::LogPosition;
 use crate::uring::{Core, Notify, Priority, deadline, sleep};
 
 use super::handle::Group;
@@ -238,10 +237,8 @@ impl<M: Machine> Group<M> {
         // A heartbeat that is under way would wake its member.
         self::sleep(signs.interval()).await;
         let verdict = LogVerdict { vote: self.vote(), position: last, challenge: session };
-        let asked = running.iter().map(|member| {
-            let target = (RaftId::of(member.node.0), &member.member);
-            let call = (Call::Sleep, write_verdict(&verdict));
-            self.rpc_pool().call(target, ChannelUse::Signs, call, signs.interval())
+        let asked = running.iter().map(|to| {
+            self.call_member(to.node, &to.member, Call::Sleep, write_verdict(&verdict), signs.interval())
         });
         let answers = if is_same(false) { join_all(asked).await } else { Vec::new() };
         let mut nodes: Vec<(NodeId, Option<Session>)> =

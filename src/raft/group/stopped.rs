@@ -131,12 +131,11 @@ pub async fn commands_after<T>(
 }
 
 async fn open_state<M: Machine>(dir: &Dir, group: GroupId) -> Result<StateMachineStore<M>, OpenError> {
-    let of = (group, OwnLog::NOBODY);
-    Ok(StateMachineStore::open(of, dir.clone(), None, None, Rc::new(Notify::default())).await?)
+    Ok(StateMachineStore::open(group, OwnLog::NOBODY, dir.clone(), None, Rc::new(Notify::default())).await?)
 }
 
 async fn open_log(dir: &Dir, group: GroupId) -> Result<Log, OpenError> {
-    Ok(Log::open(dir.clone(), (group, OwnLog::NOBODY), (None, LOG_FILE_BYTES)).await?)
+    Ok(Log::open(dir.clone(), group, LOG_FILE_BYTES).await?)
 }
 
 impl<M: Machine> fmt::Debug for StoppedGroup<M> {

@@ -29,13 +29,14 @@ impl<M: Machine> StoredGroup<M> {
     pub async fn read(
         root: Option<Dir>,
         dir: &Dir,
-        (group, node, incarnation): (GroupId, NodeId, Incarnation),
+        group: GroupId,
+        node: NodeId,
+        incarnation: Incarnation,
         scheduler: Option<WriteScheduler>,
     ) -> Result<Self, OpenError> {
         let changed = Rc::new(Notify::default());
-        let own = OwnLog::open(root, dir, (group, node, incarnation)).await?;
-        let state =
-            StateMachineStore::open((group, own.clone()), dir.clone(), scheduler, None, Rc::clone(&changed));
+        let own = OwnLog::open(root, dir, group, node, incarnation).await?;
+        let state = StateMachineStore::open(group, own.clone(), dir.clone(), scheduler, Rc::clone(&changed));
         let (state_store, log) = join(state, StoredLog::read(dir, group)).await;
         Ok(Self { own, state_store: state_store?, log: log?, changed })
     }

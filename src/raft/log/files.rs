@@ -108,7 +108,8 @@ pub(super) async fn create(
     group: GroupId,
     number: u64,
     first_batch: u64,
-    (file_bytes, blocks): (u64, Blocks),
+    file_bytes: u64,
+    blocks: Blocks,
 ) -> Result<Active, (CreateStep, Errno)> {
     let salt = u32::from_le_bytes(Core::current().random());
     let mut file = None;

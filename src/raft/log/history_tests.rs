@@ -3,7 +3,6 @@
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 
 use crate::ids::GroupId;
-use crate::raft::own_log::OwnLog;
 use crate::raft::testing::{on_core, open, scratch};
 use crate::raft::types::{Entry, LogPosition};
 use crate::wire::chance::Chance;
@@ -14,7 +13,7 @@ use super::*;
 const FILE_BYTES: u64 = 32 * 1024;
 
 async fn opened(folder: &tempfile::TempDir) -> Result<Log, LogOpenError> {
-    Log::open(open(folder).await, (GroupId(3), OwnLog::NOBODY), (None, FILE_BYTES)).await
+    Log::open(open(folder).await, GroupId(3), FILE_BYTES).await
 }
 
 /// A truncation that reached back into an older file was refused as damage once that file was purged.

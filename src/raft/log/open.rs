@@ -78,19 +78,20 @@ impl StoredLog {
 }
 
 impl Log {
-    /// Opens the log in `dir`, or creates one there. Its writes pass the device's scheduler, if there is one.
+    /// Opens the log in `dir` for a caller that is no member of the group, or creates one there.
     ///
     /// # Errors
     /// `LogOpenError`. If the log is damaged, the disk is left unchanged.
     pub(in crate::raft) async fn open(
         dir: Dir,
-        (group, own): (GroupId, OwnLog),
-        (scheduler, file_bytes): (Option<WriteScheduler>, u64),
+        group: GroupId,
+        file_bytes: u64,
     ) -> Result<Self, LogOpenError> {
-        Self::open_stored(StoredLog::read(&dir, group).await?, dir, group, own, scheduler, file_bytes).await
+        Self::open_stored(StoredLog::read(&dir, group).await?, dir, group, OwnLog::NOBODY, None, file_bytes)
+            .await
     }
 
-    /// Opens a log that was read from `dir`.
+    /// Opens a log that was read from `dir`. Its writes pass the device's scheduler, if there is one.
     pub(in crate::raft) async fn open_stored(
         StoredLog(mut replay): StoredLog,
         dir: Dir,
@@ -105,7 +106,7 @@ impl Log {
         let active = recovery::repair(&dir, &replay, file_bytes).await?;
         let next_batch = replay.next_batch;
         let next_file = replay.files.last().map_or(1, |last| last.number + 1);
-        let log = Self::new((group, own), dir, (scheduler, file_bytes), replay, active.as_ref());
+        let log = Self::new(group, own, dir, scheduler, file_bytes, replay, active.as_ref());
         let run = writer::run(Rc::clone(&log.0), active, next_batch, next_file);
         drop(Core::current().spawn(Priority::Urgent, run));
         Ok(log)

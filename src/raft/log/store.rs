@@ -278,9 +278,11 @@ fn file_mut(files: &mut VecDeque<LogFile>, number: u64) -> Option<&mut LogFile> 
 
 impl Log {
     pub(super) fn new(
-        (group, own): (GroupId, OwnLog),
+        group: GroupId,
+        own: OwnLog,
         dir: Dir,
-        (scheduler, file_bytes): (Option<WriteScheduler>, u64),
+        scheduler: Option<WriteScheduler>,
+        file_bytes: u64,
         replay: Replay,
         active: Option<&Active>,
     ) -> Self {

@@ -6,7 +6,6 @@ use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftLogStorage
 
 use crate::ids::{GroupId, LogIndex, Nanos, Term};
 use crate::limits::{LOG_BATCH_BYTES_MAX, LOG_FILE_BYTES, LOG_MARK_AFTER};
-use crate::raft::own_log::OwnLog;
 use crate::raft::payload::CommandBytes;
 use crate::raft::testing::{on_core, open, scratch};
 use crate::raft::types::{Entry, LogPosition, RaftId, Vote};
@@ -31,16 +30,12 @@ fn point(term: u64, index: u64) -> LogPosition {
 }
 
 async fn opened(folder: &tempfile::TempDir) -> Log {
-    Log::open(open(folder).await, (GROUP, OwnLog::NOBODY), (None, LOG_FILE_BYTES))
-        .await
-        .expect("the log opens")
+    Log::open(open(folder).await, GROUP, LOG_FILE_BYTES).await.expect("the log opens")
 }
 
 /// Returns the error of opening the log.
 async fn refusal(folder: &tempfile::TempDir, group: GroupId) -> LogOpenError {
-    Log::open(open(folder).await, (group, OwnLog::NOBODY), (None, LOG_FILE_BYTES))
-        .await
-        .expect_err("it is refused")
+    Log::open(open(folder).await, group, LOG_FILE_BYTES).await.expect_err("it is refused")
 }
 
 async fn all(log: &Log) -> Vec<Entry> {

@@ -372,13 +372,14 @@ impl Writer {
     async fn create(&self, number: u64, needed: u64) -> Result<Active, LogStopped> {
         let log = &self.log;
         let lacks_space = |(step, errno): &(CreateStep, Errno)| errno.is_disk_full() && step.leaves_nothing();
-        let create = |size| files::create(&log.dir, log.group, number, self.next_batch, size);
+        let create =
+            |bytes, blocks| files::create(&log.dir, log.group, number, self.next_batch, bytes, blocks);
         loop {
             let mut bytes = files::next_size(log.file_bytes).await;
-            let mut made = create((bytes.max(needed), Blocks::Free)).await;
+            let mut made = create(bytes.max(needed), Blocks::Free).await;
             if made.as_ref().is_err_and(lacks_space) {
                 bytes = Ballast::FILE_BYTES;
-                made = create((bytes.max(needed), Blocks::Ballast)).await;
+                made = create(bytes.max(needed), Blocks::Ballast).await;
             }
             log.state.borrow_mut().figures.is_short = bytes < log.file_bytes;
             match made {

@@ -28,7 +28,8 @@ impl Acknowledged {
     pub(super) fn note(
         &self,
         member: RaftId,
-        (vote, before): (Vote, LogPosition),
+        vote: Vote,
+        before: LogPosition,
         reply: &AppendResult<Types>,
     ) -> Option<LogPosition> {
         let mut all = self.0.borrow_mut();
@@ -85,14 +86,10 @@ mod tests {
     fn a_member_that_lacks_what_it_acknowledged_is_told_from_one_that_lags() {
         let (all, member, vote) =
             (Acknowledged::default(), RaftId::of(2), Vote::new_committed(3, RaftId::of(1)));
-        let has = |vote, last| all.note(member, (vote, at(0)), &Ok(at(last).log_id()));
+        let has = |vote, last| all.note(member, vote, at(0), &Ok(at(last).log_id()));
         let lacks = |vote, index| {
             let log_id = at(index).log_id().expect("an entry");
-            all.note(
-                member,
-                (vote, all.last(member, vote)),
-                &Err(AppendError::Conflict { log_id, hint: None }),
-            )
+            all.note(member, vote, all.last(member, vote), &Err(AppendError::Conflict { log_id, hint: None }))
         };
         assert_eq!(lacks(vote, 9), None, "it never had entry 9");
         assert_eq!([has(vote, 10), has(vote, 8)], [None, None]);
@@ -110,10 +107,10 @@ mod tests {
     fn a_refusal_that_an_acknowledgement_has_overtaken_is_no_loss() {
         let (all, member, vote) =
             (Acknowledged::default(), RaftId::of(2), Vote::new_committed(3, RaftId::of(1)));
-        let sent = (vote, all.last(member, vote));
+        let before = all.last(member, vote);
         let refusal = Err(AppendError::Conflict { log_id: at(7).log_id().expect("an entry"), hint: None });
-        assert_eq!(all.note(member, sent, &Ok(at(7).log_id())), None);
-        assert_eq!(all.note(member, sent, &refusal), None);
-        assert_eq!(all.note(member, (vote, all.last(member, vote)), &refusal), Some(at(7)));
+        assert_eq!(all.note(member, vote, before, &Ok(at(7).log_id())), None);
+        assert_eq!(all.note(member, vote, before, &refusal), None);
+        assert_eq!(all.note(member, vote, all.last(member, vote), &refusal), Some(at(7)));
     }
 }

@@ -24,7 +24,6 @@ use crate::raft::rpc::{
 use crate::raft::runtime::{CoreRuntime, nanos};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::types::{Leader, LogId, LogPosition, Member, Membership, RaftId, Types, Vote};
-use crate::wire::CodecError;
 
 use super::channel::RpcChannel;
 use super::error::CallError;
@@ -80,20 +79,16 @@ fn soft(option: &RPCOption) -> Nanos {
     nanos(option.soft_ttl())
 }
 
-fn read_vote_answer(answer: &[u8], by: Vote) -> Result<VoteResponse<Types>, CodecError> {
-    let reply = read_vote_reply(answer)?;
-    Ok(VoteResponse { vote: believed(reply.vote, by), ..reply })
-}
-
 impl Client {
     async fn call(
         &self,
         purpose: ChannelUse,
-        call: (Call, Vec<u8>),
+        call: Call,
+        bytes: Vec<u8>,
         kind: RPCTypes,
         length: Nanos,
     ) -> Result<Vec<u8>, RPCError<Types>> {
-        let answer = self.pool.call((self.to, &self.member), purpose, call, length).await;
+        let answer = self.pool.call(self.to, &self.member, purpose, call, bytes, length).await;
         answer.map_err(|error| self.failed(&error, kind))
     }
 
@@ -140,20 +135,25 @@ impl Client {
         if let Err(AppendError::HigherVote(vote)) = &mut reply {
             *vote = believed(*vote, sent.vote);
         }
-        self.pool.answered((self.to, &self.member), (sent.vote, sent.acknowledged), &reply);
+        self.pool.answered(self.to, &self.member, sent.vote, sent.acknowledged, &reply);
         Ok(reply)
     }
 
-    /// A log that lacks what it acknowledged cannot lead: this node asks for no vote.
-    fn check_standing(&self) -> Result<(), RPCError<Types>> {
-        match self.pool.may_stand() {
-            true => Ok(()),
-            false => Err(self.failed(&CallError::LogBehind, RPCTypes::Vote)),
+    /// Asks for a vote or a pre-vote. A log that lacks what it acknowledged cannot lead, and asks for neither.
+    async fn ask_for_vote(
+        &self,
+        call: Call,
+        request: VoteRequest<Types>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let kind = RPCTypes::Vote;
+        if !self.pool.may_stand() {
+            return Err(self.failed(&CallError::LogBehind, kind));
         }
-    }
-
-    fn misread(&self, error: CodecError, kind: RPCTypes) -> RPCError<Types> {
-        self.failed(&CallError::Answer(error), kind)
+        let answer =
+            self.call(ChannelUse::Signs, call, write_vote_request(&request), kind, soft(&option)).await?;
+        let reply = read_vote_reply(&answer).map_err(|error| self.failed(&CallError::Answer(error), kind))?;
+        Ok(VoteResponse { vote: believed(reply.vote, request.vote), ..reply })
     }
 }
 
@@ -169,7 +169,7 @@ impl RaftNetworkV2<Types> for Client {
         let length = if request.entries.is_empty() { soft(&option) } else { APPEND_TIMEOUT };
         let bytes = write_append(self.pool.replica().group, &request);
         let sent = Sent::of(&request, self);
-        let answer = self.call(self.purpose, (Call::Append, bytes), kind, length).await?;
+        let answer = self.call(self.purpose, Call::Append, bytes, kind, length).await?;
         self.answered(&sent, &answer).map_err(|error| self.failed(&error, kind))
     }
 
@@ -191,10 +191,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.check_standing()?;
-        let call = (Call::Vote, write_vote_request(&request));
-        let answer = self.call(ChannelUse::Signs, call, RPCTypes::Vote, soft(&option)).await?;
-        read_vote_answer(&answer, request.vote).map_err(|error| self.misread(error, RPCTypes::Vote))
+        self.ask_for_vote(Call::Vote, request, option).await
     }
 
     async fn pre_vote(
@@ -202,10 +199,7 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.check_standing()?;
-        let call = (Call::PreVote, write_vote_request(&request));
-        let answer = self.call(ChannelUse::Signs, call, RPCTypes::Vote, soft(&option)).await?;
-        read_vote_answer(&answer, request.vote).map_err(|error| self.misread(error, RPCTypes::Vote))
+        self.ask_for_vote(Call::PreVote, request, option).await
     }
 
     async fn full_snapshot(
@@ -215,12 +209,11 @@ impl RaftNetworkV2<Types> for Client {
         cancel: impl Future<Output = ReplicationClosed> + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let (target, kind) = ((self.to, &self.member), RPCTypes::InstallSnapshot);
-        let send = send_snapshot(&self.pool, target, vote, &snapshot.snapshot);
+        let send = send_snapshot(&self.pool, self.to, &self.member, vote, &snapshot.snapshot);
         match CoreRuntime::select2(cancel, send).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
             Select2::Second(Ok(vote)) => Ok(SnapshotResponse::new(vote)),
-            Select2::Second(Err(error)) => Err(self.failed(&error, kind).into()),
+            Select2::Second(Err(error)) => Err(self.failed(&error, RPCTypes::InstallSnapshot).into()),
         }
     }
 
@@ -229,7 +222,7 @@ impl RaftNetworkV2<Types> for Client {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let (call, kind) = ((Call::Transfer, write_transfer(&request)), RPCTypes::TransferLeader);
-        self.call(ChannelUse::Signs, call, kind, soft(&option)).await.map(|_taken| Ok(()))
+        let (bytes, kind) = (write_transfer(&request), RPCTypes::TransferLeader);
+        self.call(ChannelUse::Signs, Call::Transfer, bytes, kind, soft(&option)).await.map(|_taken| Ok(()))
     }
 }

@@ -44,7 +44,8 @@ pub(in crate::raft) struct RpcPool(Rc<Inner>);
 
 struct Inner {
     replica: ReplicaId,
-    own: (OwnLog, Log),
+    own: OwnLog,
+    log: Log,
     transport: Transport,
     beats: Rc<Beats>,
     resolve: Option<Resolve>,
@@ -64,13 +65,16 @@ enum Place {
 impl RpcPool {
     pub(in crate::raft) fn new(
         replica: ReplicaId,
-        own: (OwnLog, Log),
-        (transport, beats): (Transport, Rc<Beats>),
+        own: OwnLog,
+        log: Log,
+        transport: Transport,
+        beats: Rc<Beats>,
         resolve: Option<Resolve>,
     ) -> Self {
         Self(Rc::new(Inner {
             replica,
             own,
+            log,
             transport,
             beats,
             resolve,
@@ -93,8 +97,7 @@ impl RpcPool {
 
     /// Whether this node may ask for votes: its log has all that it acknowledged.
     pub(super) fn may_stand(&self) -> bool {
-        let (own, log) = &self.0.own;
-        !own.is_lost() && !own.owes(log.ends().1)
+        !self.0.own.is_lost() && !self.0.own.owes(self.0.log.ends().1)
     }
 
     /// Returns whether the group may not speak, because its log may be of an earlier generation.
@@ -126,11 +129,13 @@ impl RpcPool {
     /// is told, so that it gives no vote.
     pub(super) fn answered(
         &self,
-        (to, member): (RaftId, &Member),
-        (vote, before): (Vote, LogPosition),
+        to: RaftId,
+        member: &Member,
+        vote: Vote,
+        before: LogPosition,
         reply: &AppendResult<Types>,
     ) {
-        let lost = self.0.acknowledged.note(to, (vote, before), reply);
+        let lost = self.0.acknowledged.note(to, vote, before, reply);
         if let Some(lost) = lost.filter(|_| !broken::is(Broken::ReversionIgnored)) {
             self.tell_reverted(to, member.clone(), vote, lost);
         }
@@ -142,8 +147,9 @@ impl RpcPool {
         tracing::error!(%group, node = %to, %lost, "a member has lost entries that it had acknowledged");
         drop(Core::current().spawn(Priority::Urgent, async move {
             let verdict = LogVerdict { vote, position: lost, challenge: Challenge::default() };
-            let call = (Call::Reverted, write_verdict(&verdict));
-            if let Err(error) = pool.call((to, &member), ChannelUse::Signs, call, APPEND_TIMEOUT).await {
+            let bytes = write_verdict(&verdict);
+            let told = pool.call(to, &member, ChannelUse::Signs, Call::Reverted, bytes, APPEND_TIMEOUT).await;
+            if let Err(error) = told {
                 tracing::warn!(%group, node = %to, %error, "a member could not be told which log entries it lost");
             }
         }));
@@ -226,9 +232,11 @@ impl RpcPool {
     /// Makes a call and waits for its answer. The time includes the dial, which goes on for later calls.
     pub(in crate::raft) async fn call(
         &self,
-        (to, member): (RaftId, &Member),
+        to: RaftId,
+        member: &Member,
         purpose: ChannelUse,
-        (call, bytes): (Call, Vec<u8>),
+        call: Call,
+        bytes: Vec<u8>,
         length: Nanos,
     ) -> Result<Vec<u8>, CallError> {
         let end = Core::current().now().plus(length);

@@ -18,11 +18,12 @@ use super::pool::{ChannelUse, RpcPool};
 /// Sends a snapshot. Returns the vote that the follower knows afterwards.
 pub(super) async fn send_snapshot(
     pool: &RpcPool,
-    target: (RaftId, &Member),
+    to: RaftId,
+    member: &Member,
     vote: Vote,
     snapshot: &SnapshotFile,
 ) -> Result<Vote, CallError> {
-    let call = |call, bytes, length| pool.call(target, ChannelUse::Snapshots, (call, bytes), length);
+    let call = |call, bytes, length| pool.call(to, member, ChannelUse::Snapshots, call, bytes, length);
     let offer = SnapshotOffer { vote, head: snapshot.head.clone(), bytes: snapshot.bytes };
     let reply = call(Call::SnapshotBegin, write_offer(&offer), SNAPSHOT_PIECE_TIMEOUT).await?;
     let mut offset = match read_offer_reply(&reply).map_err(CallError::Answer)? {
@@ -50,7 +51,7 @@ pub(super) async fn send_snapshot(
     let reply = call(Call::SnapshotEnd, write_offer(&offer), SNAPSHOT_INSTALL_TIMEOUT).await?;
     let known = believed(read_one_vote(&reply).map_err(CallError::Answer)?, vote);
     if known == vote {
-        pool.answered(target, (vote, LogPosition::START), &Ok(snapshot.head.point.log_id()));
+        pool.answered(to, member, vote, LogPosition::START, &Ok(snapshot.head.point.log_id()));
     }
     Ok(known)
 }

@@ -45,7 +45,8 @@ impl Incoming {
         dir: &Dir,
         number: u64,
         from: NodeId,
-        (point, bytes): (LogPosition, u64),
+        point: LogPosition,
+        bytes: u64,
     ) -> Result<Self, SnapshotFault> {
         let name: Rc<str> = name(number).into();
         let options = OpenOptions { write: true, create: true, exclusive: true, ..OpenOptions::default() };

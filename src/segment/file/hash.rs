@@ -19,14 +19,15 @@ use crate::segment::store::Inner;
 /// The scan has two buffers of its own. So it never waits for the core's slab while tasks that wait for the scan hold
 /// the slab's buffers.
 pub(in crate::segment) async fn scan(
-    (file, direct): &(File, bool),
+    file: &File,
+    direct: bool,
     path: &str,
     len: u64,
     mut look: impl FnMut(&[u8]),
 ) -> Result<(), DiskError> {
     let read = async |buffer: Buffer, at: u64| {
         let bytes = usize::try_from((len - at).min(CHUNK_BYTES as u64)).expect("a chunk fits the memory");
-        let span = if *direct { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
+        let span = if direct { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
         let (result, buffer) = file.read_at(buffer, 0..span, at).await;
         (result.map(|count| count.min(bytes)).map_err(failed_at(Doing::Read, path, at)), buffer)
     };
@@ -65,7 +66,7 @@ impl Inner {
     ) -> Result<Tree, DiskError> {
         let chunks = bounded(path, len)?;
         let mut hasher = TreeHasher::with_chunks(self.options.kernel, chunks);
-        scan(file, path, len, |bytes| hasher.update(bytes)).await?;
+        scan(&file.0, file.1, path, len, |bytes| hasher.update(bytes)).await?;
         Ok(hasher.finish())
     }
 
@@ -73,7 +74,8 @@ impl Inner {
     /// priority, whatever the caller's own priority is, so that urgent work goes first.
     pub(in crate::segment) async fn tree_and_flat(
         &self,
-        file: (File, bool),
+        file: File,
+        direct: bool,
         path: &str,
         len: u64,
         with_flat: bool,
@@ -86,7 +88,7 @@ impl Inner {
                 tree.update(bytes);
                 flat.iter_mut().for_each(|flat| flat.update(bytes));
             };
-            scan(&file, &name, len, update).await?;
+            scan(&file, direct, &name, len, update).await?;
             Ok((tree.finish(), flat.map(FlatHasher::finish)))
         };
         if len <= CHUNK_BYTES as u64 {

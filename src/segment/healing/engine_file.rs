@@ -92,8 +92,8 @@ impl Store {
             self.0.damage_found.notify();
             return Ok(EngineName::Changed(found));
         }
-        let from = (&self.0.folders.pins, pin.as_str(), &file);
-        let is_restored = self.0.put_under_name(from, &record, &found, &folder).await?;
+        let is_restored =
+            self.0.put_under_name(&self.0.folders.pins, &pin, &file, &record, &found, &folder).await?;
         Ok(if is_restored { EngineName::Restored } else { EngineName::Changed(found) })
     }
 }
@@ -131,7 +131,7 @@ impl Inner {
         let found = look_at(folder, path.name(), path.as_str()).await?;
         if before.owner == Ownership::Engine && found == Some(before.identity) {
             let now = Record { identity: ours, ..before.clone() };
-            self.put_under_name((staging, &name, file), &now, &before.identity, folder).await?;
+            self.put_under_name(staging, &name, file, &now, &before.identity, folder).await?;
         }
         let is_lost = before.owner == Ownership::Engine
             && found.is_none()
@@ -140,7 +140,7 @@ impl Inner {
             match staging.link(&name, folder, path.name()).await {
                 Ok(()) | Err(Errno::EXISTS) => {}
                 // Without links the file is held open instead of pinned.
-                Err(_) => match self.rename_to_free((staging, &name), (folder, path.name())).await {
+                Err(_) => match self.rename_to_free(staging, &name, folder, path.name()).await {
                     Ok(()) => {
                         self.staged.borrow_mut().remove(&version);
                         self.held_open.borrow_mut().insert(version.id, file.clone());
@@ -240,7 +240,9 @@ impl Inner {
     /// puts there meanwhile is put back.
     async fn put_under_name(
         &self,
-        (from, from_name, file): (&Dir, &str, &File),
+        from: &Dir,
+        from_name: &str,
+        file: &File,
         record: &Record,
         found: &Identity,
         folder: &Dir,

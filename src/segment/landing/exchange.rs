@@ -29,7 +29,7 @@ impl Inner {
             let named = staging.rename(&staged, folder, path.name()).await;
             return self.tried(version, path, named);
         }
-        let moved = self.rename_to_free((staging, &staged), (staging, &name)).await;
+        let moved = self.rename_to_free(staging, &staged, staging, &name).await;
         moved.map_err(failed(Doing::Rename, path))?;
         self.staged.borrow_mut().remove(&version);
         let Err(errno) = staging.exchange(&name, folder, path.name()).await else {
@@ -54,7 +54,7 @@ impl Inner {
         let (staging, name) = (&self.folders.staging, swap.to_string());
         let aside = match look_at(staging, &name, &name).await {
             Ok(Some(out)) if swap.is_older(&out) => {
-                self.move_unpinned_to_trash(path, (staging, &name)).await;
+                self.move_unpinned_to_trash(path, staging, &name).await;
                 if let Err(errno) = staging.remove(&name).await {
                     tracing::warn!(%path, %errno, "the previous version is removed at the next start");
                 }
@@ -110,7 +110,7 @@ impl Inner {
         let is_file = stat.kind == FileKind::Regular;
         let mut is_useless = is_file && swap.is_older(&found);
         if is_file && swap.is_ours(&found) {
-            match self.rename_to_free((staging, &name), (staging, &version.to_string())).await {
+            match self.rename_to_free(staging, &name, staging, &version.to_string()).await {
                 Ok(()) => {
                     self.staged.borrow_mut().insert(version);
                     return Ok(());

@@ -22,6 +22,7 @@ use crate::segment::hooks::{Edge, Sabotage};
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::inventory::table::RecordState;
 use crate::segment::landing::error::LandError;
+use crate::segment::modes::Access;
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::staging::handle::Landing;
 use crate::segment::staging::staging_file::Staging;
@@ -72,7 +73,7 @@ struct Flight {
     attributes: Option<Attributes>,
     folder: Option<Dir>,
     /// Owner, group and permission bits of the staged file.
-    access: (u32, u32, u32),
+    access: Access,
     /// Identity of the file, which is known from the truncation on.
     identity: Option<Identity>,
     replaced: Option<SegmentVersion>,
@@ -389,7 +390,7 @@ impl Flight {
             staging: landing.0,
             owner,
             folder: None,
-            access: (0, 0, 0),
+            access: Access::default(),
             identity: None,
             replaced: None,
             engine: EngineFile::None,
@@ -415,7 +416,7 @@ impl Flight {
     async fn truncate(&mut self) -> Result<(), LandError> {
         let Staging { want, file, .. } = &*self.staging;
         let stat = file.stat().await.map_err(failed(Doing::Stat, &want.path))?;
-        self.access = (stat.owner, stat.group, stat.mode);
+        self.access = Access { owner: stat.owner, group: stat.group, mode: stat.mode };
         let mut found = Identity::from(stat);
         if found.bytes != want.len && !self.staging.is_exact.get() {
             file.truncate(want.len).await.map_err(failed(Doing::Truncate, &want.path))?;

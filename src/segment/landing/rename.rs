@@ -123,15 +123,17 @@ impl Inner {
         path: &RelativePath,
     ) -> Result<Tried, DiskError> {
         let from = version.to_string();
-        let named = self.rename_to_free((&self.folders.staging, &from), (folder, path.name())).await;
+        let named = self.rename_to_free(&self.folders.staging, &from, folder, path.name()).await;
         self.tried(version, path, named)
     }
 
     /// Renames a file to a free name. Returns `EXISTS` if the name is taken.
     pub(in crate::segment) async fn rename_to_free(
         &self,
-        (from_dir, from): (&Dir, &str),
-        (to_dir, to): (&Dir, &str),
+        from_dir: &Dir,
+        from: &str,
+        to_dir: &Dir,
+        to: &str,
     ) -> Result<(), Errno> {
         if !self.rename_flags_refused.get() {
             match from_dir.rename_new(from, to_dir, to).await {

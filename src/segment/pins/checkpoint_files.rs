@@ -13,7 +13,7 @@ use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::stat::{Folders, look_at};
 use crate::segment::inventory::record::Ownership;
 use crate::segment::path::{PRIVATE_FOLDER, RelativePath};
-use crate::segment::pins::table::{DigestError, Digested, Kept};
+use crate::segment::pins::table::{DigestError, Digested, PinnedFile};
 use crate::segment::private_names::taken_name;
 use crate::segment::store::{Inner, Store, Want};
 
@@ -43,7 +43,7 @@ impl Store {
         self.digest_kept(path, self.keep_taken(from).await?, with_flat).await
     }
 
-    async fn keep_taken(&self, from: &str) -> Result<Kept, DigestError> {
+    async fn keep_taken(&self, from: &str) -> Result<PinnedFile, DigestError> {
         let (folder, pins) = (&self.0.folders.checkpoints, &self.0.folders.pins);
         let Some(identity) = look_at(folder, from, from).await? else {
             return Err(failed(Doing::Stat, from)(Errno::NOT_FOUND).into());
@@ -65,10 +65,10 @@ impl Store {
         Err(failed(Doing::Link, from)(Errno::EXISTS).into())
     }
 
-    async fn open_taken(&self, name: String, identity: Identity) -> Result<Kept, DigestError> {
+    async fn open_taken(&self, name: String, identity: Identity) -> Result<PinnedFile, DigestError> {
         let options = OpenOptions::default();
         match self.0.open_direct(&self.0.folders.pins, &name, identity.bytes, options).await {
-            Ok((file, direct)) => Ok((file, direct, identity, Some(name))),
+            Ok((file, direct)) => Ok(PinnedFile { file, direct, identity, name: Some(name) }),
             Err(errno) => {
                 self.unlink_draft(Some(&name)).await;
                 Err(failed(Doing::Open, name)(errno).into())

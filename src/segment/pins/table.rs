@@ -26,8 +26,15 @@ use crate::segment::pins::unregistered::UnregisteredFile;
 use crate::segment::private_names::{SegmentVersion, draft_name};
 use crate::segment::store::{Inner, Store, Want};
 
-/// Kept file: the open file, whether it uses direct I/O, its identity, and its second name.
-pub(in crate::segment) type Kept = (File, bool, Identity, Option<String>);
+/// File that is held open for its digest.
+pub(super) struct PinnedFile {
+    pub(super) file: File,
+    /// Whether the file uses direct I/O.
+    pub(super) direct: bool,
+    pub(super) identity: Identity,
+    /// Second name of the file in `pins/`, if it can have one.
+    pub(super) name: Option<String>,
+}
 
 /// Result of digesting a file, with all data that its registration needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,10 +76,10 @@ impl Store {
     }
 
     /// Digests a kept file and makes it a draft.
-    pub(in crate::segment) async fn digest_kept(
+    pub(super) async fn digest_kept(
         &self,
         path: &RelativePath,
-        (file, direct, identity, name): Kept,
+        PinnedFile { file, direct, identity, name }: PinnedFile,
         with_flat: bool,
     ) -> Result<Digested, DigestError> {
         let hashed = async {
@@ -189,7 +196,7 @@ impl Store {
 
     /// Opens the engine's file, and gives it a second name if it can have one.
     /// A digest of the engine is compared with what the disk has, so `from_disk` passes the page cache by.
-    async fn keep(&self, path: &RelativePath, from_disk: bool) -> Result<Kept, DigestError> {
+    async fn keep(&self, path: &RelativePath, from_disk: bool) -> Result<PinnedFile, DigestError> {
         self.0.has_engine.set(true);
         let not_found = |errno| DiskError::from_open(path, errno);
         let folder = self.0.folder_of(path).await.map_err(not_found)?;
@@ -203,7 +210,7 @@ impl Store {
         let (within, at) = linked.as_deref().map_or((&folder, path.name()), |name| (pins, name));
         let opened = self.0.open_to_read(within, at, identity.bytes, !from_disk).await;
         match opened {
-            Ok((file, direct)) => Ok((file, direct, identity, linked)),
+            Ok((file, direct)) => Ok(PinnedFile { file, direct, identity, name: linked }),
             Err(errno) => {
                 self.unlink_draft(linked.as_deref()).await;
                 Err(not_found(errno).into())
@@ -268,7 +275,7 @@ impl Store {
         } else {
             let _counted = Rc::clone(&self.0.digesting);
             let digesting =
-                self.0.tree_and_flat((file.clone(), direct), path.as_str(), expected.bytes, with_flat);
+                self.0.tree_and_flat(file.clone(), direct, path.as_str(), expected.bytes, with_flat);
             let (tree, flat) = digesting.await?;
             let root = tree.root;
             (ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root"), flat)

@@ -63,7 +63,8 @@ impl Store {
             true => (Box::pin(self.0.open_staged(&want)).await.map_err(BeginError::from), claim),
             false => self.create_staged(&want, claim).await?,
         };
-        let staging = Rc::new(Staging::new(Rc::clone(&self.0), want, chunks, opened?, claim));
+        let (file, direct) = opened?;
+        let staging = Rc::new(Staging::new(Rc::clone(&self.0), want, chunks, file, direct, claim));
         staging.take_room().await?;
         if is_staged {
             staging.is_resumed.set(true);

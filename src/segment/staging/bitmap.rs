@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::digest::FlatHasher;
 use crate::ids::{Digest, LogIndex, SegmentId};
-use crate::wire::field_at;
+use crate::wire::{RecordFormat, RecordLayout};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::private_names::SegmentVersion;
@@ -71,19 +71,10 @@ fn place(word: u32) -> Place {
     Place(usize::try_from(word).expect("u32 fits usize on 64-bit Linux"))
 }
 
-const MAGIC: [u8; 8] = *b"RWSTAGED";
-const VERSION: u32 = 1;
-
-const VERSION_AT: usize = 8;
-const CHECKSUM_AT: usize = VERSION_AT + 4;
-const INDEX_AT: usize = CHECKSUM_AT + 4;
-const LEN_AT: usize = INDEX_AT + 8;
-const ORDINAL_AT: usize = LEN_AT + 8;
-const COUNT_AT: usize = ORDINAL_AT + 4;
-const ROOT_AT: usize = COUNT_AT + 4;
-const MOMENT_AT: usize = ROOT_AT + Digest::BYTES;
-const HEADER_BYTES: usize = MOMENT_AT + 16;
-const _: () = assert!(HEADER_BYTES == 88 && INDEX_AT.is_multiple_of(8) && MOMENT_AT.is_multiple_of(8));
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWSTAGED", version: 1, layout: RecordLayout::ChecksumAt(12) };
+/// Size of a map without its bits.
+const HEADER_BYTES: usize = 88;
 
 /// Header of a map: the version that it belongs to, and the moment at which it was written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -110,43 +101,30 @@ pub(in crate::segment) fn moment(boot: [u8; 16], file: &Identity) -> [u8; 16] {
 
 /// Returns the map as bytes.
 pub(in crate::segment) fn map_encode(head: &MapHead, bits: &Bits) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEADER_BYTES + bits.words.len() * 8);
-    out.extend_from_slice(&MAGIC);
-    out.extend_from_slice(&VERSION.to_le_bytes());
-    out.extend_from_slice(&[0; 4]); // the checksum's place
-    out.extend_from_slice(&head.version.id.index.0.to_le_bytes());
-    out.extend_from_slice(&head.len.to_le_bytes());
-    out.extend_from_slice(&head.version.id.ordinal.to_le_bytes());
-    out.extend_from_slice(&bits.count.to_le_bytes());
-    out.extend_from_slice(&head.version.root.0);
-    out.extend_from_slice(&head.moment);
-    assert_eq!(out.len(), HEADER_BYTES, "the header has its exact size");
-    bits.words.iter().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
-    let checksum = checksum(&out);
-    out[CHECKSUM_AT..INDEX_AT].copy_from_slice(&checksum.to_le_bytes());
-    out
+    FORMAT.encode_with_capacity(HEADER_BYTES + bits.words.len() * 8, |writer| {
+        writer.zeros(4); // the checksum's place
+        writer.u64(head.version.id.index.0);
+        writer.u64(head.len);
+        writer.u32(head.version.id.ordinal);
+        writer.u32(bits.count);
+        writer.put(&head.version.root.0);
+        writer.put(&head.moment);
+        bits.words.iter().for_each(|word| writer.u64(*word));
+    })
 }
 
 /// Returns the chunks that a map names, if the map is whole and has this header. `None` costs local hashing and nothing
 /// else.
 pub(in crate::segment) fn map_decode(bytes: &[u8], head: &MapHead, count: u32) -> Option<Bits> {
-    let (header, words) = bytes.split_first_chunk::<HEADER_BYTES>()?;
-    let found = MapHead {
-        version: SegmentVersion {
-            id: SegmentId {
-                index: LogIndex(u64::from_le_bytes(field_at(header, INDEX_AT))),
-                ordinal: u32::from_le_bytes(field_at(header, ORDINAL_AT)),
-            },
-            root: Digest(field_at(header, ROOT_AT)),
-        },
-        len: u64::from_le_bytes(field_at(header, LEN_AT)),
-        moment: field_at(header, MOMENT_AT),
-    };
-    let is_ours = field_at(header, 0) == MAGIC
-        && u32::from_le_bytes(field_at(header, VERSION_AT)) == VERSION
-        && u32::from_le_bytes(field_at(header, CHECKSUM_AT)) == checksum(bytes)
-        && u32::from_le_bytes(field_at(header, COUNT_AT)) == count
-        && found == *head;
+    let decoded = FORMAT.decode(bytes, |fields| {
+        let _checksum = fields.u32()?;
+        let (index, len) = (LogIndex(fields.u64()?), fields.u64()?);
+        let (id, found_count) = (SegmentId { index, ordinal: fields.u32()? }, fields.u32()?);
+        let version = SegmentVersion { id, root: Digest(fields.array()?) };
+        let found = MapHead { version, len, moment: fields.array()? };
+        Ok((found == *head && found_count == count, fields.take(fields.left())?))
+    });
+    let (is_ours, words) = decoded.ok()?;
     let (words, rest) = words.as_chunks::<8>();
     if !is_ours || !rest.is_empty() || words.len() != place(count.div_ceil(WORD)).0 {
         return None;
@@ -157,14 +135,6 @@ pub(in crate::segment) fn map_decode(bytes: &[u8], head: &MapHead, count: u32) -
     let last = bits.words.last().copied().unwrap_or(0);
     let beyond = !count.is_multiple_of(WORD) && last >> (count % WORD) != 0;
     (!beyond).then_some(bits)
-}
-
-/// Returns the CRC-32 of all bytes but the checksum itself.
-fn checksum(bytes: &[u8]) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&bytes[..CHECKSUM_AT]);
-    hasher.update(&bytes[INDEX_AT..]);
-    hasher.finalize()
 }
 
 #[cfg(test)]

@@ -148,9 +148,9 @@ impl LentFile {
         let Outline { chunks, direct, holes, scheduler, path, .. } = &self.outline;
         assert_eq!(chunk.root(), chunks.root(), "a chunk is written to the segment that it was verified for");
         let (index, buffer) = (chunk.index(), chunk.into_buffer());
-        let spans = spans(chunks, *direct, index);
-        let _permit = scheduler.bulk(spans.1).await;
-        let (result, buffer) = write_chunk(&self.file, spans, *holes, index, buffer).await;
+        let (bytes, span) = spans(chunks, *direct, index);
+        let _permit = scheduler.bulk(span).await;
+        let (result, buffer) = write_chunk(&self.file, bytes, span, *holes, index, buffer).await;
         let failed = |errno| failed_at(Doing::Write, path, chunk_offset(index))(errno).into();
         (result.map_err(failed), buffer)
     }

@@ -75,7 +75,8 @@ impl Staging {
         store: Rc<Inner>,
         want: Want,
         chunks: VerifiedChunks,
-        (file, direct): (File, bool),
+        file: File,
+        direct: bool,
         claim: Locked<SegmentId>,
     ) -> Self {
         let written = Bits::none(chunks.chunk_count());
@@ -139,7 +140,8 @@ impl Staging {
     ) -> WithBuffer<WriteError> {
         self.store.hooks.reach(Step::Written, Edge::Before).await;
         let holes = self.leaves_holes();
-        let (result, buffer) = write_chunk(&self.file, self.spans(index), holes, index, buffer).await;
+        let (bytes, span) = self.spans(index);
+        let (result, buffer) = write_chunk(&self.file, bytes, span, holes, index, buffer).await;
         if result.is_ok() {
             self.state.borrow_mut().written.insert(index);
             self.progressed();
@@ -271,7 +273,8 @@ pub(in crate::segment) fn spans(chunks: &VerifiedChunks, direct: bool, index: u3
 /// of the scheduler.
 pub(in crate::segment) async fn write_chunk(
     file: &File,
-    (bytes, span): (usize, usize),
+    bytes: usize,
+    span: usize,
     holes: bool,
     index: u32,
     mut buffer: Buffer,

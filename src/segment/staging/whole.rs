@@ -73,7 +73,7 @@ impl Store {
         let (created, content) =
             self.0.folders.staging.create_whole(name.as_deref(), self.0.staged_mode(id), one.content).await;
         let Ok(file) = created else { return Err(Box::new(WholeSegment { content, ..one })) };
-        let mut staging = Staging::new(Rc::clone(&self.0), one.want, one.chunks, (file, false), claim);
+        let mut staging = Staging::new(Rc::clone(&self.0), one.want, one.chunks, file, false, claim);
         staging.is_unnamed = is_unnamed;
         staging.is_exact.set(true);
         staging.state.get_mut().written.insert(0);

@@ -72,7 +72,7 @@ impl Store {
                 let version = SegmentVersion { id, root: tree.root };
                 let note = TrashNote::unnamed(version, TrashCause::GivenUp, now, len);
                 self.expect_in_trash(TrashNote { path: path.as_str().into(), ..note });
-                self.0.move_to_trash(version, (tails, name)).await;
+                self.0.move_to_trash(version, tails, name).await;
             }
             // An earlier attempt has moved the copy.
             Err(error) if error.errno == Errno::NOT_FOUND => {}
@@ -129,22 +129,27 @@ impl Inner {
     }
 
     /// Moves a replaced version to the trash that has no pin, because the file system has refused one.
-    pub(in crate::segment) async fn move_unpinned_to_trash(&self, path: &RelativePath, from: (&Dir, &str)) {
+    pub(in crate::segment) async fn move_unpinned_to_trash(
+        &self,
+        path: &RelativePath,
+        from: &Dir,
+        name: &str,
+    ) {
         let version = self.inventory.table().at_path(path).map(|(record, _)| record.version());
         if let Some(version) = version.filter(|old| self.is_expected(*old) && !self.inventory.is_pinned(old))
         {
-            self.move_to_trash(version, from).await;
+            self.move_to_trash(version, from, name).await;
         }
     }
 
     /// Moves a file to the trash, if there is one. The caller removes the name afterwards in any case: a rename between
     /// two names of one file does nothing.
-    pub(in crate::segment) async fn move_to_trash(&self, version: SegmentVersion, from: (&Dir, &str)) {
+    pub(in crate::segment) async fn move_to_trash(&self, version: SegmentVersion, from: &Dir, name: &str) {
         if let Some((trash, shard)) = &self.trash
             && !self.handover.untrashed.borrow().contains(&version.id)
         {
             // Boxed, to keep the futures of all callers small.
-            Box::pin(keep(trash, *shard, version, from)).await;
+            Box::pin(keep(trash, *shard, version, from, name)).await;
         }
     }
 
@@ -153,10 +158,11 @@ impl Inner {
         &self,
         version: SegmentVersion,
         path: &RelativePath,
-        from: (&Dir, &str),
+        from: &Dir,
+        name: &str,
     ) {
         if !is_cut_file(path.as_str()) || self.is_expected(version) {
-            self.move_to_trash(version, from).await;
+            self.move_to_trash(version, from, name).await;
         }
     }
 
@@ -168,7 +174,7 @@ impl Inner {
         self.list_pins().await?;
         let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
         for version in pinned {
-            self.move_to_trash(version, (&self.folders.pins, &version.to_string())).await;
+            self.move_to_trash(version, &self.folders.pins, &version.to_string()).await;
         }
         Ok(())
     }
@@ -208,7 +214,7 @@ impl Inner {
     }
 }
 
-async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, (from, name): (&Dir, &str)) {
+async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, from: &Dir, name: &str) {
     let found = from.stat_name(name).await;
     let now = Core::current().wall();
     let note = {

@@ -104,9 +104,9 @@ impl Work for Job {
                 create(dir, &name, direct, room, mode).map(Reply::Opened)
             }
             Self::RenameNew { from, to } => {
-                sys::rename_new((from.0, &from.1), (to.0, &to.1)).map(|()| Reply::Done)
+                sys::rename_new(from.0, &from.1, to.0, &to.1).map(|()| Reply::Done)
             }
-            Self::Link { from, to } => sys::link((from.0, &from.1), (to.0, &to.1)).map(|()| Reply::Done),
+            Self::Link { from, to } => sys::link(from.0, &from.1, to.0, &to.1).map(|()| Reply::Done),
             Self::Stats { dir, names } => Ok(Reply::Stats(stats(dir, &names))),
             Self::List { dir, filter } => list(dir, filter.as_deref()).map(Reply::Names),
             Self::Space { dir } => sys::space(dir).map(Reply::Space),

@@ -249,26 +249,26 @@ pub(super) fn allocate(raw: i32, bytes: u64) -> Result<(), Errno> {
 
 /// Renames a file if the new name is free. The system call is made by number, as older releases of musl lack the
 /// function.
-pub(super) fn rename_new(from: (i32, &CStr), to: (i32, &CStr)) -> Result<(), Errno> {
-    let (flags, from_name, to_name) = (libc::RENAME_NOREPLACE, from.1.as_ptr(), to.1.as_ptr());
+pub(super) fn rename_new(from_dir: i32, from: &CStr, to_dir: i32, to: &CStr) -> Result<(), Errno> {
+    let (flags, from_name, to_name) = (libc::RENAME_NOREPLACE, from.as_ptr(), to.as_ptr());
     // SAFETY: both names are C strings.
-    let result = unsafe { libc::syscall(libc::SYS_renameat2, from.0, from_name, to.0, to_name, flags) };
+    let result = unsafe { libc::syscall(libc::SYS_renameat2, from_dir, from_name, to_dir, to_name, flags) };
     if result < 0 { Err(last()) } else { Ok(()) }
 }
 
 /// Creates a second name for a file. A symbolic link is not followed.
-pub(super) fn link(from: (i32, &CStr), to: (i32, &CStr)) -> Result<(), Errno> {
+pub(super) fn link(from_dir: i32, from: &CStr, to_dir: i32, to: &CStr) -> Result<(), Errno> {
     let link = |name: &CStr, flags| {
         // SAFETY: both names are C strings.
-        check(unsafe { libc::linkat(from.0, name.as_ptr(), to.0, to.1.as_ptr(), flags) }).map(drop)
+        check(unsafe { libc::linkat(from_dir, name.as_ptr(), to_dir, to.as_ptr(), flags) }).map(drop)
     };
-    if !from.1.is_empty() {
-        return link(from.1, 0);
+    if !from.is_empty() {
+        return link(from, 0);
     }
-    match link(from.1, libc::AT_EMPTY_PATH) {
+    match link(from, libc::AT_EMPTY_PATH) {
         // Before Linux 6.10 that flag needs a capability.
         Err(Errno::NOT_FOUND) => {
-            let path = std::ffi::CString::new(format!("{}{}", crate::uring::DESCRIPTORS, from.0));
+            let path = std::ffi::CString::new(format!("{}{from_dir}", crate::uring::DESCRIPTORS));
             link(&path.map_err(|_| Errno::INVALID)?, libc::AT_SYMLINK_FOLLOW)
         }
         linked => linked,

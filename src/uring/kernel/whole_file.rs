@@ -43,7 +43,7 @@ fn has_durable_links(folder: &Path) -> Option<bool> {
         other => other == XFS,
     };
     // The kernel finds the new name taken only if the process may link by a descriptor.
-    Some(is_journaled && sys::link((raw, c""), (raw, c".")) == Err(Errno::EXISTS))
+    Some(is_journaled && sys::link(raw, c"", raw, c".") == Err(Errno::EXISTS))
 }
 
 /// Creates a file with this content.

@@ -8,7 +8,7 @@ use ringway::digest::{ChunkList, VerifiedChunks};
 use ringway::ids::{Nanos, NodeId};
 use ringway::limits::{CHUNK_BYTES, FRAME_CHARGE_BYTES, PROGRESS_TIMEOUT, STREAM_CREDIT_FIRST_BYTES};
 use ringway::segment::{self, Store};
-use ringway::transfer::{Fetcher, Told};
+use ringway::transfer::{Fetcher, Route, Told};
 use ringway::transport::{Peer, Stream, StreamError};
 use ringway::uring::{Buffer, Core, Notify, Priority};
 use ringway::wire::{Body, Chunk, Class, Fetch, FetchRefused, Purpose, Refusal};
@@ -148,7 +148,9 @@ fn slow_a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest
         for want in small.into_iter().chain([large]) {
             let (fetcher, results) = (Rc::clone(&fetcher), Rc::clone(&results));
             drop(Core::current().spawn(Priority::Bulk, async move {
-                let done = fetcher.fetch(want, (NodeId(9), peer, Work::Live), &[], &|_, _| ()).await;
+                let done = fetcher
+                    .fetch(want, Route { source: NodeId(9), peer, work: Work::Live }, &[], &|_, _| ())
+                    .await;
                 results.borrow_mut().push(done);
             }));
         }

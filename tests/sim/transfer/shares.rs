@@ -9,7 +9,7 @@ use ringway::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use ringway::limits::{CHUNK_BYTES, SPREAD_PATIENCE};
 use ringway::segment::{self, RelativePath, Store};
 use ringway::stats::TransferStats;
-use ringway::transfer::{Announced, Driver, Failure, Fetcher, Part, Share, Told};
+use ringway::transfer::{Announced, Driver, Failure, Fetcher, Part, Route, Share, Told};
 use ringway::transport::Peer;
 use ringway::uring::{Core, Priority};
 
@@ -46,8 +46,8 @@ pub fn fetch(rig: &mut Rig, shares: Vec<Share>) -> Fetched {
         let fetcher = Fetcher::new(transport, Rc::clone(&store), GROUP, Rc::clone(&stats));
         let fetching = async move {
             let tell = |node, how| tells.borrow_mut().push((node, how));
-            let source = (shares[0].part.node, shares[0].peer, Work::Live);
-            let ended = fetcher.fetch(want, source, &shares, &tell).await;
+            let route = Route { source: shares[0].part.node, peer: shares[0].peer, work: Work::Live };
+            let ended = fetcher.fetch(want, route, &shares, &tell).await;
             *ends.borrow_mut() = Some(ended.map(drop));
         };
         drop(Core::current().spawn(Priority::Bulk, fetching));
