@@ -5,7 +5,6 @@
 
 mod connections;
 mod rates;
-mod tls;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -17,9 +16,8 @@ use crate::limits::{
     SLAB_BUFFERS_DEFAULT, SLAB_BUFFERS_MIN, SNAPSHOT_LOG_ENTRIES,
 };
 
-pub use connections::ConnectionTimeouts;
+pub use connections::{ConnectionTimeouts, TlsMode};
 pub use rates::{Direction, Rates, Work, WorkShares};
-pub use tls::TlsMode;
 
 /// Address of a member whose host name does not resolve yet. No connection is made to it.
 pub const UNKNOWN_HOST: IpAddr = IpAddr::V4(Ipv4Addr::new(0, 0, 0, 1));

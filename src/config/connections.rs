@@ -1,4 +1,4 @@
-//! Time limits of the connections between nodes.
+//! Time limits and encryption of the connections between nodes.
 
 use crate::ids::Nanos;
 use crate::limits::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT};
@@ -34,4 +34,14 @@ impl ConnectionTimeouts {
         ];
         ranges.into_iter().find(|(_, time, range)| !range.contains(time)).map(|(name, ..)| name)
     }
+}
+
+/// Whether a node's connections use TLS. Each node has its own setting, so that a running cluster changes from plain
+/// connections to `Require` node by node, through `Accept`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TlsMode {
+    /// Accepts TLS and plain connections. Dials with TLS, and without it only those peers that have never used it.
+    Accept,
+    /// Refuses plain connections, and never dials without TLS.
+    Require,
 }

@@ -6,15 +6,12 @@
 //! - `network` calls other members, `serve` answers them, `call` lists the calls, and `rpc` encodes them.
 //! - `runtime` runs openraft on a core.
 
-mod address;
 mod beats;
 mod bridge;
 mod call;
 mod edit;
-mod facts;
 mod group;
 mod installing;
-mod level;
 mod log;
 mod machine;
 mod members;
@@ -22,7 +19,6 @@ mod network;
 mod own_log;
 mod payload;
 mod plausible;
-mod query;
 mod rpc;
 mod runtime;
 mod serve;
@@ -40,15 +36,13 @@ mod test_clock;
 mod testing;
 mod types;
 
-pub use address::OnAddress;
 pub use bridge::{Bridge, bridge};
-pub use facts::{MemberFacts, TellFacts};
 pub use group::{
-    BarrierError, BootstrapError, Group, GroupConfig, GroupFigures, GroupOptions, GroupRole, Inspected,
-    MemberState, MembersError, OpenError, ProposeError, StoppedGroup, StoredGroup, TransferError,
-    VotersGuard, Watermarks, begin_anew, commands_after, condense, inspect,
+    Answer, BarrierError, BootstrapError, Group, GroupConfig, GroupFigures, GroupOptions, GroupRole,
+    Inspected, MemberFacts, MemberLevel, MemberState, MembersError, OnAddress, OpenError, PromiseLevel,
+    ProposeError, StoppedGroup, StoredGroup, TellFacts, TransferError, VotersGuard, Watermarks, begin_anew,
+    commands_after, condense, inspect,
 };
-pub use level::{MemberLevel, PromiseLevel};
 pub use log::{
     CREATE, CreateStep, Fault, KeepFrom, LogFigures, LogOpenError, LogStopped, LogSummary, RecordFault,
     summary,
@@ -56,7 +50,6 @@ pub use log::{
 pub use machine::{Applied, ClusterRefused, IncomingCluster, Machine};
 pub use network::{CallError, Resolve};
 pub use payload::{CommandBytes, CommandFormat};
-pub use query::Answer;
 pub use signs::NodeSigns;
 pub use snapshot::{SnapshotFault, SnapshotStep, WRITE};
 pub use state_store::Hook;

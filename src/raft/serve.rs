@@ -22,17 +22,13 @@ use crate::transport::{Stream, StreamSender};
 use crate::uring::{Core, Priority, Semaphore};
 use crate::wire::{Body, CodecError, RaftResponse};
 
-use super::address::OnAddress;
 use super::call::Call;
-use super::facts::TellFacts;
-use super::group::{Sleep, Unled, leader_barrier};
+use super::group::{Answer, OnAddress, PromiseLevel, Sleep, TellFacts, Unled, leader_barrier};
 use super::installing::Installing;
-use super::level::PromiseLevel;
 use super::log::Log;
 use super::machine::Machine;
 use super::own_log::OwnLog;
 use super::plausible::{check_history, check_leap};
-use super::query::Answer;
 use super::rpc::{self, LOG_LOST, LogVerdict, OfferReply, SnapshotOffer, read_verdict};
 use super::signs::NodeSigns;
 use super::snapshot::{Incoming, SnapshotFault, SnapshotFile, give_up};

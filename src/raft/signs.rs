@@ -4,21 +4,13 @@
 //! that whether the other one runs, and whether it was started again: each process draws a session at its start. A node
 //! gives no sign while one of its cores hangs.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use crate::config::RaftConfig;
 use crate::ids::{Nanos, NodeId};
-use crate::uring::{Core, Priority, sleep};
-
-use super::call::Call;
-use super::group::{Group, GroupRole};
-use super::machine::Machine;
-use super::network::ChannelUse;
-use super::types::RaftId;
+use crate::uring::Core;
 
 /// Number that a process draws at its start.
 pub(super) type Session = [u8; 16];
@@ -108,7 +100,7 @@ impl NodeSigns {
     }
 
     /// Returns the session of this process, unless a core hangs.
-    fn own(&self, now: Nanos) -> Option<Session> {
+    pub(super) fn own(&self, now: Nanos) -> Option<Session> {
         let runs = |at: &AtomicU64| now.since(Nanos(at.load(Ordering::Relaxed))) < self.silence;
         self.session.get().copied().filter(|_| self.cores.iter().all(runs))
     }
@@ -126,7 +118,7 @@ impl NodeSigns {
     }
 
     /// Notes a sign of another node.
-    fn heard(&self, node: NodeId, session: Session, now: Nanos) {
+    pub(super) fn heard(&self, node: NodeId, session: Session, now: Nanos) {
         self.lock().heard.insert(node, (session, now));
     }
 
@@ -144,46 +136,17 @@ impl NodeSigns {
         Watched { signs: Arc::clone(self), nodes }
     }
 
+    /// Returns the nodes whose signs a group needs.
+    pub(super) fn watched(&self) -> Vec<NodeId> {
+        self.lock().watched.keys().copied().collect()
+    }
+
     /// Answers a sign of another node with the own one.
     pub(super) fn answer(&self, peer: Option<NodeId>, sign: &[u8]) -> Result<Vec<u8>, String> {
         let now = Core::current().now();
         let session: Session = sign.try_into().map_err(|_| "a sign has 16 bytes")?;
         self.heard(peer.ok_or("only nodes give signs")?, session, now);
         self.own(now).map(Vec::from).ok_or_else(|| "a core of this node hangs, or sleeps are off".to_owned())
-    }
-}
-
-impl<M: Machine> Group<M> {
-    /// Exchanges signs with the nodes that sleeping groups need, until this group stops. All nodes have to be members
-    /// of this group.
-    pub async fn exchange_signs(self, signs: Arc<NodeSigns>) {
-        self.server().0.signs.replace(Some(Arc::clone(&signs)));
-        let asked: Rc<RefCell<BTreeSet<NodeId>>> = Rc::default();
-        while self.watermarks().role != GroupRole::Stopped {
-            sleep(signs.interval).await;
-            let nodes: Vec<NodeId> = signs.lock().watched.keys().copied().collect();
-            if nodes.is_empty() {
-                continue;
-            }
-            let Some(own) = signs.own(Core::current().now()) else { continue };
-            let members = self.agreed_members();
-            for node in nodes {
-                let Some(member) = members.get(&node).cloned() else { continue };
-                if !asked.borrow_mut().insert(node) {
-                    continue;
-                }
-                let (signs, asked, pool) = (Arc::clone(&signs), Rc::clone(&asked), self.rpc_pool().clone());
-                drop(Core::current().spawn(Priority::Urgent, async move {
-                    let (to, sign) = (RaftId::of(node.0), own.to_vec());
-                    let answer =
-                        pool.call(to, &member, ChannelUse::Signs, Call::Sign, sign, signs.silence).await;
-                    if let Some(session) = answer.ok().and_then(|answer| Session::try_from(answer).ok()) {
-                        signs.heard(node, session, Core::current().now());
-                    }
-                    asked.borrow_mut().remove(&node);
-                }));
-            }
-        }
     }
 }
 

@@ -422,7 +422,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Makes a call on the channel that never waits behind entries, and returns the member's answer.
-    pub(in crate::raft) async fn call_member(
+    pub(super) async fn call_member(
         &self,
         node: NodeId,
         member: &Member,

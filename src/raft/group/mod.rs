@@ -5,14 +5,14 @@
 //! - `signs` tells when the other members last answered, and `sleep` lets an idle group sleep.
 //! - `unled` finds voters that reach this follower and not its leader.
 //! - `policy` decides when to write a snapshot.
-//! - `inspect`, `condense` and `stopped` work on the files of a stopped group.
+//! - `node_calls` has the calls that are about a node: its address, level and facts, and questions.
+//! - `stopped` works on the files of a stopped group.
 
 mod barrier;
-mod condense;
 mod error;
 mod handle;
-mod inspect;
 mod members;
+mod node_calls;
 mod options;
 mod policy;
 mod problems;
@@ -25,13 +25,12 @@ mod stored;
 mod unled;
 mod watch;
 
-pub use condense::condense;
 pub use error::{BarrierError, BootstrapError, MembersError, OpenError, ProposeError, TransferError};
 pub use handle::{Group, VotersGuard};
-pub use inspect::{Inspected, inspect};
 pub use members::MemberState;
+pub use node_calls::{Answer, MemberFacts, MemberLevel, OnAddress, PromiseLevel, TellFacts};
 pub use options::{GroupConfig, GroupOptions};
-pub use stopped::{StoppedGroup, begin_anew, commands_after};
+pub use stopped::{Inspected, StoppedGroup, begin_anew, commands_after, condense, inspect};
 pub use stored::StoredGroup;
 pub use watch::{GroupFigures, GroupRole, Watermarks};
 

@@ -1,5 +1,8 @@
-//! Reads the files of a stopped group to the end of its log, and begins the group anew from them with this node as its
-//! only voter: the way back after a majority was lost (decision D22).
+//! Work on the files of a group that no node is running:
+//! - `inspect` reads its progress.
+//! - `condense` converts the files into those of a node that was never a member but has the committed state.
+//! - `StoppedGroup` reads them to the end of the log, and `begin_anew` begins the group from them with this node as its
+//!   only voter. That is the way back after a majority was lost (decision D22).
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +13,7 @@ use openraft::EntryPayload;
 
 use crate::ids::{GroupId, LogIndex, NodeId};
 use crate::limits::{LOG_BATCH_BYTES_MAX, LOG_FILE_BYTES};
-use crate::raft::log::Log;
+use crate::raft::log::{Log, discard, summary};
 use crate::raft::machine::Machine;
 use crate::raft::own_log::OwnLog;
 use crate::raft::payload::CommandBytes;
@@ -18,8 +21,16 @@ use crate::raft::state_store::StateMachineStore;
 use crate::raft::types::{LogPosition, Member, Membership, RaftId, Vote};
 use crate::uring::{Dir, Notify};
 
-use super::condense::read_up_to;
 use super::error::OpenError;
+
+/// Progress of a group, read from its files.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Inspected {
+    /// Index of the last entry that the group knew to be committed, in its snapshot or in its log.
+    pub committed: LogIndex,
+    /// The group never wrote anything here.
+    pub is_fresh: bool,
+}
 
 /// State of a stopped group at the end of its log. Entries count that were never known to be committed.
 pub struct StoppedGroup<M: Machine> {
@@ -32,13 +43,7 @@ impl<M: Machine> StoppedGroup<M> {
     /// # Errors
     /// Returns the error that opening the group would return.
     pub async fn read(dir: &Dir, group: GroupId) -> Result<Self, OpenError> {
-        let state_store = open_state::<M>(dir, group).await?;
-        let log = open_log(dir, group).await?;
-        let read = read_up_to(&log, &state_store, log.ends().1.index).await;
-        let closed = log.close().await;
-        read?;
-        closed.map_err(OpenError::Stopped)?;
-        Ok(Self { state_store })
+        Ok(Self { state_store: read_state(dir, group, |log| log.ends().1).await? })
     }
 
     /// Returns the position of the last entry; `LogPosition::START` if there is none.
@@ -65,6 +70,37 @@ impl<M: Machine> StoppedGroup<M> {
         let members = self.state_store.members();
         members.get_joint_config().iter().map(|set| set.iter().map(|id| (*id).into()).collect()).collect()
     }
+}
+
+/// Reads a group's snapshot and log as `Group::open` does, but starts nothing.
+///
+/// # Errors
+/// Returns the error that opening the group would return.
+pub async fn inspect<M: Machine>(dir: &Dir, group: GroupId) -> Result<Inspected, OpenError> {
+    let state_store = open_state::<M>(dir, group).await?;
+    let (log, snapshot) = (summary(dir, group).await?, state_store.applied());
+    let purged = log.purged;
+    if purged > snapshot {
+        return Err(OpenError::Gap { snapshot: snapshot.index, purged: purged.index });
+    }
+    let committed = log.committed.index.max(snapshot.index);
+    Ok(Inspected { committed, is_fresh: log.files == 0 && snapshot == LogPosition::START })
+}
+
+/// Writes a snapshot of everything that the group knew to be committed, without members, and then removes the log and
+/// with it the vote. Returns the state. It is safe to repeat.
+///
+/// # Errors
+/// Returns the error that opening the group would return, or the error of the disk.
+pub async fn condense<M: Machine>(dir: &Dir, group: GroupId) -> Result<M, OpenError> {
+    let state_store = read_state::<M>(dir, group, Log::committed).await?;
+    let applied = state_store.applied();
+    if applied > LogPosition::START {
+        state_store.forget_members();
+        state_store.write_snapshot().await?;
+    }
+    discard(dir).await?;
+    Ok(state_store.machine().replace(M::empty()))
 }
 
 /// Writes a group with this state into the empty directory `to`. It goes on after entry `at`, with `node` as its only
@@ -128,6 +164,43 @@ pub async fn commands_after<T>(
     let closed = log.close().await;
     done.and(closed).map_err(OpenError::Stopped)?;
     Ok((found, purged <= end))
+}
+
+/// Returns the state after the entry that `last` chooses in the log.
+async fn read_state<M: Machine>(
+    dir: &Dir,
+    group: GroupId,
+    last: fn(&Log) -> LogPosition,
+) -> Result<StateMachineStore<M>, OpenError> {
+    let state_store = open_state::<M>(dir, group).await?;
+    let log = open_log(dir, group).await?;
+    let read = read_up_to(&log, &state_store, last(&log).index).await;
+    let closed = log.close().await;
+    read?;
+    closed.map_err(OpenError::Stopped)?;
+    Ok(state_store)
+}
+
+/// Applies the entries of the log after those in the snapshot, up to `last`.
+async fn read_up_to<M: Machine>(
+    log: &Log,
+    state_store: &StateMachineStore<M>,
+    last: LogIndex,
+) -> Result<(), OpenError> {
+    let ((purged, _), snapshot) = (log.ends(), state_store.applied());
+    if purged > snapshot {
+        return Err(OpenError::Gap { snapshot: snapshot.index, purged: purged.index });
+    }
+    while state_store.applied().index < last {
+        let range = state_store.applied().index.0 + 1..last.0 + 1;
+        let entries = log.read(range, LOG_BATCH_BYTES_MAX).await.map_err(OpenError::Stopped)?;
+        if entries.is_empty() {
+            let at = state_store.applied().index;
+            return Err(OpenError::Gap { snapshot: at, purged: at });
+        }
+        entries.into_iter().for_each(|entry| drop(state_store.take(entry)));
+    }
+    Ok(())
 }
 
 async fn open_state<M: Machine>(dir: &Dir, group: GroupId) -> Result<StateMachineStore<M>, OpenError> {

@@ -15,21 +15,25 @@ use openraft::storage::Snapshot;
 use openraft_rt::{AsyncRuntime, Select2};
 
 use crate::ids::{GroupId, Nanos};
-use crate::limits::APPEND_TIMEOUT;
+use crate::limits::{
+    APPEND_TIMEOUT, SNAPSHOT_INSTALL_TIMEOUT, SNAPSHOT_PIECE_BYTES_MAX, SNAPSHOT_PIECE_TIMEOUT,
+};
 use crate::raft::call::Call;
 use crate::raft::plausible::believed;
 use crate::raft::rpc::{
-    read_append_reply, read_vote_reply, write_append, write_transfer, write_vote_request,
+    OfferReply, SnapshotOffer, read_append_reply, read_number, read_offer_reply, read_one_vote,
+    read_vote_reply, write_append, write_offer, write_piece, write_transfer, write_vote_request,
 };
 use crate::raft::runtime::{CoreRuntime, nanos};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::types::{Leader, LogId, LogPosition, Member, Membership, RaftId, Types, Vote};
+use crate::uring::Buffer;
+use crate::wire::CodecError;
 
 use super::channel::RpcChannel;
 use super::error::CallError;
 use super::pipeline::Pipeline;
 use super::pool::{ChannelUse, RpcPool};
-use super::send::send_snapshot;
 
 /// Client for one member.
 pub(in crate::raft) struct Client {
@@ -155,6 +159,43 @@ impl Client {
         let reply = read_vote_reply(&answer).map_err(|error| self.failed(&CallError::Answer(error), kind))?;
         Ok(VoteResponse { vote: believed(reply.vote, request.vote), ..reply })
     }
+
+    /// Sends a snapshot: announces it, sends pieces from the offset that the follower has reached, and ends it. Returns
+    /// the vote that the follower knows afterwards.
+    async fn send_snapshot(&self, vote: Vote, snapshot: &SnapshotFile) -> Result<Vote, CallError> {
+        let Self { pool, to, member, .. } = self;
+        let call = |call, bytes, length| pool.call(*to, member, ChannelUse::Snapshots, call, bytes, length);
+        let offer = SnapshotOffer { vote, head: snapshot.head.clone(), bytes: snapshot.bytes };
+        let reply = call(Call::SnapshotBegin, write_offer(&offer), SNAPSHOT_PIECE_TIMEOUT).await?;
+        let mut offset = match read_offer_reply(&reply).map_err(CallError::Answer)? {
+            OfferReply::From(offset) => offset,
+            OfferReply::HigherVote(higher) => return Ok(believed(higher, vote)),
+        };
+        let mut buffer = Buffer::heap(SNAPSHOT_PIECE_BYTES_MAX);
+        while offset < snapshot.bytes {
+            let (count, back) = snapshot.file.read_at(buffer, 0..SNAPSHOT_PIECE_BYTES_MAX, offset).await;
+            buffer = back;
+            let unreadable = |text: String| CallError::Refused { text };
+            let count = count.map_err(|errno| unreadable(format!("our snapshot cannot be read: {errno}")))?;
+            if count == 0 {
+                return Err(unreadable("our snapshot is shorter than it was".to_owned()));
+            }
+            let piece = write_piece(snapshot.head.point, offset, &buffer.memory()[..count]);
+            let reply = call(Call::SnapshotPiece, piece, SNAPSHOT_PIECE_TIMEOUT).await?;
+            let due = offset + count as u64;
+            offset = read_number(&reply).map_err(CallError::Answer)?;
+            if offset != due {
+                // The follower has another part than expected. To continue could mean sending the same piece forever.
+                return Err(CallError::Answer(CodecError::Unknown { of: "piece of a snapshot", found: 0 }));
+            }
+        }
+        let reply = call(Call::SnapshotEnd, write_offer(&offer), SNAPSHOT_INSTALL_TIMEOUT).await?;
+        let known = believed(read_one_vote(&reply).map_err(CallError::Answer)?, vote);
+        if known == vote {
+            pool.answered(*to, member, vote, LogPosition::START, &Ok(snapshot.head.point.log_id()));
+        }
+        Ok(known)
+    }
 }
 
 impl RaftNetworkV2<Types> for Client {
@@ -209,7 +250,7 @@ impl RaftNetworkV2<Types> for Client {
         cancel: impl Future<Output = ReplicationClosed> + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let send = send_snapshot(&self.pool, self.to, &self.member, vote, &snapshot.snapshot);
+        let send = self.send_snapshot(vote, &snapshot.snapshot);
         match CoreRuntime::select2(cancel, send).await {
             Select2::First(closed) => Err(StreamingError::Closed(closed)),
             Select2::Second(Ok(vote)) => Ok(SnapshotResponse::new(vote)),

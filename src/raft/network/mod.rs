@@ -1,8 +1,8 @@
 //! RPC to the other members of a group. Calls are numbered, and many share one stream.
 //!
 //! - `pool` opens one `channel` for each member and use; a channel is a stream with the calls that wait for answers.
-//! - `client` implements openraft's network traits.
-//! - `pipeline` keeps several appends in flight, and `send` transfers a snapshot.
+//! - `client` implements openraft's network traits, and sends snapshots.
+//! - `pipeline` keeps several appends in flight.
 
 mod acknowledged;
 mod channel;
@@ -10,7 +10,6 @@ mod client;
 mod error;
 mod pipeline;
 mod pool;
-mod send;
 
 pub use error::CallError;
 pub use pool::Resolve;

@@ -6,11 +6,7 @@
 mod channel;
 mod clock;
 mod mutex;
-mod once;
-mod random;
 mod tasks;
-#[cfg(test)]
-mod tests;
 mod watch;
 
 pub(super) use clock::nanos;

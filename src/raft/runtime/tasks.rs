@@ -1,5 +1,6 @@
-//! Tasks, timers and timeouts for openraft on the current core.
+//! Tasks, timers, timeouts and random numbers for openraft on the current core.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::future::{Future, ready};
 use std::io;
@@ -9,16 +10,15 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
+use rand::TryRng;
 
 use crate::uring::{
     Core, Elapsed, KernelOptions, KernelRing, Priority, Sleep, Task, Turn, Unpark, sleep, sleep_until,
 };
 
-use super::channel::CoreChannel;
+use super::channel::{CoreChannel, CoreOnce};
 use super::clock::{Moment, nanos};
 use super::mutex::CoreMutex;
-use super::once::CoreOnce;
-use super::random::CoreRandom;
 use super::watch::CoreWatch;
 
 /// Runtime of openraft, which acts on the current core. A value of this type owns a separate core, for openraft's
@@ -152,5 +152,42 @@ struct UnparkWaker(Arc<dyn Unpark>);
 impl Wake for UnparkWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
+    }
+}
+
+/// Random number generator of the current core, with which openraft spreads election timeouts. The numbers come from
+/// the core's ring, and so from the seed of a simulation.
+#[derive(Debug)]
+pub struct CoreRandom;
+
+impl TryRng for CoreRandom {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(u32::from_le_bytes(Core::current().random()))
+    }
+
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(u64::from_le_bytes(Core::current().random()))
+    }
+
+    fn try_fill_bytes(&mut self, out: &mut [u8]) -> Result<(), Infallible> {
+        for chunk in out.chunks_mut(8) {
+            let drawn: [u8; 8] = Core::current().random();
+            chunk.copy_from_slice(&drawn[..chunk.len()]);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs openraft's conformance suite on the kernel's ring. The suite asserts upper bounds on times, which hold on a
+    /// busy machine only with the clock of `test_clock`.
+    #[test]
+    fn the_runtime_passes_openrafts_suite() {
+        openraft_rt::testing::Suite::<CoreRuntime>::test_all();
     }
 }

@@ -13,7 +13,6 @@
 
 mod access;
 mod address;
-mod allocator;
 mod at_once;
 mod blocking;
 mod call;
@@ -33,7 +32,6 @@ mod send_file;
 mod setup;
 mod sync_all;
 mod sys;
-mod terminal;
 mod thread_ring;
 mod waits;
 mod wake;
@@ -41,12 +39,11 @@ mod whole_file;
 
 pub use access::take_over_access;
 pub(crate) use access::{AccessRules, Acl, Inheritance};
-pub(super) use allocator::trim_heaps;
 pub(super) use descriptors::duplicate;
 pub use descriptors::raise_open_files;
 pub use error::RingError;
 pub(crate) use mapped::{flush_mappings, is_on_plain_disk};
-pub use process_group::{Foreground, ProcessGroup};
+pub use process_group::{Foreground, ProcessGroup, ignore_terminal_stops};
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
 pub(crate) use sync_all::has_journal;
@@ -55,7 +52,7 @@ pub(crate) use sync_all::syncfs_reports_errors;
 pub use sync_all::{project_of, sync_together};
 pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;
-pub use terminal::ignore_terminal_stops;
+pub(super) use sys::trim_heaps;
 pub use thread_ring::ThreadRing;
 pub use whole_file::FirstName;
 

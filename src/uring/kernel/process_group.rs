@@ -144,3 +144,11 @@ fn control(file: RawFd, command: libc::c_int, value: libc::c_int) -> io::Result<
 fn checked(result: libc::c_int) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
+
+/// Lets the process and its children write to their terminal from the background, also after `stty tostop`.
+///
+/// A handler would not do: the kernel would raise SIGTTOU again at each attempt of the write.
+pub fn ignore_terminal_stops() {
+    // SAFETY: the call installs no handler, and takes no pointers.
+    unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
+}

@@ -432,6 +432,15 @@ pub(crate) fn run_on_cpu(place: usize) -> Result<(), Errno> {
     check(unsafe { libc::sched_setaffinity(0, size_of_val(&set), set.as_ptr().cast()) }).map(|_| ())
 }
 
+/// Returns the free pages inside of all heaps to the kernel. Does nothing with another C library than glibc.
+pub(in crate::uring) fn trim_heaps() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call takes no pointers, and any thread may make it at any time.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::{TcpListener, TcpStream};
