@@ -254,39 +254,30 @@ impl SecretSet {
     }
 }
 
+/// Advice for a text that is not a secret.
+const WAY_OUT: &str = "`ringway secret new` draws one";
+
 /// Reason why a text is not a secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SecretError {
     /// The text has neither 64 nor 44 characters.
+    #[error("the secret has {found} characters, not 64 hexadecimal ones or 44 of base64; {WAY_OUT}")]
     Length {
         /// Number of characters, without blanks and line ends.
         found: usize,
     },
     /// The text has 44 characters that are not 32 bytes in base64.
+    #[error("the secret has 44 characters, and they are not 32 bytes in base64; {WAY_OUT}")]
     NotBase64,
     /// A character is not hexadecimal.
+    #[error("the secret's character {at} (from 0) is not hexadecimal; {WAY_OUT}")]
     NotHex {
         /// Position of the character, from 0.
         at: usize,
     },
     /// The secret is one repeated byte, which is a placeholder.
+    #[error("the secret is one byte over and over; {WAY_OUT}")]
     Weak,
-}
-
-impl fmt::Display for SecretError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Length { found } => {
-                write!(f, "the secret has {found} characters, not 64 hexadecimal ones or 44 of base64")?;
-            }
-            Self::NotBase64 => {
-                f.write_str("the secret has 44 characters, and they are not 32 bytes in base64")?
-            }
-            Self::NotHex { at } => write!(f, "the secret's character {at} (from 0) is not hexadecimal")?,
-            Self::Weak => f.write_str("the secret is one byte over and over")?,
-        }
-        f.write_str("; `ringway secret new` draws one")
-    }
 }
 
 #[cfg(test)]

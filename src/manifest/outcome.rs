@@ -137,52 +137,66 @@ pub enum Refusal {
 }
 
 /// Reason why an operation failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize, thiserror::Error)]
 pub enum Reason {
     /// The path is not safe.
+    #[error("{0}")]
     Path(PathError),
     /// The path is registered with other content. Update it, or choose another path.
+    #[error("already registered with other content (segment {id}); update it, or choose another path")]
     AlreadyExists {
         /// Segment at the path.
         id: SegmentId,
     },
     /// The path to update is not registered. Register it.
+    #[error("not registered")]
     NotFound,
     /// The path needs the file of another segment as a directory, or a directory as a file.
+    #[error("the path is file to one segment and directory to another, {by}")]
     Obstructed {
         /// Other segment.
         by: SegmentId,
     },
     /// The time of sealing is missing.
+    #[error("the time that the segment was sealed at is missing")]
     SealedAtZero,
     /// The segment exceeds the size limit.
+    #[error("the segment has {bytes} bytes, more than {SEGMENT_BYTES_MAX}")]
     TooLarge {
         /// Size of the segment in bytes.
         bytes: u64,
     },
     /// The segment has too many labels.
+    #[error("{labels} labels are more than {LABELS_MAX}")]
     TooManyLabels {
         /// Number of labels.
         labels: u32,
     },
     /// A label has no name, is too long, or contains a control character.
+    #[error(
+        "label {label} must have a name, at most {LABEL_BYTES_MAX} bytes a side, and no control characters"
+    )]
     LabelInvalid {
         /// Position of the label, from 0.
         label: u32,
     },
     /// Two labels have the same name and value.
+    #[error("label {label} is there twice")]
     LabelRepeated {
         /// Position of the second one in order of name and value, from 0.
         label: u32,
     },
     /// The reason of a delete is too long.
+    #[error("the reason has {bytes} bytes, more than {REASON_BYTES_MAX}")]
     DeleteReasonTooLong {
         /// Length of the reason in bytes.
         bytes: u32,
     },
     /// The limit on entries is reached.
+    #[error("the manifest has {ENTRIES_MAX} entries and takes no more")]
     ManifestFull,
     /// A growing file has the path, is a directory of it, or needs it as a directory. Exists from level 10 on.
+    #[error("a growing file needs the path; seal or remove that file first")]
     Growing,
 }
 
@@ -211,39 +225,6 @@ impl fmt::Display for Outcome {
                 write!(f, "applied at {index}: {changed} changed, {unchanged} were so already")
             }
             Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-        }
-    }
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Path(error) => fmt::Display::fmt(error, f),
-            Self::AlreadyExists { id } => {
-                write!(
-                    f,
-                    "already registered with other content (segment {id}); update it, or choose another path"
-                )
-            }
-            Self::NotFound => write!(f, "not registered"),
-            Self::Obstructed { by } => {
-                write!(f, "the path is file to one segment and directory to another, {by}")
-            }
-            Self::SealedAtZero => write!(f, "the time that the segment was sealed at is missing"),
-            Self::TooLarge { bytes } => {
-                write!(f, "the segment has {bytes} bytes, more than {SEGMENT_BYTES_MAX}")
-            }
-            Self::TooManyLabels { labels } => write!(f, "{labels} labels are more than {LABELS_MAX}"),
-            Self::LabelInvalid { label } => write!(
-                f,
-                "label {label} must have a name, at most {LABEL_BYTES_MAX} bytes a side, and no control characters"
-            ),
-            Self::LabelRepeated { label } => write!(f, "label {label} is there twice"),
-            Self::DeleteReasonTooLong { bytes } => {
-                write!(f, "the reason has {bytes} bytes, more than {REASON_BYTES_MAX}")
-            }
-            Self::Growing => write!(f, "a growing file needs the path; seal or remove that file first"),
-            Self::ManifestFull => write!(f, "the manifest has {ENTRIES_MAX} entries and takes no more"),
         }
     }
 }

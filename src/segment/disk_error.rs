@@ -107,15 +107,3 @@ impl fmt::Display for DiskError {
         write!(f, ": {}", self.errno)
     }
 }
-
-/// Implements `From<DiskError>` for error enums that have a variant `Disk`.
-macro_rules! from_disk {
-    ($($error:ty),+) => {
-        $(impl From<DiskError> for $error {
-            fn from(error: DiskError) -> Self {
-                Self::Disk(error)
-            }
-        })+
-    };
-}
-pub(super) use from_disk;

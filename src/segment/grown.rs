@@ -12,7 +12,7 @@ use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
 
 use super::disk::bytes::{read_all, write_file};
 use super::disk::identity::Identity;
-use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
+use super::disk_error::{DiskError, Doing, failed, failed_at};
 use super::file::hash::identity_of;
 use super::file::stat::{absent, look_at};
 use super::inventory::record::{Ownership, Record};
@@ -313,7 +313,5 @@ pub enum LandGrownError {
     Land(LandError),
     /// A disk operation failed.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
-
-from_disk!(LandGrownError);

@@ -1,8 +1,6 @@
 //! Removes segments that are no longer wanted, and moves damaged files to `quarantine/`. A file that no record knows is
 //! never deleted, but also moved to `quarantine/`.
 
-use std::fmt;
-
 use crate::digest::ChunkList;
 use crate::ids::{Digest, SegmentId};
 use crate::limits::QUARANTINE_NAMES_MAX;
@@ -21,9 +19,10 @@ use super::store::{Inner, Store};
 use super::trash::TrashCause;
 
 /// Reason why a file is moved to quarantine. The reason is written beside the file, for people.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Why {
     /// The content has another root than the segment.
+    #[error("the content has root {found}, the segment {expected}")]
     Content {
         /// Root of the segment.
         expected: Digest,
@@ -31,10 +30,13 @@ pub enum Why {
         found: Digest,
     },
     /// The file cannot be read.
+    #[error("{0}")]
     Unreadable(DiskError),
     /// The file has the name of a segment, but no record knows it.
+    #[error("no record knows this file: {0}")]
     Unknown(Identity),
     /// A power cut has damaged the file before it was durable.
+    #[error("a power cut has damaged this file: {0}")]
     Torn(Identity),
 }
 
@@ -408,18 +410,5 @@ impl Inner {
             self.inventory.set_pin(version, false);
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for Why {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Content { expected, found } => {
-                write!(f, "the content has root {found}, the segment {expected}")
-            }
-            Self::Unreadable(error) => error.fmt(f),
-            Self::Unknown(found) => write!(f, "no record knows this file: {found}"),
-            Self::Torn(found) => write!(f, "a power cut has damaged this file: {found}"),
-        }
     }
 }

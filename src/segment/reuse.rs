@@ -14,7 +14,7 @@ use crate::limits::CHUNK_BYTES;
 use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Priority};
 
 use super::disk::identity::Identity;
-use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
+use super::disk_error::{DiskError, Doing, failed, failed_at};
 use super::file::chunked::{ChunkUnread, ChunkedFile};
 use super::file::hash::identity_of;
 use super::file::reader::{ReadError, open_past_cache};
@@ -311,27 +311,14 @@ fn is_shared(record: &Record, len: u64) -> bool {
 pub enum LinkError {
     /// The source cannot be read.
     #[error(transparent)]
-    Read(ReadError),
+    Read(#[from] ReadError),
     /// The landing was not begun.
     #[error(transparent)]
-    Begin(BeginError),
+    Begin(#[from] BeginError),
     /// A chunk was not copied.
     #[error(transparent)]
-    Write(WriteError),
+    Write(#[from] WriteError),
     /// A disk operation failed.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
-
-from_disk!(LinkError);
-
-macro_rules! from_errors {
-    ($($variant:ident($error:ty)),+) => {
-        $(impl From<$error> for LinkError {
-            fn from(error: $error) -> Self {
-                Self::$variant(error)
-            }
-        })+
-    };
-}
-from_errors!(Read(ReadError), Begin(BeginError), Write(WriteError));

@@ -3,8 +3,6 @@
 //! A file has a head and a sequence of batches. Each batch is written at once. The first batch that cannot be read ends
 //! the file, whether its write was unfinished or it was damaged later. No component relies on the events after it.
 
-use std::fmt;
-
 use crate::ids::LogIndex;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::wire::{CodecError, Reader, RecordError, RecordFormat, RecordLayout, Writer, field_at};
@@ -49,11 +47,13 @@ pub struct EventBatch {
 }
 
 /// Reason why a file cannot be read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EventsFault {
     /// The file does not begin with the head of an event file.
+    #[error("it does not begin with its head")]
     Head,
     /// A newer build wrote the file.
+    #[error("it has version {found}, which this build does not read")]
     Version {
         /// Version of the file.
         found: u32,
@@ -150,15 +150,6 @@ fn read_batch(rest: &[u8], salt: u64) -> Option<(EventBatch, &[u8])> {
         _ => return None,
     };
     Some((EventBatch { applied, installed, closed, events }, &rest[whole.len()..]))
-}
-
-impl fmt::Display for EventsFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Head => f.write_str("it does not begin with its head"),
-            Self::Version { found } => write!(f, "it has version {found}, which this build does not read"),
-        }
-    }
 }
 
 #[cfg(test)]

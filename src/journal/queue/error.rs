@@ -1,7 +1,5 @@
 //! Errors of a queue file.
 
-use std::fmt;
-
 use crate::uring::Errno;
 use crate::wire::CodecError;
 
@@ -41,13 +39,16 @@ const WAY_OUT: &str = "move the file `queue` away to start without it, and have 
                        manifest lacks";
 
 /// Damage of a queue file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QueueFault {
     /// The file does not begin with the head of a queue.
+    #[error("it does not begin with its head")]
     Head,
     /// The header of a batch differs from what was written.
+    #[error("a batch's header is not as it was written")]
     Header,
     /// A batch has another number than expected.
+    #[error("batch {due} was due, {found} is there")]
     Batch {
         /// Expected number.
         due: u64,
@@ -55,28 +56,18 @@ pub enum QueueFault {
         found: u64,
     },
     /// The checksum of a completely written batch differs.
+    #[error("a batch's checksum differs")]
     Checksum,
     /// The file has data after the last batch.
+    #[error("unexpected bytes after the last batch")]
     Trailing,
     /// A record cannot be decoded.
+    #[error("a record {0}")]
     Record(CodecError),
     /// The number of a record is impossible at its position.
+    #[error("a record has number {found}, which cannot be")]
     Number {
         /// Number of the record.
         found: u64,
     },
-}
-
-impl fmt::Display for QueueFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Head => f.write_str("it does not begin with its head"),
-            Self::Header => f.write_str("a batch's header is not as it was written"),
-            Self::Batch { due, found } => write!(f, "batch {due} was due, {found} is there"),
-            Self::Checksum => f.write_str("a batch's checksum differs"),
-            Self::Trailing => f.write_str("unexpected bytes after the last batch"),
-            Self::Record(error) => write!(f, "a record {error}"),
-            Self::Number { found } => write!(f, "a record has number {found}, which cannot be"),
-        }
-    }
 }

@@ -1,6 +1,5 @@
 //! Errors of a log: damage found when it is opened, and faults while it runs.
 
-use std::fmt;
 use std::io;
 
 use crate::ids::{GroupId, LogIndex};
@@ -52,18 +51,22 @@ pub enum LogOpenError {
 }
 
 /// Damage in a part of a log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     /// The bytes are not a valid record.
+    #[error("{0}")]
     Record(RecordFault),
     /// A file does not begin with a head record.
+    #[error("the file has no head")]
     Head,
     /// A file between two others is missing.
+    #[error("file {number} before it is missing")]
     FileMissing {
         /// Number of the missing file.
         number: u64,
     },
     /// A batch has the wrong number.
+    #[error("batch {due} was due, {found} is there")]
     Batch {
         /// Number that was due.
         due: u64,
@@ -71,8 +74,10 @@ pub enum Fault {
         found: u64,
     },
     /// A batch does not match the size and count in its first record.
+    #[error("a batch is not as its first record says")]
     BatchShape,
     /// An entry has the wrong index.
+    #[error("entry {due} was due, {found} is there")]
     Entry {
         /// Index that was due.
         due: LogIndex,
@@ -80,6 +85,7 @@ pub enum Fault {
         found: LogIndex,
     },
     /// The content of a record does not fit its kind.
+    #[error("a record's content is not of its kind")]
     Content,
 }
 
@@ -112,25 +118,6 @@ pub enum LogStopped {
         /// Kind of damage.
         fault: Fault,
     },
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Record(RecordFault::Short) => f.write_str("a record is cut short"),
-            Self::Record(RecordFault::Length { bytes }) => write!(f, "a record claims {bytes} bytes"),
-            Self::Record(RecordFault::Checksum) => f.write_str("a record's checksum differs"),
-            Self::Record(RecordFault::Version { found }) => write!(f, "a record has format version {found}"),
-            Self::Record(RecordFault::Kind { found }) => write!(f, "a record is of unknown kind {found}"),
-            Self::Record(RecordFault::Group { found }) => write!(f, "a record is of group {found}"),
-            Self::Head => f.write_str("the file has no head"),
-            Self::FileMissing { number } => write!(f, "file {number} before it is missing"),
-            Self::Batch { due, found } => write!(f, "batch {due} was due, {found} is there"),
-            Self::BatchShape => f.write_str("a batch is not as its first record says"),
-            Self::Entry { due, found } => write!(f, "entry {due} was due, {found} is there"),
-            Self::Content => f.write_str("a record's content is not of its kind"),
-        }
-    }
 }
 
 impl From<LogStopped> for io::Error {

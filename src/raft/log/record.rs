@@ -172,28 +172,34 @@ pub(in crate::raft) struct Stamp {
 }
 
 /// Reason for which bytes are not a valid record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordFault {
     /// The bytes end before the record does.
+    #[error("a record is cut short")]
     Short,
     /// The length exceeds the limit of a record.
+    #[error("a record claims {bytes} bytes")]
     Length {
         /// Length in the header.
         bytes: u32,
     },
     /// The checksum does not match.
+    #[error("a record's checksum differs")]
     Checksum,
     /// The record is intact, but of a format that this build does not read.
+    #[error("a record has format version {found}")]
     Version {
         /// Format version found.
         found: u8,
     },
     /// The record is intact, but of a kind that this build does not know.
+    #[error("a record is of unknown kind {found}")]
     Kind {
         /// Number of the kind.
         found: u8,
     },
     /// The record is intact, but belongs to another group.
+    #[error("a record is of group {found}")]
     Group {
         /// Group found.
         found: GroupId,

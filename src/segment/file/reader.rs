@@ -6,7 +6,7 @@ use crate::limits::{CHUNK_BYTES, CLOSE_ASIDE_BYTES_MIN, PATH_BYTES_MAX};
 use crate::uring::{Buffer, Dir, Errno, Extent, File, OpenOptions};
 
 use crate::segment::disk::identity::Identity;
-use crate::segment::disk_error::{DiskError, Doing, failed_at, from_disk};
+use crate::segment::disk_error::{DiskError, Doing, failed_at};
 use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::absent;
@@ -256,7 +256,5 @@ pub enum ReadError {
     },
     /// A disk operation failed.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
-
-from_disk!(ReadError);

@@ -3,8 +3,6 @@
 //! The file has a header of 16 bytes, then frames of {length u32, crc32 u32, body}. All integers are little-endian. The
 //! order of the records matters: a put replaces all earlier records of its id and of its path.
 
-use std::fmt;
-
 use crate::ids::{Digest, LogIndex, SegmentId, UnixNanos};
 use crate::limits::PATH_BYTES_MAX;
 
@@ -169,18 +167,13 @@ fn checksum(length: u32, body: &[u8]) -> u32 {
 
 /// Position from which the inventory's file is unreadable. The segments of lost records are found again by hashing
 /// files.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the inventory is unreadable at byte {offset} for {bytes} bytes")]
 pub struct InventoryCut {
     /// Offset of the first byte that was not read.
     pub offset: u64,
     /// Number of bytes from there to the end of the file.
     pub bytes: u64,
-}
-
-impl fmt::Display for InventoryCut {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the inventory is unreadable at byte {} for {} bytes", self.offset, self.bytes)
-    }
 }
 
 /// Passes the changes of a whole file to `take`, up to the first one that is torn or damaged.

@@ -16,7 +16,7 @@ use crate::limits::DRAFTS_OF_FILE_MAX;
 use crate::uring::{Dir, Errno, File, FileKind};
 
 use crate::segment::disk::identity::Identity;
-use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
+use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
@@ -454,7 +454,7 @@ pub enum DigestError {
     PinsFull,
     /// A disk operation failed. The error is `NOT_FOUND` if there is no such file.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
 
 /// Reasons why a file was not pinned.
@@ -487,10 +487,8 @@ pub enum PinError {
     },
     /// A disk operation failed.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
-
-from_disk!(DigestError, PinError);
 
 impl PinError {
     /// Returns whether the file has other content than the segment.

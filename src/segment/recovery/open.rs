@@ -13,7 +13,7 @@ use crate::uring::{Dir, Errno, File, Notify, OpenOptions, sleep};
 
 use crate::segment::attributes::AttributeSource;
 use crate::segment::disk::folder_sync::FolderSync;
-use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
+use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::stat::Folders;
 use crate::segment::handover::Handover;
 use crate::segment::hooks::{Hooks, Sabotage};
@@ -383,10 +383,8 @@ pub enum OpenError {
     },
     /// A disk operation failed.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
-
-from_disk!(OpenError);
 
 impl OpenError {
     /// Returns whether the disk is full.

@@ -3,7 +3,7 @@
 use crate::digest::ChunkError;
 use crate::ids::{Digest, SegmentId};
 
-use crate::segment::disk_error::{DiskError, from_disk};
+use crate::segment::disk_error::DiskError;
 
 /// Reasons why a landing was not begun.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ pub enum BeginError {
     },
     /// A disk operation failed.
     #[error(transparent)]
-    Disk(DiskError),
+    Disk(#[from] DiskError),
 }
 
 /// Reasons why a chunk was not written, or not read back.
@@ -91,8 +91,6 @@ pub enum CheckpointError {
     #[error(transparent)]
     Disk(DiskError),
 }
-
-from_disk!(BeginError);
 
 impl BeginError {
     /// Returns whether the disk is full, so that only space is missing.
