@@ -30,7 +30,7 @@ pub async fn replace_needed(dir: &Dir, name: &str, bytes: &[u8]) -> Result<(), E
         done => return done,
     };
     let (new, len) = (format!("{name}.new"), bytes.len() as u64);
-    if !Core::current().ballast().take((dir, &new), len).await {
+    if !Core::current().ballast().take(dir, &new, len).await {
         return Err(full);
     }
     let file = dir.open(&new, OpenOptions { write: true, ..OpenOptions::default() }).await?;

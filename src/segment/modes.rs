@@ -18,9 +18,9 @@ use crate::ids::SegmentId;
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::uring::{AccessRules, Acl, Buffer, Dir, Errno, FileKind, Inheritance};
 
-use super::path::PRIVATE_FOLDER;
+use super::path::{PRIVATE_FOLDER, parent_folder};
 use super::staging::staging_file::Staging;
-use super::store::{Inner, Store, Want, above};
+use super::store::{Inner, Store, Want};
 
 /// Returns the permission bits of an original: of a file by its id, or of a folder by its path.
 type Originals = (Box<dyn Fn(SegmentId) -> Option<u32>>, Box<dyn Fn(&str) -> Option<u32>>);
@@ -196,5 +196,5 @@ impl Inner {
 
 /// Returns a folder and those above it, up to the root.
 fn upwards(folder: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(folder), |at| (!at.is_empty()).then(|| above(at)))
+    std::iter::successors(Some(folder), |at| (!at.is_empty()).then(|| parent_folder(at)))
 }

@@ -17,6 +17,17 @@ pub const CUTS_FOLDER: &str = ".ringway-cuts";
 /// Reason with which a segment of a cut is deleted that is not worth a place in the trash.
 pub const CUT_OUTDATED: &str = "compaction:cut";
 
+/// Returns the folder that contains a path; empty for the root.
+#[inline]
+pub(crate) fn parent_folder(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(folder, _)| folder)
+}
+
+/// Returns the folders that contain a path, from the top down and without the root.
+pub(crate) fn folders_above(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(end, _)| &path[..end])
+}
+
 /// Returns whether a path is in the folder of the cuts.
 #[must_use]
 pub fn is_cut_file(path: &str) -> bool {
@@ -113,7 +124,7 @@ impl RelativePath {
     #[must_use]
     #[inline]
     pub fn folder(&self) -> &str {
-        self.0.rsplit_once('/').map_or("", |(folder, _)| folder)
+        parent_folder(&self.0)
     }
 
     /// Returns the file's own name.

@@ -31,7 +31,7 @@ use super::inventory::table::RecordState;
 use super::inventory::unsynced::Pins;
 use super::locks::Locks;
 use super::modes::Modes;
-use super::path::{PRIVATE_FOLDER, RelativePath};
+use super::path::{PRIVATE_FOLDER, RelativePath, folders_above, parent_folder};
 use super::pins::listing::PinListing;
 use super::pins::unregistered::Drafts;
 use super::private_names::SegmentVersion;
@@ -476,8 +476,8 @@ impl Inner {
             return self.make_one(&parent, folder).await;
         }
         let mut at = self.segments();
-        for end in folder.match_indices('/').map(|(end, _)| end).chain([folder.len()]) {
-            at = self.make_one(&at, &folder[..end]).await?;
+        for path in folders_above(folder).chain([folder]) {
+            at = self.make_one(&at, path).await?;
         }
         Ok(at)
     }
@@ -506,7 +506,7 @@ impl Inner {
                 Err(error) if !folder.is_empty() => absent::<()>(error.errno, error.doing, folder)?,
                 synced => return synced,
             };
-            folder = above(folder);
+            folder = parent_folder(folder);
         }
     }
 
@@ -522,8 +522,10 @@ impl Inner {
 
     /// Returns the folders whose syncs make the name of a folder durable, from the bottom up.
     pub(super) fn unsynced_above<'a>(&self, folder: &'a str) -> impl Iterator<Item = &'a str> {
-        let upwards = std::iter::successors(Some(folder), |at| Some(above(at)));
-        upwards.take_while(|at| !at.is_empty() && !self.durable_folders.borrow().contains(*at)).map(above)
+        let upwards = std::iter::successors(Some(folder), |at| Some(parent_folder(at)));
+        upwards
+            .take_while(|at| !at.is_empty() && !self.durable_folders.borrow().contains(*at))
+            .map(parent_folder)
     }
 
     pub(super) async fn sync_one(&self, folder: &str) -> Result<(), DiskError> {
@@ -541,7 +543,7 @@ impl Inner {
         }
         let mut at = folder;
         while !at.is_empty() && durable.insert(at.to_owned()) {
-            at = above(at);
+            at = parent_folder(at);
         }
     }
 }
@@ -549,11 +551,6 @@ impl Inner {
 /// Returns the number of folders that one request keeps open. It is lower than usual below 1,024 descriptors.
 pub(super) fn open_folders_max() -> usize {
     (Core::current().descriptors_max() / 16).clamp(1, STORE_OPERATIONS_MAX)
-}
-
-/// Returns the folder that contains a folder; empty for the root.
-pub(super) fn above(folder: &str) -> &str {
-    folder.rsplit_once('/').map_or("", |(above, _)| above)
 }
 
 impl Want {

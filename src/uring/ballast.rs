@@ -101,7 +101,7 @@ impl Ballast {
 
     /// Gives a file of zeros this name. It has blocks for `bytes`, or the ballast has freed the rest of them just now.
     /// Returns false if the ballast has too few files, or the folder is on another file system.
-    pub async fn take(self: &Rc<Self>, (dir, name): (&Dir, &str), bytes: u64) -> bool {
+    pub async fn take(self: &Rc<Self>, dir: &Dir, name: &str, bytes: u64) -> bool {
         let size = if bytes <= Size::Block.bytes() { Size::Block } else { Size::Large };
         let Ok(pool) = self.pool().await else { return false };
         if bytes > size.bytes() && !self.release(bytes - size.bytes()).await {

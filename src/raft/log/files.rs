@@ -141,7 +141,7 @@ pub(super) async fn create(
 async fn make(dir: &Dir, bytes: u64, blocks: Blocks) -> Result<File, Errno> {
     match blocks {
         Blocks::Free => open(dir, NEW, Access::Make).await,
-        Blocks::Ballast if Core::current().ballast().take((dir, NEW), bytes).await => {
+        Blocks::Ballast if Core::current().ballast().take(dir, NEW, bytes).await => {
             open(dir, NEW, Access::Write).await
         }
         Blocks::Ballast => Err(Errno::NO_SPACE),

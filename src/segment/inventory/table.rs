@@ -7,7 +7,7 @@ use crate::heap::grow_ahead;
 use crate::ids::{Digest, LogIndex, SegmentId};
 
 use crate::segment::inventory::record::{Change, InventoryCut, Ownership, Record, decode_all};
-use crate::segment::path::RelativePath;
+use crate::segment::path::{RelativePath, folders_above};
 use crate::segment::private_names::SegmentVersion;
 
 /// State of a record: verified or suspect.
@@ -225,7 +225,7 @@ impl Table {
     /// Returns the records that have a folder of a path as their name, or the path as a folder.
     pub(in crate::segment) fn in_the_way(&self, path: &RelativePath) -> impl Iterator<Item = &Record> {
         let path = path.as_str();
-        let above = path.match_indices('/').filter_map(|(end, _)| self.by_path.get(&path[..end]).copied());
+        let above = folders_above(path).filter_map(|folder| self.by_path.get(folder).copied());
         above.chain(self.below(path)).filter_map(|id| Some(self.known(id)?.0))
     }
 

@@ -10,7 +10,7 @@ use crate::limits::HOLLOW_FOLDERS_MAX;
 use crate::uring::{Dir, Errno};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::path::RelativePath;
+use crate::segment::path::{RelativePath, parent_folder};
 use crate::segment::store::Inner;
 
 /// Folders of an engine that a store remembers. A forgotten one goes with the last object in it.
@@ -56,7 +56,7 @@ impl Inner {
                     return tracing::warn!(%errno, folder, "an empty folder cannot be removed, and stays");
                 }
             }
-            folder = folder.rsplit_once('/').map_or("", |(above, _)| above);
+            folder = parent_folder(folder);
         }
     }
 
