@@ -55,7 +55,7 @@ pub struct NodeConfig {
 pub struct CoreConfig {
     /// Number of threads. Group `g` runs on core `g % count`.
     pub count: u16,
-    /// Whether core `n` is pinned to the n-th processor that the process may use.
+    /// Whether core `n` is bound to the n-th processor that the process may use.
     pub pin: bool,
     /// Registered buffers of each core. Each buffer holds one chunk.
     pub slab_buffers: u16,

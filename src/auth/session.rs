@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_bit_and_every_cut_is_refused() {
+    fn every_changed_bit_and_every_truncation_is_refused() {
         let (mut a, _) = pair(1);
         let sent = send(&mut a.send, b"head", b"body");
         let refused = |header: &[u8], body: &[u8], tag: [u8; TAG_BYTES]| {
@@ -233,9 +233,9 @@ mod tests {
             changed[bit / 8] ^= 1 << (bit % 8);
             refused(&sent.header, &sent.body, changed);
         }
-        for cut in 0..4 {
-            refused(&sent.header, &sent.body[..cut], sent.tag);
-            refused(&sent.header[..cut], &sent.body, sent.tag);
+        for length in 0..4 {
+            refused(&sent.header, &sent.body[..length], sent.tag);
+            refused(&sent.header[..length], &sent.body, sent.tag);
         }
         refused(b"headb", b"ody", sent.tag);
         refused(b"", b"headbody", sent.tag);

@@ -44,8 +44,10 @@ impl Destination {
     pub(crate) async fn compare(
         store: &Rc<Store>,
         Place { root, prefix }: Place,
-        (listed, entries): (Vec<Listed>, Entries),
-        (listing, filter): (&Listing, &PathFilter),
+        listed: Vec<Listed>,
+        entries: Entries,
+        listing: &Listing,
+        filter: &PathFilter,
     ) -> Result<Self, PullError> {
         let archive = !listing.entries.is_empty();
         if archive {
@@ -56,7 +58,7 @@ impl Destination {
         recognise(store, &mut have, &mut want).await?;
         let mut dest =
             Self { prefix, store: Rc::clone(store), have, want, gone, blocked: Vec::new(), tree: None };
-        dest.compare_tree(root, (entries, if listing.has_sticky { 0 } else { STICKY }), archive).await?;
+        dest.compare_tree(root, entries, if listing.has_sticky { 0 } else { STICKY }, archive).await?;
         let Self { prefix, gone, .. } = &mut dest;
         keep_left_out(gone, prefix, &listing.left_out);
         let whole = |path: &str| format!("{prefix}{}", path.trim_end_matches('/'));
@@ -80,14 +82,15 @@ impl Destination {
     async fn compare_tree(
         &mut self,
         root: PathBuf,
-        entries: (Entries, u32),
+        entries: Entries,
+        untold: u32,
         archive: bool,
     ) -> Result<(), PullError> {
         let Some(record) = Record::load(&root).or_else(|| archive.then(Record::default)) else {
             return Ok(());
         };
         let have = if archive { &self.have } else { &Files::new() };
-        let tree = Tree::compare((root, &self.store), record, entries, have).await?;
+        let tree = Tree::compare(root, &self.store, record, entries, untold, have).await?;
         // Without `archive`, the list does not tell which folders the source has.
         let ours = tree.ours.iter().filter(|(path, entry)| *path != ROOT && (archive || !entry.is_folder()));
         self.gone.extend(ours.map(|(path, entry)| (entry.marked(path), None)));
@@ -123,7 +126,7 @@ impl Destination {
             take_in_the_way(files().chain(entries.iter().map(String::as_str)), &mut self.gone);
         let mut removed = 0;
         if let Some(deletion) = deletion {
-            removed = deletion.delete((&self.store, self.tree.as_mut()), &self.prefix, &in_the_way).await?;
+            removed = deletion.delete(&self.store, self.tree.as_mut(), &self.prefix, &in_the_way).await?;
             blocked.clear();
         }
         self.want.retain(|_, file| !blocked.contains(&file.path));
@@ -208,7 +211,7 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
         .await
         .map_err(|error| if error.is_disk_full() { PullError::DiskFull } else { bad(&error) })?;
     tracing::debug!(?recovery, "the destination's state");
-    if let Some(cut) = &recovery.inventory_cut {
+    if let Some(cut) = &recovery.inventory_damage {
         tracing::warn!(%cut, "the destination's inventory is damaged; what it lost is hashed again");
     }
     store.follow_umask(umask()).await;

@@ -12,7 +12,7 @@ use crate::host::capabilities;
 use crate::host::run_core::core;
 use crate::limits::{PULL_CORES_BYTES_MIN, PULL_CORES_DEFAULT};
 use crate::transfer::{HelpRequest, Helper, Helpers};
-use crate::uring::{MailReceiver, MailSender, Pinned, Priority, mailbox, pinned};
+use crate::uring::{CoreThread, MailReceiver, MailSender, Priority, mailbox, spawn_core};
 
 /// Number of loans that may wait for one core. The pull asks a core for one loan at a time.
 const LOANS_MAX: usize = 2;
@@ -28,7 +28,7 @@ pub(crate) struct PullCores {
 /// Core on a thread of its own.
 struct Other {
     loans: MailSender<Box<HelpRequest>>,
-    core: Pinned,
+    core: CoreThread,
 }
 
 impl PullCores {
@@ -81,7 +81,7 @@ fn begin(number: u16, secrets: SecretSet) -> Option<Other> {
         drop(core.spawn(Priority::Bulk, help(secrets, asked)));
         Ok(core)
     };
-    match pinned(number.into(), None, make) {
+    match spawn_core(number.into(), None, make) {
         Ok(core) => Some(Other { loans, core }),
         Err(error) => {
             tracing::warn!(%error, core = number, "the pull continues without another core");

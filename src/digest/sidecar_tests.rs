@@ -32,7 +32,7 @@ fn a_sidecar_reads_back() {
 }
 
 #[test]
-fn a_sidecar_cut_at_any_length_is_truncated() {
+fn a_sidecar_of_any_shorter_length_is_reported_as_truncated() {
     let chunks = chunks(2 * CHUNK_BYTES);
     let bytes = sidecar_encode(&chunks);
     for len in 0..bytes.len() {

@@ -254,7 +254,7 @@ impl From<Tree> for ChunkList {
     }
 }
 
-/// Hasher for the tree of a segment that arrives as a stream, cut at any positions. The caller keeps the length below
+/// Hasher for the tree of a segment that arrives as a stream, split at any positions. The caller keeps the length below
 /// `SEGMENT_BYTES_MAX`.
 #[derive(Clone)]
 pub struct TreeHasher {

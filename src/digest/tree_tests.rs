@@ -1,4 +1,4 @@
-//! Tests of the tree against a naive implementation, at every boundary and with every way to cut the stream.
+//! Tests of the tree against a naive implementation, at every boundary and with every way to split the stream.
 
 use super::*;
 
@@ -76,7 +76,7 @@ fn every_kernel_gives_the_same_leaves() {
 }
 
 #[test]
-fn a_stream_cut_anywhere_gives_the_tree_of_the_whole() {
+fn a_stream_split_anywhere_gives_the_tree_of_the_whole() {
     let mut state = 0x9e37_79b9_7f4a_7c15;
     for len in BOUNDARIES {
         let bytes = content(len);
@@ -97,15 +97,15 @@ fn a_stream_cut_anywhere_gives_the_tree_of_the_whole() {
 }
 
 #[test]
-fn cuts_around_each_leaf_boundary_change_nothing() {
+fn splits_around_each_leaf_boundary_change_nothing() {
     let bytes = content(2 * LEAF_BYTES + 2);
     let whole = tree(&bytes);
-    for cut in (0..3).chain(LEAF_BYTES - 2..LEAF_BYTES + 3).chain(2 * LEAF_BYTES - 2..bytes.len()) {
-        let (first, second) = bytes.split_at(cut);
+    for at in (0..3).chain(LEAF_BYTES - 2..LEAF_BYTES + 3).chain(2 * LEAF_BYTES - 2..bytes.len()) {
+        let (first, second) = bytes.split_at(at);
         let mut hasher = TreeHasher::new(Kernel::Ring);
         hasher.update(first);
         hasher.update(second);
-        assert_eq!(hasher.finish(), whole, "cut at {cut}");
+        assert_eq!(hasher.finish(), whole, "split at {at}");
     }
 }
 

@@ -26,7 +26,9 @@ use crate::shard::{OwnData, OwnDataHook};
 use crate::transfer::Resolver;
 use crate::types::error::OpenError;
 use crate::types::reply::reply;
-use crate::uring::{Core, KernelOptions, MailReceiver, Pinned, Priority, Ring, RingError, open_ring, pinned};
+use crate::uring::{
+    Core, CoreThread, KernelOptions, MailReceiver, Priority, Ring, RingError, open_ring, spawn_core,
+};
 
 /// Description of a node, from which it is opened. Settings that are not given have the defaults of `NodeConfig`'s
 /// parts.
@@ -407,7 +409,7 @@ fn start_core(
     parts: CoreParts,
     mail: MailReceiver<Request>,
     wrap: Arc<WrapRing>,
-) -> Result<(Pinned, Opened), OpenError> {
+) -> Result<(CoreThread, Opened), OpenError> {
     let (replier, waiting) = reply();
     let (index, cores) = (parts.index, parts.config.cores);
     let cpu = cores.pin.then_some(usize::from(index));
@@ -416,7 +418,7 @@ fn start_core(
         drop(core.spawn(Priority::Urgent, open::run(parts, mail, replier)));
         Ok(core)
     };
-    let started = pinned(usize::from(index), cpu, make);
+    let started = spawn_core(usize::from(index), cpu, make);
     let thread = started.map_err(|error| OpenError::Core { why: error.to_string() })?;
     let opened = waiting.wait()?;
     Ok((thread, opened))

@@ -38,7 +38,7 @@ use crate::types::recovery::LeftBehind;
 use crate::types::reply::{NoAnswer, Reply, reply};
 use crate::types::status::{MemberStatus, NodeStatus};
 use crate::types::sync::{AllSynced, SyncError};
-use crate::uring::{MailSender, Pinned, SendError, block_on};
+use crate::uring::{CoreThread, MailSender, SendError, block_on};
 
 /// Node of a cluster, running in this process. All clones refer to the same node. The node stops when `shut_down` is
 /// called or when the last clone is dropped.
@@ -65,7 +65,7 @@ struct Shared {
 #[derive(Debug)]
 pub(crate) enum Hosts {
     /// Threads that the node started, one for each core.
-    Threads(Vec<Pinned>),
+    Threads(Vec<CoreThread>),
     /// Executors of the embedder.
     Guests(StopOnDrop),
 }
@@ -424,7 +424,7 @@ impl Shared {
                 let _stopped_already = waiting.wait();
             }
         }
-        threads.into_iter().for_each(Pinned::stop);
+        threads.into_iter().for_each(CoreThread::stop);
     }
 }
 

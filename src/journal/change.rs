@@ -224,7 +224,7 @@ mod tests {
             let bytes = encode_change(&asked).expect("within its bounds");
             assert_eq!(decode_change(&bytes), Ok(asked));
             for length in 0..bytes.len() {
-                assert!(decode_change(&bytes[..length]).is_err(), "cut to {length}");
+                assert!(decode_change(&bytes[..length]).is_err(), "truncated to {length}");
             }
             assert_eq!(decode_change(&[&bytes[..], &[0]].concat()), Err(CodecError::Trailing { bytes: 1 }));
         }

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_mark_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
+    fn a_log_mark_reads_back_and_every_flipped_bit_and_every_truncation_is_noticed() {
         for mark in [MARK, LogMark { is_lost: true, ..MARK }] {
             let whole = mark.encode();
             assert_eq!(LogMark::decode(&whole), Ok(mark));
@@ -151,7 +151,11 @@ mod tests {
                 assert_eq!(LogMark::decode(&bytes), Err(LogMarkError::Damaged), "bit {bit}");
             }
             for length in 0..BYTES {
-                assert_eq!(LogMark::decode(&whole[..length]), Err(LogMarkError::Damaged), "cut to {length}");
+                assert_eq!(
+                    LogMark::decode(&whole[..length]),
+                    Err(LogMarkError::Damaged),
+                    "truncated to {length}"
+                );
             }
         }
     }

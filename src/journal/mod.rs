@@ -26,8 +26,8 @@ pub use events::{
 };
 pub use log_mark::{LogMark, LogMarkError};
 pub use queue::{
-    Held, Kept, Line, NAME as QUEUE, Queue, QueueFault, QueueFigures, QueueFileError, QueueFull, Refused,
-    Sent, put_batch, put_head, replay,
+    Held, Kept, NAME as QUEUE, Queue, QueueFault, QueueFigures, QueueFileError, QueueFull, QueueRecord,
+    Refused, Sent, put_batch, put_head, replay,
 };
 pub(crate) use read::{open_existing, read_start, read_whole};
 pub use replace::replace;

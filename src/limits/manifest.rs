@@ -22,7 +22,7 @@ pub const INLINE_FILE_BYTES_MAX: u64 = 16 * 1024;
 /// entry stays within `ENTRY_BYTES_MAX`.
 pub const INLINE_CHANGES_MAX: usize = 64;
 /// Files of a shard that are durable in its log only. Further registrations wait for their flushes, because the log
-/// cannot be cut before them.
+/// cannot be purged before them.
 pub const INLINE_UNSYNCED_MAX: usize = 2048;
 /// Bytes of the small puts of one batch that travel in its log entry. Further ones go the way of large puts.
 pub const PUT_BYTES_INLINE_MAX: usize = 1024 * 1024;

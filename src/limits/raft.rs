@@ -31,7 +31,7 @@ pub const SNAPSHOT_PIECE_TIMEOUT: Nanos = Nanos::from_secs(15);
 pub const SNAPSHOT_INSTALL_TIMEOUT: Nanos = Nanos::from_secs(120);
 /// Calls of one stream that are served at a time.
 pub const RAFT_CALLS_MAX: usize = 64;
-/// Leases for which a voter misses the leader before a follower that reaches both asks for the lead.
+/// Leader leases for which a voter misses the leader before a follower that reaches both asks for the lead.
 pub const UNLED_LEASES: u64 = 6;
 /// Time for which that follower does not ask again after it has got the lead.
 pub const BRIDGE_PAUSE: Nanos = Nanos::from_secs(60);

@@ -18,7 +18,7 @@ use super::types::Vote;
 /// Heartbeats of one group on this node.
 pub(super) struct Beats {
     /// Length of a leader's lease. A pause takes twice as long, and so does the time between two pauses.
-    lease: Nanos,
+    leader_lease: Nanos,
     metrics: RefCell<Option<MetricsReceiver>>,
     /// Vote of the latest heartbeat, and the time of the first one under that vote.
     led: Cell<Option<(Vote, Nanos)>>,
@@ -27,8 +27,8 @@ pub(super) struct Beats {
 }
 
 impl Beats {
-    pub(super) fn new(lease: Nanos) -> Self {
-        Self { lease, metrics: RefCell::default(), led: Cell::default(), woken: Cell::default() }
+    pub(super) fn new(leader_lease: Nanos) -> Self {
+        Self { leader_lease, metrics: RefCell::default(), led: Cell::default(), woken: Cell::default() }
     }
 
     pub(super) fn follow(&self, metrics: MetricsReceiver) {
@@ -61,14 +61,14 @@ impl Beats {
         };
         let active =
             self.confirmed().unwrap_or_default().max(since).max(self.woken.get().unwrap_or_default());
-        broken::is(Broken::QuorumLossUnprobed) || beats(now.since(active), self.lease)
+        broken::is(Broken::QuorumLossUnprobed) || beats(now.since(active), self.leader_lease)
     }
 }
 
 /// Returns whether heartbeats are sent after this silence of the quorum.
-fn beats(silence: Nanos, lease: Nanos) -> bool {
-    let pause = 2 * lease.0.max(1);
-    silence < lease || ((silence.0 - lease.0) / pause) % 2 == 1
+fn beats(silence: Nanos, leader_lease: Nanos) -> bool {
+    let pause = 2 * leader_lease.0.max(1);
+    silence < leader_lease || ((silence.0 - leader_lease.0) / pause) % 2 == 1
 }
 
 #[cfg(test)]
@@ -77,8 +77,8 @@ mod tests {
 
     #[test]
     fn heartbeats_pause_and_go_on_by_turns_while_no_quorum_answers() {
-        let lease = Nanos::from_millis(400);
-        let at = |millis| beats(Nanos::from_millis(millis), lease);
+        let leader_lease = Nanos::from_millis(400);
+        let at = |millis| beats(Nanos::from_millis(millis), leader_lease);
         assert_eq!(
             [0, 399, 400, 1199, 1200, 1999, 2000].map(at),
             [true, true, false, false, true, true, false]

@@ -133,10 +133,10 @@ mod tests {
     }
 
     #[test]
-    fn cut_or_foreign_bytes_are_refused() {
+    fn truncated_or_foreign_bytes_are_refused() {
         let payload = members_payload(&members());
         for length in 0..payload.len() {
-            assert!(read(&payload[..length]).is_err(), "cut to {length}");
+            assert!(read(&payload[..length]).is_err(), "truncated to {length}");
         }
         let mut voter_unknown = payload.clone();
         voter_unknown[8] = 9;

@@ -410,13 +410,13 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_changed_append_is_refused_and_never_a_panic() {
+    fn a_truncated_or_changed_append_is_refused_and_never_a_panic() {
         let bytes = write_append(GROUP, &append());
         for length in 0..bytes.len() {
             let memory = memory(&bytes[..length]);
             assert!(
                 read_append(GROUP, &OwnLog::NOBODY, &memory, 16..memory.len()).is_err(),
-                "cut to {length}"
+                "truncated to {length}"
             );
         }
         for at in 0..bytes.len() {

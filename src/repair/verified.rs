@@ -156,7 +156,7 @@ mod tests {
             let mut bad = bytes.clone();
             bad[at] ^= 1;
             assert_eq!(VerifiedTimes::decode(&bad), None, "{at}");
-            assert_eq!(VerifiedTimes::decode(&bytes[..at]), None, "cut to {at}");
+            assert_eq!(VerifiedTimes::decode(&bytes[..at]), None, "truncated to {at}");
         }
     }
 }

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generation_file_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
+    fn a_generation_file_reads_back_and_every_flipped_bit_and_every_truncation_is_noticed() {
         for phase in [Phase::Recovering, Phase::Present, Phase::Next] {
             let stored = RootGeneration { phase, ..generation() };
             let whole = stored.encode();

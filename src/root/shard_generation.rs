@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_generation_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
+    fn a_generation_reads_back_and_every_flipped_bit_and_every_truncation_is_noticed() {
         let stored = (ClusterId([7; 16]), LogIndex(0x0102_0304_0506));
         let whole = encode(stored.0, stored.1);
         assert_eq!((whole.len(), decode(&whole)), (40, Some(stored)));

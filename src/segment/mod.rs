@@ -63,12 +63,12 @@ pub use healing::scrub::Scrubbed;
 #[cfg(feature = "sim")]
 pub use hooks::{Edge, Sabotage, Verdict};
 pub use inventory::file::{INVENTORY, records_in};
-pub use inventory::record::{InventoryCut, Ownership, Record};
+pub use inventory::record::{InventoryDamage, Ownership, Record};
 pub use landing::error::LandError;
 pub use landing::land::Landed;
 pub use path::{
-    CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link,
-    is_put_file,
+    CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, folders_above, is_cut_file,
+    is_inside_link, is_put_file, parent_folder,
 };
 pub use pins::imported::{IMPORTED_BYTES_MIN, IMPORTED_FOLDER, imported_name};
 pub use pins::inline::{Keeping, SmallFile};

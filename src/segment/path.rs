@@ -18,13 +18,14 @@ pub const CUTS_FOLDER: &str = ".ringway-cuts";
 pub const CUT_OUTDATED: &str = "compaction:cut";
 
 /// Returns the folder that contains a path; empty for the root.
+#[must_use]
 #[inline]
-pub(crate) fn parent_folder(path: &str) -> &str {
+pub fn parent_folder(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
 /// Returns the folders that contain a path, from the top down and without the root.
-pub(crate) fn folders_above(path: &str) -> impl Iterator<Item = &str> {
+pub fn folders_above(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end])
 }
 

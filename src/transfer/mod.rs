@@ -6,12 +6,12 @@
 //! A segment arrives in these steps:
 //! 1. [`Plan`] chooses the next segment and its source among the replicas ([`Sources`]). The plan does no I/O.
 //!    [`Driver`] starts the fetches that the plan allows, and reports their results to it.
-//! 2. The driver first looks for the content on this node, and links it if it is there (`look.rs`, `link.rs`).
+//! 2. The driver first looks for the content on this node, and links it if it is there (`reuse_content.rs`).
 //! 3. Otherwise [`Fetcher`] requests the chunks over a stream that stays open (`session.rs`), verifies each chunk and
-//!    writes it to a staging file. Small segments are fetched together (`together.rs`). A large segment comes from
-//!    several nodes at once (`spread.rs`, `share.rs`), and free cores of this node help to receive it (`lend.rs`,
-//!    `helper.rs`).
-//! 4. Complete segments become durable under their final paths in batches (`land.rs`).
+//!    writes it to a staging file. Small segments are fetched together (`small_segments.rs`). A large segment comes
+//!    from several nodes at once (`spread.rs`, `share.rs`), and free cores of this node help to receive it
+//!    (`lend_to_cores.rs`, `helper.rs`).
+//! 4. Complete segments become durable under their final paths in batches (`group_landing.rs`).
 //!
 //! [`serve()`] answers the requests of other nodes from a shard's store or from a plain [`Directory`]. [`Limits`]
 //! bounds the bytes per second in both directions (`pace.rs`, `bucket.rs`).

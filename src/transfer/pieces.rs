@@ -39,12 +39,12 @@ impl Pieces {
 
     /// Returns the owner's next piece while `others` cores help. The piece is empty when nothing is left.
     pub(super) fn take_front(&mut self, others: u32) -> Piece {
-        self.take(others, cut_front)
+        self.take(others, split_front)
     }
 
     /// Returns the next piece for one of `others` helping cores. The piece is empty when nothing is left.
     pub(super) fn take_back(&mut self, others: u32) -> Piece {
-        let mut piece = self.take(others, cut_back);
+        let mut piece = self.take(others, split_back);
         piece.reverse();
         piece
     }
@@ -52,13 +52,13 @@ impl Pieces {
     fn take(
         &mut self,
         others: u32,
-        cut: impl Fn(&mut VecDeque<Range<u32>>, u32) -> Option<Range<u32>>,
+        split: impl Fn(&mut VecDeque<Range<u32>>, u32) -> Option<Range<u32>>,
     ) -> Piece {
         let mut piece = Piece::new();
         let mut wanted = size(self.left, others);
         while wanted > 0
             && piece.len() < FETCH_RANGES_MAX
-            && let Some(taken) = cut(&mut self.ranges, wanted)
+            && let Some(taken) = split(&mut self.ranges, wanted)
         {
             let count = taken.end - taken.start;
             wanted -= count;
@@ -70,7 +70,7 @@ impl Pieces {
 }
 
 /// Removes up to `wanted` chunks from the start of the first range, and returns them.
-fn cut_front(ranges: &mut VecDeque<Range<u32>>, wanted: u32) -> Option<Range<u32>> {
+fn split_front(ranges: &mut VecDeque<Range<u32>>, wanted: u32) -> Option<Range<u32>> {
     let first = ranges.front_mut()?;
     let taken = first.start..first.end.min(first.start.saturating_add(wanted));
     first.start = taken.end;
@@ -79,7 +79,7 @@ fn cut_front(ranges: &mut VecDeque<Range<u32>>, wanted: u32) -> Option<Range<u32
 }
 
 /// Removes up to `wanted` chunks from the end of the last range, and returns them.
-fn cut_back(ranges: &mut VecDeque<Range<u32>>, wanted: u32) -> Option<Range<u32>> {
+fn split_back(ranges: &mut VecDeque<Range<u32>>, wanted: u32) -> Option<Range<u32>> {
     let last = ranges.back_mut()?;
     let taken = last.start.max(last.end.saturating_sub(wanted))..last.end;
     last.end = taken.start;

@@ -24,7 +24,7 @@ impl Resolver {
         Self(Arc::new(ask))
     }
 
-    /// Returns the callback's nodes for a segment. A very long list is cut to `NODES_MAX`.
+    /// Returns the callback's nodes for a segment. A very long list is truncated to `NODES_MAX`.
     pub(super) fn ask(&self, origin: NodeId, path: &str) -> Result<Vec<NodeId>, Panicked> {
         let asked = catch_unwind(AssertUnwindSafe(|| (self.0)(origin, path)));
         let mut nodes = asked.map_err(|_| Panicked)?;

@@ -23,7 +23,7 @@ use crate::wire::{Body, CallBack, Class, Envelope};
 
 use super::connection::Connection;
 use super::dial::DialKey;
-use super::error::{Cut, DialError};
+use super::error::{DialError, Disconnect};
 use super::hand_over::{Cargo, HandOver};
 use super::transport::Inner;
 
@@ -206,7 +206,7 @@ impl Inner {
         if self.answering(direct, group, now).is_some() {
             connection.needed.set(None);
             if key.is_called_back && connection.is_mute(now) {
-                connection.cut(Cut::Silent);
+                connection.disconnect(Disconnect::Silent);
             }
         } else if key.is_called_back {
             self.dial_soon(direct, group, now);
@@ -214,7 +214,7 @@ impl Inner {
             let since = other.need(now);
             let trial = other.round_trip().map(|time| QUIET_AFTER.plus(Nanos(time.0 * DIAL_ROUND_TRIPS)));
             if trial.is_some_and(|trial| now.since(since) > trial) {
-                connection.cut(Cut::Silent);
+                connection.disconnect(Disconnect::Silent);
             }
         } else {
             self.dial_soon(back, group, now);

@@ -1,6 +1,6 @@
 //! One authenticated connection and its streams.
 //!
-//! A reader and a writer task serve the connection, and both stop when it is cut. A connection is cut exactly once, and
+//! A reader and a writer task serve the connection, and both stop when it ends. A connection ends exactly once, and
 //! every stream on it receives the reason.
 
 use std::cell::{Cell, RefCell};
@@ -20,7 +20,7 @@ use super::call_back::Ticket;
 use super::credit::Budget;
 use super::dial::DialKey;
 use super::entry::{End, Entry};
-use super::error::{Cut, ResetCode, StreamError};
+use super::error::{Disconnect, ResetCode, StreamError};
 use super::hand_over::ConnectionPermit;
 use super::intake::{FrameReader, Liveness, patience};
 use super::options::{Caps, ConnectionInfo, PeerIdentity, core_of};
@@ -74,7 +74,7 @@ pub(super) struct Connection {
     streams: RefCell<BTreeMap<StreamId, Rc<Entry>>>,
     /// Highest number of a stream so far. Only the side that dialled opens streams.
     last_stream: Cell<u32>,
-    cut: RefCell<Option<Cut>>,
+    disconnected: RefCell<Option<Disconnect>>,
     slab_buffers: u16,
     /// This connection's share of its peer's permits for payloads in memory.
     pub(super) loads: Semaphore,
@@ -121,7 +121,7 @@ impl Connection {
             owner,
             streams: RefCell::default(),
             last_stream: Cell::new(0),
-            cut: RefCell::new(None),
+            disconnected: RefCell::new(None),
             slab_buffers: core.slab().count(),
             pinged: Cell::new(None),
             round_trip: Cell::new(None),
@@ -136,19 +136,19 @@ impl Connection {
     }
 
     /// Ends the connection. Only the first reason counts.
-    pub(super) fn cut(&self, cut: Cut) {
-        if self.is_cut() {
+    pub(super) fn disconnect(&self, reason: Disconnect) {
+        if self.is_disconnected() {
             return;
         }
-        self.count_cut(&cut);
+        self.count_disconnect(&reason);
         drop(self.facts.permit.take());
-        *self.cut.borrow_mut() = Some(cut.clone());
+        *self.disconnected.borrow_mut() = Some(reason.clone());
         if Core::try_current().is_some() {
             self.socket.abort();
         }
         for outgoing in self.outbox.close() {
             if let Some(payload) = outgoing.payload {
-                payload.fail(StreamError::Connection(cut.clone()));
+                payload.fail(StreamError::Connection(reason.clone()));
             }
         }
         let streams = std::mem::take(&mut *self.streams.borrow_mut());
@@ -157,34 +157,34 @@ impl Connection {
             entry.changed.notify();
         }
         if let Some(owner) = self.owner.upgrade() {
-            owner.ended(self.facts.id, &cut);
+            owner.ended(self.facts.id, &reason);
         }
     }
 
-    fn count_cut(&self, cut: &Cut) {
+    fn count_disconnect(&self, reason: &Disconnect) {
         let stats = &self.shared.stats;
-        if cut.is_rubbish() {
+        if reason.is_rubbish() {
             stats.cut_for_rubbish.count();
         }
-        match cut {
-            Cut::Tag(_) => stats.tag_failures.count(),
-            Cut::CreditOverrun { .. } => stats.credit_overruns.count(),
-            Cut::Silent | Cut::Stalled => stats.cut_for_silence.count(),
-            Cut::Ended
-            | Cut::Socket { .. }
-            | Cut::PayloadShort
-            | Cut::Tls(_)
-            | Cut::Plain
-            | Cut::Header(_)
-            | Cut::Frame(_)
-            | Cut::Unexpected { .. }
-            | Cut::UnknownStream { .. }
-            | Cut::StreamReused { .. }
-            | Cut::OtherGroup { .. }
-            | Cut::AfterEnd { .. }
-            | Cut::TooManyStreams { .. }
-            | Cut::Unused
-            | Cut::ShutDown => {}
+        match reason {
+            Disconnect::Tag(_) => stats.tag_failures.count(),
+            Disconnect::CreditOverrun { .. } => stats.credit_overruns.count(),
+            Disconnect::Silent | Disconnect::Stalled => stats.cut_for_silence.count(),
+            Disconnect::Ended
+            | Disconnect::Socket { .. }
+            | Disconnect::PayloadShort
+            | Disconnect::Tls(_)
+            | Disconnect::Plain
+            | Disconnect::Header(_)
+            | Disconnect::Frame(_)
+            | Disconnect::Unexpected { .. }
+            | Disconnect::UnknownStream { .. }
+            | Disconnect::StreamReused { .. }
+            | Disconnect::OtherGroup { .. }
+            | Disconnect::AfterEnd { .. }
+            | Disconnect::TooManyStreams { .. }
+            | Disconnect::Unused
+            | Disconnect::ShutDown => {}
         }
     }
 
@@ -192,13 +192,13 @@ impl Connection {
         self.paths.now() == SendPath::Copy(WhyCopy::Encrypted)
     }
 
-    pub(super) fn is_cut(&self) -> bool {
-        self.cut.borrow().is_some()
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.disconnected.borrow().is_some()
     }
 
     /// Returns the reason why the connection ended, as a stream's error.
-    pub(super) fn cut_reason(&self) -> Option<StreamError> {
-        self.cut.borrow().clone().map(StreamError::Connection)
+    pub(super) fn disconnect_error(&self) -> Option<StreamError> {
+        self.disconnected.borrow().clone().map(StreamError::Connection)
     }
 
     /// Whether the connection leads to the peer's core that serves `group`.
@@ -220,7 +220,7 @@ impl Connection {
     ) -> Option<Stream> {
         // The side that dialled opens all streams, and gives them odd numbers.
         let number = self.last_stream.get().checked_add(if self.last_stream.get() == 0 { 1 } else { 2 })?;
-        if self.is_cut() || self.is_full() {
+        if self.is_disconnected() || self.is_full() {
             return None;
         }
         let entry = self.enter(StreamId(number), group, purpose);
@@ -240,17 +240,17 @@ impl Connection {
         id: StreamId,
         open: &Open,
         generation: LogIndex,
-    ) -> Result<(), Cut> {
+    ) -> Result<(), Disconnect> {
         if id.0 <= self.last_stream.get() || id.0.is_multiple_of(2) {
-            return Err(Cut::StreamReused { stream: id });
+            return Err(Disconnect::StreamReused { stream: id });
         }
         let most = self.facts.caps.streams;
         if self.places_taken() >= most {
-            return Err(Cut::TooManyStreams { most });
+            return Err(Disconnect::TooManyStreams { most });
         }
         let entry = self.enter(id, open.group, open.purpose);
         self.shared.stats.streams_accepted.count();
-        let Some(owner) = self.owner.upgrade() else { return Err(Cut::ShutDown) };
+        let Some(owner) = self.owner.upgrade() else { return Err(Disconnect::ShutDown) };
         match owner.incoming(self, &entry, generation) {
             Ok(()) => self.widen(&entry),
             Err(code) => self.reset(&entry, code),
@@ -305,20 +305,20 @@ impl Connection {
     }
 
     pub(super) fn ended_error(&self) -> StreamError {
-        self.cut_reason().unwrap_or(StreamError::Connection(Cut::ShutDown))
+        self.disconnect_error().unwrap_or(StreamError::Connection(Disconnect::ShutDown))
     }
 
     /// Ends this node's direction of a stream after all frames that were sent on it.
     pub(super) fn close(&self, entry: &Entry) {
-        if !self.is_cut() && entry.end(End::Close) {
-            let _cut_meanwhile = self.push(entry, &Body::Close(Close {}));
+        if !self.is_disconnected() && entry.end(End::Close) {
+            let _ended_meanwhile = self.push(entry, &Body::Close(Close {}));
             self.forget_if_over(entry);
         }
     }
 
     /// Resets a stream.
     pub(super) fn reset(&self, entry: &Entry, code: ResetCode) {
-        if self.is_cut() || !entry.end(End::Reset(code)) {
+        if self.is_disconnected() || !entry.end(End::Reset(code)) {
             return;
         }
         self.shared.stats.streams_reset.count();
@@ -330,7 +330,7 @@ impl Connection {
     }
 
     /// Handles the end of the peer's direction of a stream.
-    pub(super) fn peer_ended(&self, entry: &Entry, end: End) -> Result<(), Cut> {
+    pub(super) fn peer_ended(&self, entry: &Entry, end: End) -> Result<(), Disconnect> {
         entry.peer_ended(end)?;
         entry.inflow.release(&self.budget);
         if let End::Reset(code) = end {
@@ -372,21 +372,21 @@ impl Connection {
         }
     }
 
-    /// Checks the time-outs. A quiet peer is sent a ping; a silent, stalled or unused connection is cut.
+    /// Checks the time-outs. A quiet peer is sent a ping; a silent, stalled or unused connection is ended.
     pub(super) fn check(&self, now: Nanos, ping: Nanos, idle: Nanos, unused: Nanos) {
         self.shared.suit_distance(&self.socket);
         let silence = now.since(self.pulse.heard.get());
         if silence > idle.plus(self.pulse.patience.get()) {
-            return self.cut(Cut::Silent);
+            return self.disconnect(Disconnect::Silent);
         }
         if let Some((since, allowed)) = self.sending.get()
             && now.since(since) > idle.plus(allowed)
         {
-            return self.cut(Cut::Stalled);
+            return self.disconnect(Disconnect::Stalled);
         }
         let is_unused = |since: Nanos| now.since(since) > unused;
         if self.facts.dialled.is_some() && self.unused_since.get().is_some_and(is_unused) {
-            return self.cut(Cut::Unused);
+            return self.disconnect(Disconnect::Unused);
         }
         self.ping_if_quiet(now, ping);
     }
@@ -418,9 +418,9 @@ impl Connection {
     }
 
     /// Calls the peer back. Only a node that this node has dialled may ask, so the address is none of its choice.
-    pub(super) fn call_back(&self, ticket: Ticket) -> Result<(), Cut> {
-        let key = self.facts.dialled.ok_or(Cut::Unexpected { kind: Kind::CallBack })?;
-        self.owner.upgrade().ok_or(Cut::ShutDown)?.call_back(key.address, ticket);
+    pub(super) fn call_back(&self, ticket: Ticket) -> Result<(), Disconnect> {
+        let key = self.facts.dialled.ok_or(Disconnect::Unexpected { kind: Kind::CallBack })?;
+        self.owner.upgrade().ok_or(Disconnect::ShutDown)?.call_back(key.address, ticket);
         Ok(())
     }
 

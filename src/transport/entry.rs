@@ -14,7 +14,7 @@ use crate::wire::{Body, BodyError, Kind, Purpose};
 
 use super::body::BodyBytes;
 use super::credit::{Budget, Inflow, Outflow, charge};
-use super::error::{Cut, ResetCode, StreamError};
+use super::error::{Disconnect, ResetCode, StreamError};
 
 /// One message of a stream.
 #[derive(Debug)]
@@ -99,9 +99,9 @@ impl Entry {
     }
 
     /// Marks the peer's direction as ended.
-    pub(super) fn peer_ended(&self, end: End) -> Result<(), Cut> {
+    pub(super) fn peer_ended(&self, end: End) -> Result<(), Disconnect> {
         if self.peer_has_ended() {
-            return Err(Cut::AfterEnd { stream: self.id });
+            return Err(Disconnect::AfterEnd { stream: self.id });
         }
         self.peer_end.set(Some(end));
         self.changed.notify();
@@ -140,12 +140,17 @@ impl Entry {
     }
 
     /// Charges a message that begins to arrive. Fails if the peer may not send it now.
-    pub(super) fn admit(&self, body_bytes: usize, payload_bytes: usize, budget: &Budget) -> Result<(), Cut> {
+    pub(super) fn admit(
+        &self,
+        body_bytes: usize,
+        payload_bytes: usize,
+        budget: &Budget,
+    ) -> Result<(), Disconnect> {
         if self.peer_has_ended() {
-            return Err(Cut::AfterEnd { stream: self.id });
+            return Err(Disconnect::AfterEnd { stream: self.id });
         }
         let cost = charge(body_bytes, payload_bytes);
-        self.inflow.arrive(cost, budget).map_err(|_| Cut::CreditOverrun { stream: self.id })
+        self.inflow.arrive(cost, budget).map_err(|_| Disconnect::CreditOverrun { stream: self.id })
     }
 
     /// Frees the charge of an admitted message that will not arrive.

@@ -161,7 +161,7 @@ pub enum DialError {
     },
     /// The peer does not speak the protocol.
     #[error("what answers does not speak the protocol: {0}")]
-    Protocol(#[source] Cut),
+    Protocol(#[source] Disconnect),
     /// An earlier dial failed, and it is too early for the next one.
     #[error("{last} (it is tried again soon)")]
     BackingOff {
@@ -259,7 +259,7 @@ pub enum StreamError {
     },
     /// The connection ended.
     #[error("the connection ended: {0}")]
-    Connection(#[source] Cut),
+    Connection(#[source] Disconnect),
     /// The message is larger than a frame may be, or of a kind that streams do not carry.
     #[error("a {kind} of {body_bytes} bytes with {payload_bytes} bytes of payload is no message of a stream")]
     Unsendable {
@@ -274,7 +274,7 @@ pub enum StreamError {
 
 /// Reason why a connection ended.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Cut {
+pub enum Disconnect {
     /// The peer closed the connection.
     #[error("the peer hung up")]
     Ended,
@@ -362,7 +362,7 @@ pub enum Cut {
     ShutDown,
 }
 
-impl Cut {
+impl Disconnect {
     /// Whether the peer broke the protocol: it is faulty, or something tampers with the connection.
     #[must_use]
     pub fn is_rubbish(&self) -> bool {
@@ -391,7 +391,7 @@ impl Cut {
     }
 }
 
-impl From<TlsError> for Cut {
+impl From<TlsError> for Disconnect {
     fn from(error: TlsError) -> Self {
         if error == TlsError::Ended { Self::Ended } else { Self::Tls(error) }
     }

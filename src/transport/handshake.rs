@@ -15,7 +15,7 @@ use crate::limits::READ_AHEAD_UNPROVEN_BYTES;
 use crate::uring::{Buffer, Core, Socket};
 use crate::wire::{self, Body, Class, Envelope, HEADER_BYTES, Header, HeaderError, Kind, Role, Text};
 
-use super::error::{Cut, DialError, DialPhase, RefusedCode};
+use super::error::{DialError, DialPhase, Disconnect, RefusedCode};
 use super::intake::FrameReader;
 use super::options::{NO_NODE, PeerIdentity};
 use super::secure_socket::{CONTROL_RECORDS, Connected, Outbound, halves, join};
@@ -54,12 +54,12 @@ pub(super) enum Refusal {
     /// The connection cannot be encrypted.
     Tls(TlsError),
     /// The peer closed the connection, or the connection broke.
-    Cut(Cut),
+    Disconnect(Disconnect),
 }
 
-impl From<Cut> for Refusal {
-    fn from(cut: Cut) -> Self {
-        if let Cut::Tls(error) = cut { Self::Tls(error) } else { Self::Cut(cut) }
+impl From<Disconnect> for Refusal {
+    fn from(reason: Disconnect) -> Self {
+        if let Disconnect::Tls(error) = reason { Self::Tls(error) } else { Self::Disconnect(reason) }
     }
 }
 
@@ -94,11 +94,12 @@ pub(super) async fn dial(
         Initiator::start(&ours.secrets, ours.side, ours.versions(), purpose, expect, nonce);
     say(&mut outbound, &hello_body(ours, &hello, class, expected)).await.map_err(dial_error)?;
     let Heard { header, body, .. } = hear(&mut intake).await.map_err(dial_error)?;
-    let (welcome, core_count) = match header.decode_body(&body).map_err(|e| dial_error(Cut::Frame(e)))? {
-        Body::Welcome(welcome) => (read_welcome(&welcome)?, welcome.core_count),
-        Body::Refused(refused) => return Err(refused_by_peer(&refused)),
-        other => return Err(dial_error(Cut::Unexpected { kind: other.kind() })),
-    };
+    let (welcome, core_count) =
+        match header.decode_body(&body).map_err(|e| dial_error(Disconnect::Frame(e)))? {
+            Body::Welcome(welcome) => (read_welcome(&welcome)?, welcome.core_count),
+            Body::Refused(refused) => return Err(refused_by_peer(&refused)),
+            other => return Err(dial_error(Disconnect::Unexpected { kind: other.kind() })),
+        };
     let (proof, mut session) = initiator.welcome(&welcome).map_err(DialError::Handshake)?;
     let peer = identity(&session, Role::Node, true);
     tls::check_number(ours.secrets.tls(), certificate, peer.node).map_err(DialError::Tls)?;
@@ -114,17 +115,17 @@ pub(super) async fn dial(
 async fn stands(intake: &mut FrameReader, session: &mut Session) -> Result<(), DialError> {
     let Heard { head, header, body } = hear(intake).await.map_err(dial_error)?;
     if !header.tagged {
-        return match header.decode_body(&body).map_err(|e| dial_error(Cut::Frame(e)))? {
+        return match header.decode_body(&body).map_err(|e| dial_error(Disconnect::Frame(e)))? {
             Body::Refused(refused) => Err(refused_by_peer(&refused)),
-            other => Err(dial_error(Cut::Unexpected { kind: other.kind() })),
+            other => Err(dial_error(Disconnect::Unexpected { kind: other.kind() })),
         };
     }
     if header.kind != Kind::Ready {
-        return Err(dial_error(Cut::Unexpected { kind: header.kind }));
+        return Err(dial_error(Disconnect::Unexpected { kind: header.kind }));
     }
     let (body, tag) = body.split_last_chunk().ok_or(DialError::Ended)?;
     let checked = session.keys.receive.check(header.sequence, &head, body, *tag);
-    checked.map_err(|error| dial_error(Cut::Tag(error)))
+    checked.map_err(|error| dial_error(Disconnect::Tag(error)))
 }
 
 /// Performs the handshake of the accepting side. The caller decides what the authenticated peer may do.
@@ -135,13 +136,13 @@ pub(super) async fn answer(ours: &Ours, socket: Socket, first: Vec<u8>) -> Resul
     let (inbound, mut outbound) = halves(&socket, tls, CONTROL_RECORDS);
     let mut intake = FrameReader::new(inbound, READ_AHEAD_UNPROVEN_BYTES, &ahead, Rc::default());
     let Heard { header, body, .. } = match hear(&mut intake).await {
-        Err(Cut::Header(HeaderError::Version { .. })) => {
+        Err(Disconnect::Header(HeaderError::Version { .. })) => {
             return Err(refuse(&mut outbound, RefusedCode::Version).await);
         }
         heard => heard?,
     };
-    let Body::Hello(said) = header.decode_body(&body).map_err(Cut::Frame)? else {
-        return Err(Refusal::Cut(Cut::Unexpected { kind: header.kind }));
+    let Body::Hello(said) = header.decode_body(&body).map_err(Disconnect::Frame)? else {
+        return Err(Refusal::Disconnect(Disconnect::Unexpected { kind: header.kind }));
     };
     let (class, role, group) = (said.class, said.role, said.group);
     if (said.node == NO_NODE) != (role == Role::Puller) {
@@ -158,8 +159,8 @@ pub(super) async fn answer(ours: &Ours, socket: Socket, first: Vec<u8>) -> Resul
         };
     say(&mut outbound, &welcome_body(ours, &welcome)).await?;
     let Heard { header, body, .. } = hear(&mut intake).await?;
-    let Body::Proof(proof) = header.decode_body(&body).map_err(Cut::Frame)? else {
-        return Err(Refusal::Cut(Cut::Unexpected { kind: header.kind }));
+    let Body::Proof(proof) = header.decode_body(&body).map_err(Disconnect::Frame)? else {
+        return Err(Refusal::Disconnect(Disconnect::Unexpected { kind: header.kind }));
     };
     let session = match responder.finish(&Proof(proof.mac)) {
         Ok(session) => session,
@@ -185,11 +186,11 @@ pub(super) async fn refuse(socket: &mut Outbound, code: RefusedCode) -> Refusal 
     Refusal::Code(code)
 }
 
-async fn say(socket: &mut Outbound, body: &Body<'_>) -> Result<(), Cut> {
+async fn say(socket: &mut Outbound, body: &Body<'_>) -> Result<(), Disconnect> {
     let mut bytes = Vec::with_capacity(256);
     Envelope::default().encode(body, 0, &mut bytes).expect("a handshake's frames are small");
     let (sent, _) = socket.send_all(Buffer::from_bytes(&bytes), 0..bytes.len(), false).await;
-    sent.map_err(|errno| Cut::Socket { errno })
+    sent.map_err(|errno| Disconnect::Socket { errno })
 }
 
 /// Received frame of a handshake.
@@ -201,13 +202,13 @@ struct Heard {
 }
 
 /// Receives the next frame of a handshake.
-async fn hear(intake: &mut FrameReader) -> Result<Heard, Cut> {
+async fn hear(intake: &mut FrameReader) -> Result<Heard, Disconnect> {
     intake.fill(HEADER_BYTES).await?;
-    let head = *intake.ahead().first_chunk().ok_or(Cut::Ended)?;
-    let header = Header::decode(&head).map_err(Cut::Header)?;
+    let head = *intake.ahead().first_chunk().ok_or(Disconnect::Ended)?;
+    let header = Header::decode(&head).map_err(Disconnect::Header)?;
     let whole = HEADER_BYTES + header.control_bytes();
     if !is_handshake(header.kind) || whole > intake.capacity() {
-        return Err(Cut::Unexpected { kind: header.kind });
+        return Err(Disconnect::Unexpected { kind: header.kind });
     }
     intake.fill(whole).await?;
     let body = intake.ahead().get(HEADER_BYTES..whole).unwrap_or_default().to_vec();
@@ -232,11 +233,11 @@ fn identity(session: &Session, role: Role, dialled: bool) -> PeerIdentity {
     }
 }
 
-fn dial_error(cut: Cut) -> DialError {
-    match cut {
-        Cut::Ended => DialError::Ended,
-        Cut::Socket { errno } => DialError::Socket { phase: DialPhase::Handshake, errno },
-        Cut::Tls(error) => DialError::Tls(error),
+fn dial_error(reason: Disconnect) -> DialError {
+    match reason {
+        Disconnect::Ended => DialError::Ended,
+        Disconnect::Socket { errno } => DialError::Socket { phase: DialPhase::Handshake, errno },
+        Disconnect::Tls(error) => DialError::Tls(error),
         other => DialError::Protocol(other),
     }
 }
@@ -318,7 +319,7 @@ fn read_welcome(said: &wire::Welcome) -> Result<Welcome, DialError> {
     let versions = Versions::new(said.version_min.into(), said.version_max.into());
     Ok(Welcome {
         from: Side { cluster: cluster_of(said.cluster), node: said.node, incarnation: said.incarnation },
-        versions: versions.ok_or(DialError::Protocol(Cut::Unexpected { kind: Kind::Welcome }))?,
+        versions: versions.ok_or(DialError::Protocol(Disconnect::Unexpected { kind: Kind::Welcome }))?,
         version: said.version.into(),
         key: KeyId(said.key),
         nonce: Nonce(said.nonce),

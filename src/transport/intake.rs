@@ -10,7 +10,7 @@ use crate::ids::Nanos;
 use crate::limits::{RATE_LEAST_BYTES, READ_AHEAD_LEAN_BYTES};
 use crate::uring::{Buffer, Core};
 
-use super::error::Cut;
+use super::error::Disconnect;
 use super::secure_socket::Inbound;
 
 /// Liveness of a peer. The reader updates it, and the periodic check of all connections evaluates it.
@@ -81,9 +81,9 @@ impl FrameReader {
     }
 
     /// Reads until at least `bytes` are ahead. The buffer must have space for them.
-    pub(super) async fn fill(&mut self, bytes: usize) -> Result<(), Cut> {
+    pub(super) async fn fill(&mut self, bytes: usize) -> Result<(), Disconnect> {
         while self.end - self.start < bytes {
-            let mut buffer = self.buffer.take().ok_or(Cut::Ended)?;
+            let mut buffer = self.buffer.take().ok_or(Disconnect::Ended)?;
             assert!(bytes <= buffer.capacity(), "{bytes} bytes ahead in a buffer of {}", buffer.capacity());
             if self.start == self.end || buffer.capacity() - self.start < bytes {
                 buffer.memory_mut().copy_within(self.start..self.end, 0);
@@ -104,7 +104,7 @@ impl FrameReader {
     }
 
     /// Consumes `bytes` into a vector of their own, for a body that is larger than the read-ahead buffer.
-    pub(super) async fn long(&mut self, bytes: usize) -> Result<AlignedVec, Cut> {
+    pub(super) async fn long(&mut self, bytes: usize) -> Result<AlignedVec, Disconnect> {
         let mut out = AlignedVec::with_capacity(bytes);
         while out.len() < bytes {
             // Each piece has to come in time, since the length is not verified yet.
@@ -118,7 +118,11 @@ impl FrameReader {
 
     /// Consumes `bytes` into `buffer`. Returns the buffer with them as its content, and the number of bytes that were
     /// copied.
-    pub(super) async fn payload(&mut self, mut buffer: Buffer, bytes: usize) -> Result<(Buffer, usize), Cut> {
+    pub(super) async fn payload(
+        &mut self,
+        mut buffer: Buffer,
+        bytes: usize,
+    ) -> Result<(Buffer, usize), Disconnect> {
         let here = bytes.min(self.end - self.start);
         buffer.set_filled(0);
         buffer.append(self.ahead().get(..here).unwrap_or_default());

@@ -14,7 +14,7 @@ use crate::uring::{Buffer, Core, Errno, Listener, Priority, Socket, Task, sleep,
 
 use super::call_back::Opening;
 use super::connection::{AuthenticatedSocket, ConnectionFacts};
-use super::error::{Cut, RefusedCode};
+use super::error::{Disconnect, RefusedCode};
 use super::hand_over::{Accepted, Cargo, ConnectionPermit, HandOver};
 use super::handshake::{self, Proven, Refusal, refuse};
 use super::options::PeerIdentity;
@@ -151,8 +151,10 @@ impl Inner {
         match refusal {
             Refusal::Code(code) => self.count_refused(*code, from),
             Refusal::Tls(error) => self.count_refused_as(RefusedCode::Certificate, error, from),
-            Refusal::Cut(cut) if cut.is_rubbish() => self.count_refused(RefusedCode::Protocol, from),
-            Refusal::Cut(_) => {}
+            Refusal::Disconnect(reason) if reason.is_rubbish() => {
+                self.count_refused(RefusedCode::Protocol, from)
+            }
+            Refusal::Disconnect(_) => {}
         }
     }
 
@@ -251,7 +253,7 @@ impl Inner {
 }
 
 /// Receives until it is clear whether the peer dials or calls back. Returns that, and the bytes.
-async fn first_bytes(socket: &Socket) -> Result<(Opening, Vec<u8>), Cut> {
+async fn first_bytes(socket: &Socket) -> Result<(Opening, Vec<u8>), Disconnect> {
     let mut first = Vec::new();
     loop {
         let (count, buffer) = receive(socket, Buffer::heap(READ_AHEAD_UNPROVEN_BYTES)).await?;

@@ -19,7 +19,7 @@
 //!
 //! The transport guarantees:
 //! - A received message is the next one that the authenticated peer sent on that stream, unchanged. A frame for which
-//!   this cannot be proven ends the connection with a typed reason ([`Cut`]).
+//!   this cannot be proven ends the connection with a typed reason ([`Disconnect`]).
 //! - A stream with a slow consumer delays no other stream.
 //! - Memory, streams, connections and waiting times are bounded.
 //!
@@ -58,7 +58,7 @@ mod writer;
 pub use crate::wire::{Class, Purpose, Role};
 pub use body::BodyBytes;
 pub use entry::Message;
-pub use error::{Cut, DialError, DialPhase, RefusedCode, ResetCode, StreamError};
+pub use error::{DialError, DialPhase, Disconnect, RefusedCode, ResetCode, StreamError};
 pub use hand_over::HandOver;
 pub use options::{Admit, Caps, Carry, ConnectionInfo, Peer, PeerIdentity, Timeouts, TransportOptions, Who};
 pub use send_path::{SendPath, WhyCopy};

@@ -127,7 +127,7 @@ pub struct Timeouts {
     pub handshake: Nanos,
     /// Silence after which a ping is sent to the peer.
     pub ping: Nanos,
-    /// Silence after which a connection is cut.
+    /// Silence after which a connection is ended.
     pub idle: Nanos,
     /// Time without an open stream after which a connection is closed, if this node dialled it.
     pub unused: Nanos,

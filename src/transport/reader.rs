@@ -13,7 +13,7 @@ use crate::wire::{Body, FrameError, HEADER_BYTES, Header, Open, TAG_BYTES};
 use super::body::BodyBytes;
 use super::connection::{Connection, is_message};
 use super::entry::{End, Message};
-use super::error::{Cut, ResetCode};
+use super::error::{Disconnect, ResetCode};
 use super::intake::FrameReader;
 
 /// Receives on one connection until it ends.
@@ -29,19 +29,19 @@ impl Reader {
     }
 
     pub(super) async fn run(mut self) {
-        while !self.connection.is_cut() {
-            if let Err(cut) = self.frame().await {
-                self.connection.cut(cut);
+        while !self.connection.is_disconnected() {
+            if let Err(reason) = self.frame().await {
+                self.connection.disconnect(reason);
             }
         }
     }
 
-    async fn frame(&mut self) -> Result<(), Cut> {
+    async fn frame(&mut self) -> Result<(), Disconnect> {
         self.intake.fill(HEADER_BYTES).await?;
-        let head: [u8; HEADER_BYTES] = *self.intake.ahead().first_chunk().ok_or(Cut::Ended)?;
-        let header = Header::decode(&head).map_err(Cut::Header)?;
+        let head: [u8; HEADER_BYTES] = *self.intake.ahead().first_chunk().ok_or(Disconnect::Ended)?;
+        let header = Header::decode(&head).map_err(Disconnect::Header)?;
         if !header.tagged {
-            return Err(Cut::Unexpected { kind: header.kind });
+            return Err(Disconnect::Unexpected { kind: header.kind });
         }
         let whole = HEADER_BYTES + header.control_bytes();
         self.connection.shared.stats.control_bytes_in.add_bytes(whole);
@@ -55,7 +55,7 @@ impl Reader {
     }
 
     /// Receives and checks the body of a message.
-    async fn body(&mut self, head: &[u8; HEADER_BYTES], header: &Header) -> Result<BodyBytes, Cut> {
+    async fn body(&mut self, head: &[u8; HEADER_BYTES], header: &Header) -> Result<BodyBytes, Disconnect> {
         let whole = HEADER_BYTES + header.control_bytes();
         if whole <= self.intake.capacity() {
             self.intake.fill(whole).await?;
@@ -73,21 +73,21 @@ impl Reader {
     }
 
     /// Handles a frame of the connection itself. The whole frame is in the read-ahead buffer.
-    fn own_frame(&mut self, head: &[u8; HEADER_BYTES], header: &Header) -> Result<(), Cut> {
+    fn own_frame(&mut self, head: &[u8; HEADER_BYTES], header: &Header) -> Result<(), Disconnect> {
         let whole = HEADER_BYTES + header.control_bytes();
         let control = self.intake.ahead().get(HEADER_BYTES..whole).unwrap_or_default();
         let body = check(&mut self.checker, head, header, control)?;
         let connection = &self.connection;
         connection.shared.stats.frames_in.count();
         #[expect(clippy::wildcard_enum_match_arm, reason = "all other kinds are out of place here")]
-        match header.decode_body(body).map_err(Cut::Frame)? {
+        match header.decode_body(body).map_err(Disconnect::Frame)? {
             Body::Ping(ping) => connection.outbox.pong(ping.id),
             Body::Pong(pong) => connection.ponged(pong.id),
             Body::CallBack(asked) => connection.call_back(asked.ticket)?,
             Body::Open(open) if !connection.facts.peer.dialled => {
                 if open.group != header.group {
                     let (stream, expected, found) = (header.stream, header.group, open.group);
-                    return Err(Cut::OtherGroup { stream, expected, found });
+                    return Err(Disconnect::OtherGroup { stream, expected, found });
                 }
                 connection.opened(header.stream, &open, LogIndex(0))?;
             }
@@ -102,34 +102,34 @@ impl Reader {
                 }
                 // The credit was on its way when the stream ended.
                 None if connection.has_been(header.stream) => {}
-                None => return Err(Cut::UnknownStream { stream: header.stream }),
+                None => return Err(Disconnect::UnknownStream { stream: header.stream }),
             },
             Body::Close(_) => self.peer_ended(header, End::Close)?,
             Body::Reset(reset) => self.peer_ended(header, End::Reset(ResetCode::of(reset.code)))?,
-            _ => return Err(Cut::Unexpected { kind: header.kind }),
+            _ => return Err(Disconnect::Unexpected { kind: header.kind }),
         }
         self.intake.consume(whole);
         Ok(())
     }
 
-    fn peer_ended(&self, header: &Header, end: End) -> Result<(), Cut> {
+    fn peer_ended(&self, header: &Header, end: End) -> Result<(), Disconnect> {
         let stream = header.stream;
-        let entry = self.connection.entry(stream).ok_or(Cut::UnknownStream { stream })?;
+        let entry = self.connection.entry(stream).ok_or(Disconnect::UnknownStream { stream })?;
         self.connection.peer_ended(&entry, end)
     }
 
-    async fn message(&mut self, header: Header, body: BodyBytes) -> Result<(), Cut> {
+    async fn message(&mut self, header: Header, body: BodyBytes) -> Result<(), Disconnect> {
         let stream = header.stream;
         let connection = Rc::clone(&self.connection);
         let budget = &connection.budget;
         connection.shared.stats.frames_in.count();
-        let entry = connection.entry(stream).ok_or(Cut::UnknownStream { stream })?;
+        let entry = connection.entry(stream).ok_or(Disconnect::UnknownStream { stream })?;
         if entry.group != header.group {
-            return Err(Cut::OtherGroup { stream, expected: entry.group, found: header.group });
+            return Err(Disconnect::OtherGroup { stream, expected: entry.group, found: header.group });
         }
         entry.admit(header.body_bytes, header.payload_bytes, budget)?;
         let payload = match self.payload(header.payload_bytes).await {
-            Ok(payload) if !connection.is_cut() => payload,
+            Ok(payload) if !connection.is_disconnected() => payload,
             ended => {
                 // No consumer will free the admitted bytes, so the budget would lack them for as long as the core runs.
                 entry.lose(header.body_bytes, header.payload_bytes, budget);
@@ -148,7 +148,7 @@ impl Reader {
     }
 
     /// Receives the payload after a frame, if there is one.
-    async fn payload(&mut self, bytes: usize) -> Result<Option<Buffer>, Cut> {
+    async fn payload(&mut self, bytes: usize) -> Result<Option<Buffer>, Disconnect> {
         if bytes == 0 {
             return Ok(None);
         }
@@ -177,12 +177,16 @@ fn check<'a>(
     head: &[u8; HEADER_BYTES],
     header: &Header,
     control: &'a [u8],
-) -> Result<&'a [u8], Cut> {
-    let (body, tag) = control.split_last_chunk::<TAG_BYTES>().ok_or(Cut::Ended)?;
+) -> Result<&'a [u8], Disconnect> {
+    let (body, tag) = control.split_last_chunk::<TAG_BYTES>().ok_or(Disconnect::Ended)?;
     let found = header.checksum_over(body);
     if found != header.checksum {
-        return Err(Cut::Frame(FrameError::Checksum { kind: header.kind, expected: header.checksum, found }));
+        return Err(Disconnect::Frame(FrameError::Checksum {
+            kind: header.kind,
+            expected: header.checksum,
+            found,
+        }));
     }
-    checker.check(header.sequence, head, body, *tag).map_err(Cut::Tag)?;
+    checker.check(header.sequence, head, body, *tag).map_err(Disconnect::Tag)?;
     Ok(body)
 }

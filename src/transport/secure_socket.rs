@@ -9,7 +9,7 @@ use crate::auth::{
 };
 use crate::uring::{Buffer, Errno, Extent, Socket, Span};
 
-use super::error::Cut;
+use super::error::Disconnect;
 
 /// Number of records in the buffers of a connection for data.
 pub(super) const BULK_RECORDS: usize = 16;
@@ -96,7 +96,11 @@ pub(super) fn join(
 
 impl Inbound {
     /// Receives at least one byte into `buffer[span]`, or none if a signal interrupted the call.
-    pub(super) async fn receive(&mut self, mut buffer: Buffer, span: Span) -> (Result<usize, Cut>, Buffer) {
+    pub(super) async fn receive(
+        &mut self,
+        mut buffer: Buffer,
+        span: Span,
+    ) -> (Result<usize, Disconnect>, Buffer) {
         let Some(tls) = &mut self.tls else {
             let (count, buffer) = self.socket.receive(buffer, span).await;
             return (received(count), buffer);
@@ -106,14 +110,14 @@ impl Inbound {
     }
 
     /// Receives the whole of `buffer[span]`.
-    pub(super) async fn receive_all(&mut self, mut buffer: Buffer, span: Span) -> Result<Buffer, Cut> {
+    pub(super) async fn receive_all(&mut self, mut buffer: Buffer, span: Span) -> Result<Buffer, Disconnect> {
         let Some(tls) = &mut self.tls else {
             let bytes = span.len();
             let (count, buffer) = self.socket.receive_all(buffer, span).await;
             return match count {
                 Ok(count) if count == bytes => Ok(buffer),
-                Ok(_) => Err(Cut::Ended),
-                Err(errno) => Err(Cut::Socket { errno }),
+                Ok(_) => Err(Disconnect::Ended),
+                Err(errno) => Err(Disconnect::Socket { errno }),
             };
         };
         let mut at = span.start;
@@ -128,9 +132,9 @@ impl Inbound {
 impl Decryption {
     /// Decrypts the next record, unless the last one has text left. The peer is about to send `due` more bytes of text
     /// at least.
-    async fn fill(&mut self, socket: &Socket, due: usize) -> Result<(), Cut> {
+    async fn fill(&mut self, socket: &Socket, due: usize) -> Result<(), Disconnect> {
         while self.text.is_empty() {
-            let mut buffer = self.buffer.take().ok_or(Cut::Ended)?;
+            let mut buffer = self.buffer.take().ok_or(Disconnect::Ended)?;
             let start = self.records.start;
             let ahead = &mut buffer.memory_mut()[self.records.clone()];
             if let Some(length) = RecordOpener::length(ahead)?.filter(|length| *length <= ahead.len()) {
@@ -226,11 +230,11 @@ impl Encryption {
     }
 }
 
-fn received(count: Result<usize, Errno>) -> Result<usize, Cut> {
+fn received(count: Result<usize, Errno>) -> Result<usize, Disconnect> {
     match count {
-        Ok(0) | Err(Errno::RESET | Errno::BROKEN_PIPE) => Err(Cut::Ended),
+        Ok(0) | Err(Errno::RESET | Errno::BROKEN_PIPE) => Err(Disconnect::Ended),
         Ok(count) => Ok(count),
         Err(Errno::INTERRUPTED) => Ok(0),
-        Err(errno) => Err(Cut::Socket { errno }),
+        Err(errno) => Err(Disconnect::Socket { errno }),
     }
 }

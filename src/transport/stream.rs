@@ -18,7 +18,7 @@ use crate::wire::{Body, Class, Purpose};
 use super::connection::{Connection, is_message};
 use super::credit::charge;
 use super::entry::{Entry, Message};
-use super::error::{Cut, ResetCode, StreamError};
+use super::error::{Disconnect, ResetCode, StreamError};
 use super::options::{PeerIdentity, Who};
 use super::outbox::{Delivered, Loaded, Outgoing, OutgoingPayload};
 
@@ -53,7 +53,7 @@ impl Future for Delivery {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Delivered> {
         // The answer is missing only when the core shuts down. The buffer is gone with the core.
-        let lost = || (Err(StreamError::Connection(Cut::ShutDown)), Buffer::heap(0));
+        let lost = || (Err(StreamError::Connection(Disconnect::ShutDown)), Buffer::heap(0));
         Pin::new(&mut self.0).poll(context).map(|answer| answer.unwrap_or_else(lost))
     }
 }
@@ -179,7 +179,7 @@ impl StreamSender {
         // An error comes back through `answer`.
         let _answered =
             self.0.push(Outgoing { payload: Some(OutgoingPayload::Cached { extent, answer }), ..outgoing });
-        question.await.unwrap_or(Err(StreamError::Connection(Cut::ShutDown)))
+        question.await.unwrap_or(Err(StreamError::Connection(Disconnect::ShutDown)))
     }
 
     /// Queues a message with `buffer[span]` as its payload, and returns when the message has its position in the queue.
@@ -265,7 +265,7 @@ impl StreamReceiver {
         let End { connection, entry } = &self.0;
         let take = || {
             let taken = entry.take(connection.window(), &connection.budget);
-            taken.or_else(|| connection.cut_reason().map(Err))
+            taken.or_else(|| connection.disconnect_error().map(Err))
         };
         let (message, grant) = entry.changed.until(take).await?;
         if grant {
@@ -281,7 +281,7 @@ impl Drop for StreamReceiver {
         if !entry.peer_has_ended() && entry.our_end().is_none() {
             connection.reset(entry, ResetCode::Dropped);
         }
-        if entry.deafen(connection.window(), &connection.budget) && !connection.is_cut() {
+        if entry.deafen(connection.window(), &connection.budget) && !connection.is_disconnected() {
             connection.outbox.credit(entry.id);
         }
     }
@@ -343,7 +343,7 @@ impl End {
     }
 
     fn over(&self) -> Option<StreamError> {
-        self.connection.cut_reason().or_else(|| self.entry.refuses())
+        self.connection.disconnect_error().or_else(|| self.entry.refuses())
     }
 }
 

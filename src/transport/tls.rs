@@ -7,7 +7,7 @@ use crate::ids::NodeId;
 use crate::limits::{READ_AHEAD_UNPROVEN_BYTES, TLS_HANDSHAKE_BYTES_MAX, TLS_LINGER};
 use crate::uring::{Buffer, Errno, Socket, timeout};
 
-use super::error::{Cut, DialError, DialPhase, RefusedCode};
+use super::error::{DialError, DialPhase, Disconnect, RefusedCode};
 use super::handshake::{Refusal, refuse};
 use super::secure_socket::{Connected, halves};
 
@@ -23,8 +23,10 @@ pub(super) async fn dial(tls: &Tls, socket: Socket) -> Result<Connected, DialErr
     let handshake = TlsHandshake::dial(tls).map_err(DialError::Tls)?;
     shake(handshake, socket, &[]).await.map_err(|refusal| match refusal {
         Refusal::Tls(error) => DialError::Tls(error),
-        Refusal::Cut(Cut::Socket { errno }) => DialError::Socket { phase: DialPhase::Handshake, errno },
-        Refusal::Cut(_) | Refusal::Code(_) => DialError::Ended,
+        Refusal::Disconnect(Disconnect::Socket { errno }) => {
+            DialError::Socket { phase: DialPhase::Handshake, errno }
+        }
+        Refusal::Disconnect(_) | Refusal::Code(_) => DialError::Ended,
     })
 }
 
@@ -56,15 +58,15 @@ pub(super) fn check_number(
     }
 }
 
-pub(super) async fn receive(socket: &Socket, mut buffer: Buffer) -> Result<(usize, Buffer), Cut> {
+pub(super) async fn receive(socket: &Socket, mut buffer: Buffer) -> Result<(usize, Buffer), Disconnect> {
     loop {
         let room = buffer.capacity();
         let (count, back) = socket.receive(buffer, 0..room).await;
         match count {
-            Ok(0) | Err(Errno::RESET | Errno::BROKEN_PIPE) => return Err(Cut::Ended),
+            Ok(0) | Err(Errno::RESET | Errno::BROKEN_PIPE) => return Err(Disconnect::Ended),
             Ok(count) => return Ok((count, back)),
             Err(Errno::INTERRUPTED) => buffer = back,
-            Err(errno) => return Err(Cut::Socket { errno }),
+            Err(errno) => return Err(Disconnect::Socket { errno }),
         }
     }
 }
@@ -82,7 +84,7 @@ async fn shake(mut handshake: TlsHandshake, socket: Socket, first: &[u8]) -> Res
                 // A peer that refuses this side may have closed the connection after its alert, which is still to be
                 // read.
                 Ok(()) | Err(Errno::RESET | Errno::BROKEN_PIPE) => {}
-                Err(errno) => return Err(Cut::Socket { errno }.into()),
+                Err(errno) => return Err(Disconnect::Socket { errno }.into()),
             }
             send.clear();
         }
@@ -102,8 +104,8 @@ async fn shake(mut handshake: TlsHandshake, socket: Socket, first: &[u8]) -> Res
                 buffer = back;
                 count
             }
-            Err(Cut::Ended) if !is_answered => return Err(Refusal::Tls(TlsError::NotSpoken)),
-            Err(cut) => return Err(cut.into()),
+            Err(Disconnect::Ended) if !is_answered => return Err(Refusal::Tls(TlsError::NotSpoken)),
+            Err(reason) => return Err(reason.into()),
         };
         let bytes = &buffer.memory()[..count];
         if !is_answered && !RECORD_TYPES.contains(&bytes[0]) {

@@ -18,7 +18,7 @@ use super::call_back::{CallBacks, watch_directions};
 use super::connection::{AuthenticatedSocket, Connection, ConnectionFacts};
 use super::dial::{DialKey, Dials};
 use super::entry::Entry;
-use super::error::{Cut, DialError, ResetCode};
+use super::error::{DialError, Disconnect, ResetCode};
 use super::generation::Generation;
 use super::hand_over::{ConnectionPermits, HandOver};
 use super::handshake::Ours;
@@ -115,7 +115,7 @@ impl Transport {
             if let Some(stream) = connection.open(group, purpose, generation) {
                 return Ok(stream);
             }
-            is_full = !connection.is_cut();
+            is_full = !connection.is_disconnected();
         }
         match is_full {
             true => Err(DialError::TooManyStreams { most: self.0.options.caps.streams }),
@@ -212,7 +212,7 @@ impl Transport {
         let gone: Vec<_> =
             self.0.connections.borrow().values().filter(|c| !keep(&c.info())).cloned().collect();
         for connection in gone {
-            connection.cut(Cut::ShutDown);
+            connection.disconnect(Disconnect::ShutDown);
         }
     }
 
@@ -281,7 +281,7 @@ impl Inner {
         };
         let over: Vec<_> = plain.filter(is_over).cloned().collect();
         drop(connections);
-        over.iter().for_each(|connection| connection.cut(Cut::Plain));
+        over.iter().for_each(|connection| connection.disconnect(Disconnect::Plain));
     }
 
     pub(super) fn next_id(&self) -> u64 {
@@ -347,14 +347,14 @@ impl Inner {
     }
 
     /// Removes a connection that has ended, and logs the reason.
-    pub(super) fn ended(&self, id: u64, cut: &Cut) {
+    pub(super) fn ended(&self, id: u64, reason: &Disconnect) {
         let Some(connection) = self.connections.borrow_mut().remove(&id) else { return };
         let peer = connection.facts.peer;
         let (node, address) = (peer.node, connection.facts.address);
-        if cut.is_rubbish() {
-            tracing::warn!(?node, %address, %cut, "closed the connection to a peer");
+        if reason.is_rubbish() {
+            tracing::warn!(?node, %address, cut = %reason, "closed the connection to a peer");
         } else {
-            tracing::debug!(?node, %address, %cut, "a connection ended");
+            tracing::debug!(?node, %address, cut = %reason, "a connection ended");
         }
     }
 
@@ -364,7 +364,7 @@ impl Inner {
         self.unproven.abort_all();
         let all: Vec<_> = self.connections.borrow().values().cloned().collect();
         for connection in all {
-            connection.cut(Cut::ShutDown);
+            connection.disconnect(Disconnect::ShutDown);
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::wire::{
 };
 
 use super::connection::Connection;
-use super::error::{Cut, StreamError};
+use super::error::{Disconnect, StreamError};
 use super::outbox::{Loaded, OutgoingPayload, Own};
 use super::secure_socket::Outbound;
 use super::send_path::{SendPath, WhyCopy};
@@ -52,16 +52,16 @@ impl Writer {
         loop {
             let connection = Rc::clone(&self.connection);
             connection.outbox.work.until(|| connection.outbox.has_work().then_some(())).await;
-            if connection.is_cut() {
+            if connection.is_disconnected() {
                 return;
             }
             let mut batch = self.batch.take().unwrap_or_else(|| Buffer::heap(READ_AHEAD_BYTES));
             let payload = self.gather(&mut batch);
-            if let Err((payload, cut)) = self.send(batch, payload).await {
+            if let Err((payload, reason)) = self.send(batch, payload).await {
                 if let Some(payload) = payload {
-                    payload.fail(StreamError::Connection(cut.clone()));
+                    payload.fail(StreamError::Connection(reason.clone()));
                 }
-                connection.cut(cut);
+                connection.disconnect(reason);
                 return;
             }
         }
@@ -153,7 +153,7 @@ impl Writer {
         &mut self,
         batch: Buffer,
         payload: Option<OutgoingPayload>,
-    ) -> Result<(), (Option<OutgoingPayload>, Cut)> {
+    ) -> Result<(), (Option<OutgoingPayload>, Disconnect)> {
         let bytes = batch.filled().len();
         let more = payload.is_some();
         self.connection.mark_sending(Some(bytes));
@@ -170,7 +170,10 @@ impl Writer {
         Ok(())
     }
 
-    async fn send_payload(&mut self, payload: OutgoingPayload) -> Result<(), (Option<OutgoingPayload>, Cut)> {
+    async fn send_payload(
+        &mut self,
+        payload: OutgoingPayload,
+    ) -> Result<(), (Option<OutgoingPayload>, Disconnect)> {
         self.connection.mark_sending(Some(payload.bytes()));
         match payload {
             OutgoingPayload::Memory(loaded) => {
@@ -191,8 +194,8 @@ impl Writer {
         &mut self,
         extent: Extent,
         answer: OneshotSender<Result<(), StreamError>>,
-    ) -> Result<(), (Option<OutgoingPayload>, Cut)> {
-        let cut = match self.socket.send_extent(&extent).await {
+    ) -> Result<(), (Option<OutgoingPayload>, Disconnect)> {
+        let reason = match self.socket.send_extent(&extent).await {
             Ok(true) => {
                 let bytes = extent.bytes as u64;
                 self.connection.count_sent(match self.socket.is_encrypted() {
@@ -202,13 +205,17 @@ impl Writer {
                 let _gone = answer.give(Ok(()));
                 return Ok(());
             }
-            Ok(false) => Cut::PayloadShort,
+            Ok(false) => Disconnect::PayloadShort,
             Err(errno) => broken(errno),
         };
-        Err((Some(OutgoingPayload::Cached { extent, answer }), cut))
+        Err((Some(OutgoingPayload::Cached { extent, answer }), reason))
     }
 
-    async fn send_copy(&mut self, loaded: Loaded, from: usize) -> Result<(), (Option<OutgoingPayload>, Cut)> {
+    async fn send_copy(
+        &mut self,
+        loaded: Loaded,
+        from: usize,
+    ) -> Result<(), (Option<OutgoingPayload>, Disconnect)> {
         let Loaded { buffer, span, answer } = loaded;
         let rest = span.start + from..span.end;
         let (sent, buffer) = self.socket.send_all(buffer, rest, false).await;
@@ -228,7 +235,7 @@ impl Writer {
 
     /// Sends without copying. The next frame follows as soon as the bytes are on their way. A separate task waits for
     /// the buffer, because waiting here would cost a round trip for every payload.
-    async fn send_zero_copy(&mut self, loaded: Loaded) -> Result<(), (Option<OutgoingPayload>, Cut)> {
+    async fn send_zero_copy(&mut self, loaded: Loaded) -> Result<(), (Option<OutgoingPayload>, Disconnect)> {
         let Loaded { buffer, span, answer } = loaded;
         let bytes = span.len();
         let mut send = self.socket.socket().start_zero_copy(buffer, span.clone());
@@ -250,7 +257,7 @@ impl Writer {
         let (sent, buffer) = send.finish().await;
         let loaded = Loaded { buffer, span, answer };
         match sent {
-            Ok((0, _)) => Err((Some(OutgoingPayload::Memory(loaded)), Cut::Ended)),
+            Ok((0, _)) => Err((Some(OutgoingPayload::Memory(loaded)), Disconnect::Ended)),
             Ok((part, copied)) => {
                 self.connection.count_zero_copy(part, copied);
                 self.send_copy(loaded, part).await
@@ -266,9 +273,9 @@ impl Writer {
     }
 }
 
-fn broken(errno: Errno) -> Cut {
+fn broken(errno: Errno) -> Disconnect {
     match errno {
-        Errno::RESET | Errno::BROKEN_PIPE => Cut::Ended,
-        errno => Cut::Socket { errno },
+        Errno::RESET | Errno::BROKEN_PIPE => Disconnect::Ended,
+        errno => Disconnect::Socket { errno },
     }
 }

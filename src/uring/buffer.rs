@@ -16,7 +16,7 @@ use std::task::{Poll, Waker};
 use crate::limits::IO_ALIGNMENT;
 
 use super::arena::Arena;
-use super::buffer_parts::{Cuts, PART_BYTES};
+use super::buffer_parts::{FreeParts, PART_BYTES};
 
 #[derive(Clone, Copy)]
 #[repr(C, align(4096))]
@@ -153,7 +153,7 @@ impl Drop for Buffer {
                 }
             });
         } else if let Memory::Lent { slot, part, home } = &self.memory {
-            let is_whole = part.is_none_or(|part| home.cuts.borrow_mut().take_back(*slot, part));
+            let is_whole = part.is_none_or(|part| home.free_parts.borrow_mut().take_back(*slot, part));
             if is_whole {
                 home.free.borrow_mut().push(*slot);
                 home.promise();
@@ -175,7 +175,7 @@ struct Home {
     arena: Arena,
     free: RefCell<Vec<u16>>,
     /// Buffers that are lent in parts.
-    cuts: RefCell<Cuts>,
+    free_parts: RefCell<FreeParts>,
     /// Waiting tasks in order of arrival. A returned buffer is promised to the first of them, so that a newcomer cannot
     /// overtake.
     waiting: RefCell<VecDeque<(Rc<Cell<bool>>, Waker)>>,
@@ -219,7 +219,7 @@ impl Slab {
         let home = Home {
             arena: Arena::new(count, bytes),
             free: RefCell::new((0..count).rev().collect()),
-            cuts: RefCell::new(Cuts::of(bytes)),
+            free_parts: RefCell::new(FreeParts::of(bytes)),
             waiting: RefCell::default(),
             promised: Cell::new(0),
         };
@@ -250,13 +250,13 @@ impl Slab {
     #[must_use]
     pub fn spare(&self, bytes: usize) -> Option<Buffer> {
         let has_spare = || self.free() > usize::from(self.count / 4) && self.home.unpromised() > 0;
-        let mut cuts = self.home.cuts.borrow_mut();
-        if bytes > PART_BYTES || !cuts.may_cut() {
+        let mut free_parts = self.home.free_parts.borrow_mut();
+        if bytes > PART_BYTES || !free_parts.may_divide() {
             return (bytes <= self.buffer_bytes() && has_spare()).then(|| self.pop());
         }
-        let (slot, part) = match cuts.take() {
+        let (slot, part) = match free_parts.take() {
             Some(place) => place,
-            None if has_spare() => cuts.cut(self.pop_slot()),
+            None if has_spare() => free_parts.divide(self.pop_slot()),
             None => return None,
         };
         Some(self.lend(slot, Some(part)))

@@ -1,7 +1,7 @@
 //! Executor of one thread: [`Core`] owns a ring, tasks, timers and I/O buffers.
 //!
 //! `turn()` does all work that needs no blocking, within a budget, and returns when the core wants its next turn. A
-//! pinned thread, a guest task in another executor and the simulator all drive a core in this way.
+//! thread of its own, a guest task in another executor and the simulator all drive a core in this way.
 //!
 //! While a turn runs, its core is the current core of the thread. Outside of a turn a thread has no current core.
 
@@ -57,7 +57,7 @@ struct Inner {
     spare_descriptors: Semaphore,
     descriptors_max: usize,
     completions: RefCell<Vec<Completion>>,
-    turns_cut: Cell<u64>,
+    turns_ended_early: Cell<u64>,
     answers_left: Cell<usize>,
     disk_full: Rc<DiskFull>,
     ballast: Rc<Ballast>,
@@ -100,7 +100,7 @@ impl Core {
             slab,
             flushes,
             completions: RefCell::default(),
-            turns_cut: Cell::new(0),
+            turns_ended_early: Cell::new(0),
             answers_left: Cell::new(0),
             disk_full: Rc::default(),
             ballast: Rc::default(),
@@ -164,7 +164,7 @@ impl Core {
                     return if due || woken { Turn::Again } else { Turn::Park(deadline) };
                 }
                 if polls >= TURN_POLLS_MAX || self.is_past(until) {
-                    self.0.turns_cut.set(self.0.turns_cut.get() + 1);
+                    self.0.turns_ended_early.set(self.0.turns_ended_early.get() + 1);
                     return Turn::Again;
                 }
             }
@@ -458,8 +458,8 @@ impl Core {
 
     /// Returns the number of turns that used up their budget with work left.
     #[must_use]
-    pub fn turns_cut(&self) -> u64 {
-        self.0.turns_cut.get()
+    pub fn turns_ended_early(&self) -> u64 {
+        self.0.turns_ended_early.get()
     }
 
     /// Returns a weak reference to the core.

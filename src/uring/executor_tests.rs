@@ -98,7 +98,7 @@ fn urgent_tasks_run_before_bulk_ones_and_do_not_starve_them() {
     });
     let _bulk = core.spawn(Priority::Bulk, note(&log, "beside"));
     assert_eq!(core.turn(), Turn::Again, "a turn ends on its budget");
-    assert_eq!(core.turns_cut(), 1);
+    assert_eq!(core.turns_ended_early(), 1);
     core.turn();
     assert_eq!(log.borrow().last(), Some(&"beside"), "{TURN_POLLS_MAX} urgent polls later it ran");
     core.shut_down();

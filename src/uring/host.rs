@@ -1,4 +1,4 @@
-//! Hosts of cores: a pinned thread that drives one core, and `block_on` for threads that drive none.
+//! Hosts of cores: a thread that drives one core, and `block_on` for threads that drive none.
 
 use std::fmt;
 use std::future::Future;
@@ -15,7 +15,7 @@ use super::kernel::{RingError, run_on_cpu};
 use super::ring::Unpark;
 
 /// Thread that drives one core until it is stopped. Dropping the value stops the thread.
-pub struct Pinned {
+pub struct CoreThread {
     stop: Arc<AtomicBool>,
     unpark: Arc<dyn Unpark>,
     thread: Option<JoinHandle<()>>,
@@ -54,7 +54,7 @@ pub enum HostError {
 ///
 /// # Errors
 /// `HostError`. The thread has ended then.
-pub fn pinned<F>(core_index: usize, cpu: Option<usize>, make: F) -> Result<Pinned, HostError>
+pub fn spawn_core<F>(core_index: usize, cpu: Option<usize>, make: F) -> Result<CoreThread, HostError>
 where
     F: FnOnce() -> Result<Core, RingError> + Send + 'static,
 {
@@ -76,7 +76,7 @@ where
     });
     let thread = thread.map_err(|error| HostError::Thread { errno: error.into() })?;
     match told.recv().expect("the thread tells before it ends, or ends the process") {
-        Ok(unpark) => Ok(Pinned { stop, unpark, thread: Some(thread) }),
+        Ok(unpark) => Ok(CoreThread { stop, unpark, thread: Some(thread) }),
         Err(error) => {
             let _ended = thread.join();
             Err(error)
@@ -95,7 +95,7 @@ pub fn run(core: &Core, stop: &AtomicBool) {
     core.shut_down();
 }
 
-impl Pinned {
+impl CoreThread {
     /// Stops the core. Its tasks end, its operations in flight are waited for, and its descriptors are closed.
     pub fn stop(mut self) {
         self.end();
@@ -116,15 +116,15 @@ impl Pinned {
     }
 }
 
-impl Drop for Pinned {
+impl Drop for CoreThread {
     fn drop(&mut self) {
         self.end();
     }
 }
 
-impl fmt::Debug for Pinned {
+impl fmt::Debug for CoreThread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Pinned({})", if self.is_running() { "running" } else { "ended" })
+        write!(f, "CoreThread({})", if self.is_running() { "running" } else { "ended" })
     }
 }
 

@@ -12,7 +12,7 @@
 //! - [`WriteScheduler`] schedules the writes to one device, so that flushes of the Raft log do not queue up after bulk
 //!   writes.
 //! - [`Notify`], [`oneshot`] and [`queue`] connect tasks of one core. A [`mailbox()`] connects threads.
-//! - [`pinned`] drives a core on a thread of its own, and [`Guest`] drives one inside of another executor.
+//! - [`spawn_core`] drives a core on a thread of its own, and [`Guest`] drives one inside of another executor.
 
 mod arena;
 mod ballast;
@@ -63,7 +63,7 @@ pub use guest::Glommio;
 pub use guest::Tokio;
 pub use guest::{Guest, Hosting};
 pub use handle::Handle;
-pub use host::{HostError, Pinned, block_on, pinned, run};
+pub use host::{CoreThread, HostError, block_on, run, spawn_core};
 pub use join::join_in_groups;
 #[cfg(feature = "backup")]
 pub(crate) use kernel::syncfs_reports_errors;

@@ -198,7 +198,7 @@ impl<T> Future for OneshotReceiver<T> {
 }
 
 #[derive(Debug)]
-struct Line<T> {
+struct SharedQueue<T> {
     queue: RefCell<VecDeque<T>>,
     capacity: usize,
     changed: Notify,
@@ -208,23 +208,23 @@ struct Line<T> {
 
 /// Sender of a queue.
 #[derive(Debug)]
-pub struct QueueSender<T>(Rc<Line<T>>);
+pub struct QueueSender<T>(Rc<SharedQueue<T>>);
 
 /// Receiver of a queue.
 #[derive(Debug)]
-pub struct QueueReceiver<T>(Rc<Line<T>>);
+pub struct QueueReceiver<T>(Rc<SharedQueue<T>>);
 
 /// Creates a queue between tasks of one core that holds up to `capacity` values.
 #[must_use]
 pub fn queue<T>(capacity: usize) -> (QueueSender<T>, QueueReceiver<T>) {
-    let line = Rc::new(Line {
+    let shared = Rc::new(SharedQueue {
         queue: RefCell::default(),
         capacity,
         changed: Notify::default(),
         senders: Cell::new(1),
         receiver: Cell::new(true),
     });
-    (QueueSender(Rc::clone(&line)), QueueReceiver(line))
+    (QueueSender(Rc::clone(&shared)), QueueReceiver(shared))
 }
 
 impl<T> QueueSender<T> {
@@ -288,8 +288,8 @@ impl<T> QueueReceiver<T> {
     /// Waits for the next value. Returns `None` when all senders were dropped and the queue is empty.
     pub async fn receive(&mut self) -> Option<T> {
         loop {
-            let line = Rc::clone(&self.0);
-            let changed = line.changed.notified();
+            let shared = Rc::clone(&self.0);
+            let changed = shared.changed.notified();
             if let Some(value) = self.try_receive() {
                 return Some(value);
             }

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_refused() {
+    fn every_flipped_bit_and_every_truncation_is_refused() {
         let bytes = sealed(&[5; 21]);
         for at in 0..bytes.len() * 8 {
             let mut bad = bytes.to_vec();
@@ -231,7 +231,7 @@ mod tests {
             assert!(open(&bad).is_err(), "bit {at}");
         }
         for length in 0..bytes.len() {
-            assert!(open(&bytes[..length]).is_err(), "cut to {length}");
+            assert!(open(&bytes[..length]).is_err(), "truncated to {length}");
         }
         let mut long = bytes.to_vec();
         long.push(0);

@@ -100,7 +100,7 @@ pub struct Cursor<'a>(pub &'a [u8]);
 pub struct Text<'a>(&'a str);
 
 impl<'a> Text<'a> {
-    /// Returns `text` as a field. A text that is too long is cut at the end of a character.
+    /// Returns `text` as a field. A text that is too long is truncated at the end of a character.
     #[must_use]
     pub fn clip(text: &'a str) -> Self {
         Self(&text[..text.floor_char_boundary(FRAME_TEXT_BYTES_MAX)])
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_cut_at_the_end_of_a_character() {
+    fn text_is_truncated_at_the_end_of_a_character() {
         assert_eq!(Text::clip("short").get(), "short");
         let long = "é".repeat(FRAME_TEXT_BYTES_MAX);
         assert_eq!(Text::clip(&long).get().len(), FRAME_TEXT_BYTES_MAX);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringway::uring::{
     HostError, KernelOptions, KernelRing, MailReceiver, MailSender, Priority, RingError, block_on, mailbox,
-    pinned,
+    spawn_core,
 };
 use support::wait::{PATIENCE, until};
 
@@ -33,8 +33,8 @@ fn two_cores_and_a_plain_thread_pass_messages_and_lose_no_wake() {
     let (to_one, one) = mailbox(1);
     let (to_two, two) = mailbox(1);
     let (to_me, mut me) = mailbox(1);
-    let first = pinned(0, Some(0), echo(one, to_two)).expect("there is a CPU");
-    let second = pinned(1, None, echo(two, to_me)).expect("a thread");
+    let first = spawn_core(0, Some(0), echo(one, to_two)).expect("there is a CPU");
+    let second = spawn_core(1, None, echo(two, to_me)).expect("a thread");
     for round in 0..5000 {
         block_on(to_one.send(round)).expect("the first core runs");
         assert_eq!(block_on(me.receive()), Some(round + 2));
@@ -48,14 +48,14 @@ fn two_cores_and_a_plain_thread_pass_messages_and_lose_no_wake() {
 #[test]
 fn a_cpu_that_is_not_there_and_a_core_that_cannot_be_made_are_errors() {
     let made = || Ok(core());
-    assert!(matches!(pinned(0, Some(1 << 20), made), Err(HostError::Cpu { cpu: 1_048_576, .. })));
-    assert!(matches!(pinned(0, Some(8000), made), Err(HostError::Cpu { cpu: 8000, .. })));
+    assert!(matches!(spawn_core(0, Some(1 << 20), made), Err(HostError::Cpu { cpu: 1_048_576, .. })));
+    assert!(matches!(spawn_core(0, Some(8000), made), Err(HostError::Cpu { cpu: 8000, .. })));
     if crate::lacks_io_uring() {
         return;
     }
     let missing =
         || KernelRing::open(KernelOptions { entries: 0, ..KernelOptions::default() }).map(|_| core());
-    assert!(matches!(pinned(0, None, missing), Err(HostError::Ring(RingError::Call { .. }))));
+    assert!(matches!(spawn_core(0, None, missing), Err(HostError::Ring(RingError::Call { .. }))));
 }
 
 const CHILD: &str = "RINGWAY_TEST_CHILD_PANICS";
@@ -71,7 +71,7 @@ fn child_whose_core_panics() {
         let _task = core.spawn(Priority::Urgent, async { panic!("on purpose") });
         Ok(core)
     };
-    let _core = pinned(3, None, core).expect("a thread");
+    let _core = spawn_core(3, None, core).expect("a thread");
     thread::sleep(PATIENCE);
 }
 
@@ -104,7 +104,7 @@ fn idle_cores_do_not_look_as_if_they_waited_for_a_disk() {
         return skip("IORING_ENTER_NO_IOWAIT, of Linux 6.15");
     }
     let cores: Vec<_> =
-        (0..CORES).map(|index| pinned(index, None, || Ok(core())).expect("a thread")).collect();
+        (0..CORES).map(|index| spawn_core(index, None, || Ok(core())).expect("a thread")).collect();
     // The cores park meanwhile. A core that is late cannot make the test fail.
     thread::sleep(Duration::from_millis(500));
     // Other processes use the disk, too, but not for ever.

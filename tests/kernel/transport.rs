@@ -12,8 +12,8 @@ use ringway::transport::{
     WhyCopy,
 };
 use ringway::uring::{
-    Buffer, Congestion, Core, Errno, KernelOptions, OpenOptions, Pinned, Priority, SendError, Socket,
-    SocketOptions, Task, mailbox, open_ring, pinned, sleep,
+    Buffer, Congestion, Core, CoreThread, Errno, KernelOptions, OpenOptions, Priority, SendError, Socket,
+    SocketOptions, Task, mailbox, open_ring, sleep, spawn_core,
 };
 use ringway::wire::Chunk;
 
@@ -53,16 +53,16 @@ pub fn patient(node: u64) -> TransportOptions {
 }
 
 /// Starts a server on a thread of its own and returns its address.
-pub fn server(options: impl FnOnce() -> TransportOptions + Send + 'static) -> (Pinned, SocketAddr) {
+pub fn server(options: impl FnOnce() -> TransportOptions + Send + 'static) -> (CoreThread, SocketAddr) {
     server_at(any(), options)
 }
 
 fn server_at(
     address: SocketAddr,
     options: impl FnOnce() -> TransportOptions + Send + 'static,
-) -> (Pinned, SocketAddr) {
+) -> (CoreThread, SocketAddr) {
     let (tell, told) = channel();
-    let thread = pinned(0, None, move || {
+    let thread = spawn_core(0, None, move || {
         let core = core();
         core.enter(|| {
             let transport = Transport::new(options());
@@ -276,7 +276,7 @@ fn a_connection_is_handed_to_the_core_of_its_group_on_another_thread() {
     let (sender, mut receiver) = mailbox(8);
     let (second, _) = {
         let (tell, told) = channel();
-        let thread = pinned(1, None, move || {
+        let thread = spawn_core(1, None, move || {
             let core = core();
             core.enter(|| {
                 let options = TransportOptions { core_count: 2, core_index: 1, ..patient(1) };

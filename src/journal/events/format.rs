@@ -187,10 +187,10 @@ mod tests {
         let (whole, ends) = file(&batches());
         let sound_before = |at: usize| ends.iter().filter(|end| **end <= at).count();
         for at in 0..whole.len() {
-            let cut = read_events(&whole[..at]);
+            let read = read_events(&whole[..at]);
             match sound_before(at) {
-                0 => assert_eq!(cut, Err(EventsFault::Head), "cut to {at}"),
-                some => assert_eq!(cut, Ok((HEAD, batches()[..some - 1].to_vec())), "cut to {at}"),
+                0 => assert_eq!(read, Err(EventsFault::Head), "truncated to {at}"),
+                some => assert_eq!(read, Ok((HEAD, batches()[..some - 1].to_vec())), "truncated to {at}"),
             }
             for bit in 0..8 {
                 let mut bad = whole.clone();

@@ -17,7 +17,7 @@ pub enum QueueFileError {
         #[source]
         errno: Errno,
     },
-    /// A durable part of the file is damaged. The queue does not cut it off, because acknowledged changes would be
+    /// A durable part of the file is damaged. The queue does not truncate it, because acknowledged changes would be
     /// lost.
     #[error("the registrar's queue is damaged at {offset}: {fault}; {WAY_OUT}")]
     Corrupt {

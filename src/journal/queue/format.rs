@@ -5,7 +5,7 @@
 //! Blocks are reserved as zeros and written once. A disk writes a sector completely or not at all. [`replay`] can
 //! therefore tell an unfinished write from damage:
 //! - An unfinished batch lacks a sector, which is still zero, and no data follows it. It was never acknowledged, and is
-//!   cut off.
+//!   removed.
 //! - A batch that lacks no sector was written completely. If it cannot be read, it is damaged, and the file is refused.
 //!
 //! The content of a batch never fills a sector with zeros: texts contain none, and the last byte of a batch is not
@@ -85,7 +85,7 @@ pub struct Refused {
 
 /// Record of a queue file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Line {
+pub enum QueueRecord {
     /// A change was queued.
     Change(Held),
     /// A proposal is about to be sent.
@@ -128,13 +128,13 @@ pub(super) fn held_bytes(held: &Held) -> usize {
 }
 
 /// Size of a record in a file, in bytes.
-pub(super) fn line_bytes(line: &Line) -> usize {
+pub(super) fn record_bytes(record: &QueueRecord) -> usize {
     RECORD_BYTES
-        + match line {
-            Line::Change(held) => return held_bytes(held),
-            Line::Sent(_) => 8 + SessionId::BYTES + 8,
-            Line::Done(_) => 0,
-            Line::Refused(refused) => 8 + refused.path.len() + refused.why.len(),
+        + match record {
+            QueueRecord::Change(held) => return held_bytes(held),
+            QueueRecord::Sent(_) => 8 + SessionId::BYTES + 8,
+            QueueRecord::Done(_) => 0,
+            QueueRecord::Refused(refused) => 8 + refused.path.len() + refused.why.len(),
         }
 }
 
@@ -142,13 +142,18 @@ pub(super) fn line_bytes(line: &Line) -> usize {
 ///
 /// # Panics
 /// If a record exceeds its limits.
-pub fn put_batch<'a>(out: &mut Vec<u8>, salt: u64, number: u64, lines: impl IntoIterator<Item = &'a Line>) {
+pub fn put_batch<'a>(
+    out: &mut Vec<u8>,
+    salt: u64,
+    number: u64,
+    records: impl IntoIterator<Item = &'a QueueRecord>,
+) {
     let start = out.len();
     out.resize(start + HEADER_BYTES, 0);
-    let mut records = 0_u32;
-    for line in lines {
-        put_line(&mut Writer::new(out), line).expect("a line is within its bounds");
-        records += 1;
+    let mut count = 0_u32;
+    for record in records {
+        put_record(&mut Writer::new(out), record).expect("a record is within its bounds");
+        count += 1;
     }
     out.push(END);
     let bytes = u32::try_from(out.len() - start).expect("a batch is within its bound");
@@ -156,36 +161,36 @@ pub fn put_batch<'a>(out: &mut Vec<u8>, salt: u64, number: u64, lines: impl Into
     let header = &mut out[start..start + HEADER_BYTES];
     header[..AT_BYTES].copy_from_slice(&number.to_le_bytes());
     header[AT_BYTES..AT_RECORDS].copy_from_slice(&bytes.to_le_bytes());
-    header[AT_RECORDS..AT_BODY_CHECKSUM].copy_from_slice(&records.to_le_bytes());
+    header[AT_RECORDS..AT_BODY_CHECKSUM].copy_from_slice(&count.to_le_bytes());
     header[AT_BODY_CHECKSUM..AT_CHECKSUM].copy_from_slice(&body.to_le_bytes());
     let sum = salted(&header[..AT_CHECKSUM], salt);
     header[AT_CHECKSUM..].copy_from_slice(&sum.to_le_bytes());
     out.resize(start + (out.len() - start).next_multiple_of(BLOCK_BYTES), 0);
 }
 
-fn put_line(writer: &mut Writer<'_>, line: &Line) -> Result<(), CodecError> {
-    let (kind, number) = match line {
-        Line::Change(held) => (CHANGE, held.number),
-        Line::Sent(sent) => (SENT, sent.last),
-        Line::Done(to) => (DONE, *to),
-        Line::Refused(refused) => (REFUSED, refused.number),
+fn put_record(writer: &mut Writer<'_>, record: &QueueRecord) -> Result<(), CodecError> {
+    let (kind, number) = match record {
+        QueueRecord::Change(held) => (CHANGE, held.number),
+        QueueRecord::Sent(sent) => (SENT, sent.last),
+        QueueRecord::Done(to) => (DONE, *to),
+        QueueRecord::Refused(refused) => (REFUSED, refused.number),
     };
-    writer.count(line_bytes(line) - RECORD_BYTES, usize::MAX)?;
+    writer.count(record_bytes(record) - RECORD_BYTES, usize::MAX)?;
     writer.u8(kind);
     writer.zeros(3);
     writer.u64(number);
-    match line {
-        Line::Change(held) => {
+    match record {
+        QueueRecord::Change(held) => {
             writer.u64(held.at.0);
             writer.put(&held.content);
         }
-        Line::Sent(sent) => {
+        QueueRecord::Sent(sent) => {
             writer.put(&sent.session.0);
             writer.u64(sent.number);
             writer.zeros(8);
         }
-        Line::Done(_) => {}
-        Line::Refused(refused) => {
+        QueueRecord::Done(_) => {}
+        QueueRecord::Refused(refused) => {
             writer.bytes(refused.path.as_bytes(), PATH_BYTES_MAX)?;
             writer.bytes(refused.why.as_bytes(), REFUSAL_BYTES_MAX)?;
         }
@@ -307,8 +312,8 @@ impl Kept {
         let records = u32::from_le_bytes(field_at(batch, AT_RECORDS));
         let mut reader = Reader::new(&batch[HEADER_BYTES..batch.len() - 1]);
         for _ in 0..records {
-            let line = read_line(&mut reader).map_err(QueueFault::Record)?;
-            self.line(line)?;
+            let record = read_record(&mut reader).map_err(QueueFault::Record)?;
+            self.apply(record)?;
         }
         reader.finish().map_err(QueueFault::Record)
     }
@@ -319,20 +324,20 @@ impl Kept {
         self.done + 1 + self.held.len() as u64
     }
 
-    fn line(&mut self, line: Line) -> Result<(), QueueFault> {
+    fn apply(&mut self, record: QueueRecord) -> Result<(), QueueFault> {
         let is_fresh = *self == Self::default();
         let next = self.next();
-        match line {
-            Line::Change(held) if held.number == next => self.held.push_back(held),
-            Line::Change(Held { number, .. }) => return Err(QueueFault::Number { found: number }),
-            Line::Sent(sent) if sent.last > self.done && sent.last < next => self.sent = Some(sent),
-            Line::Sent(sent) => return Err(QueueFault::Number { found: sent.last }),
+        match record {
+            QueueRecord::Change(held) if held.number == next => self.held.push_back(held),
+            QueueRecord::Change(Held { number, .. }) => return Err(QueueFault::Number { found: number }),
+            QueueRecord::Sent(sent) if sent.last > self.done && sent.last < next => self.sent = Some(sent),
+            QueueRecord::Sent(sent) => return Err(QueueFault::Number { found: sent.last }),
             // The first record of a rewritten file holds the number of the last change settled before.
-            Line::Done(to) if is_fresh => self.done = to,
-            Line::Done(to) if to >= self.done && to < next => self.settle(to),
-            Line::Done(to) => return Err(QueueFault::Number { found: to }),
-            Line::Refused(refused) if refused.number < next => self.refuse(refused),
-            Line::Refused(refused) => return Err(QueueFault::Number { found: refused.number }),
+            QueueRecord::Done(to) if is_fresh => self.done = to,
+            QueueRecord::Done(to) if to >= self.done && to < next => self.settle(to),
+            QueueRecord::Done(to) => return Err(QueueFault::Number { found: to }),
+            QueueRecord::Refused(refused) if refused.number < next => self.refuse(refused),
+            QueueRecord::Refused(refused) => return Err(QueueFault::Number { found: refused.number }),
         }
         Ok(())
     }
@@ -359,36 +364,40 @@ impl Kept {
     }
 }
 
-fn read_line(reader: &mut Reader<'_>) -> Result<Line, CodecError> {
+fn read_record(reader: &mut Reader<'_>) -> Result<QueueRecord, CodecError> {
     let bytes = reader.count(1, usize::MAX)?.saturating_add(RECORD_BYTES - 4);
-    let mut record = Reader::new(reader.take(bytes)?);
-    let kind = record.u8()?;
-    record.zeros(3)?;
-    let number = record.u64()?;
-    let line = match kind {
+    let mut payload = Reader::new(reader.take(bytes)?);
+    let kind = payload.u8()?;
+    payload.zeros(3)?;
+    let number = payload.u64()?;
+    let record = match kind {
         CHANGE => {
-            let at = UnixNanos(record.u64()?);
-            let found = record.left();
+            let at = UnixNanos(payload.u64()?);
+            let found = payload.left();
             if found > QUEUE_CHANGE_BYTES_MAX {
                 return Err(CodecError::TooLong { max: QUEUE_CHANGE_BYTES_MAX, found });
             }
-            Line::Change(Held { number, at, content: record.take(found)?.into() })
+            QueueRecord::Change(Held { number, at, content: payload.take(found)?.into() })
         }
         SENT => {
-            let (session, at) = (SessionId(record.array()?), record.u64()?);
-            record.zeros(8)?;
-            Line::Sent(Sent { last: number, session, number: at })
+            let (session, at) = (SessionId(payload.array()?), payload.u64()?);
+            payload.zeros(8)?;
+            QueueRecord::Sent(Sent { last: number, session, number: at })
         }
-        DONE => Line::Done(number),
+        DONE => QueueRecord::Done(number),
         REFUSED => {
             let text = |bytes| std::str::from_utf8(bytes).map_err(|_| CodecError::NotUtf8);
-            let path = text(record.bytes(PATH_BYTES_MAX)?)?.to_owned();
-            Line::Refused(Refused { number, path, why: text(record.bytes(REFUSAL_BYTES_MAX)?)?.to_owned() })
+            let path = text(payload.bytes(PATH_BYTES_MAX)?)?.to_owned();
+            QueueRecord::Refused(Refused {
+                number,
+                path,
+                why: text(payload.bytes(REFUSAL_BYTES_MAX)?)?.to_owned(),
+            })
         }
         found => return Err(CodecError::Unknown { of: "record of a queue", found: found.into() }),
     };
-    record.finish()?;
-    Ok(line)
+    payload.finish()?;
+    Ok(record)
 }
 
 #[cfg(test)]

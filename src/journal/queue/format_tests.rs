@@ -1,4 +1,4 @@
-//! Tests of the queue file's format: which files are read, which are cut, and which are refused.
+//! Tests of the queue file's format: which files are read, which are truncated, and which are refused.
 
 use super::*;
 
@@ -15,18 +15,18 @@ fn refused(number: u64) -> Refused {
 }
 
 /// Returns a file of these batches with reserved space after them, and the offset of each batch.
-fn file(batches: &[Vec<Line>]) -> (Vec<u8>, Vec<usize>) {
+fn file(batches: &[Vec<QueueRecord>]) -> (Vec<u8>, Vec<usize>) {
     let (mut out, mut starts) = (put_head(SALT), Vec::new());
-    for (number, lines) in (1..).zip(batches) {
+    for (number, records) in (1..).zip(batches) {
         starts.push(out.len());
-        put_batch(&mut out, SALT, number, lines);
+        put_batch(&mut out, SALT, number, records);
     }
     out.resize(out.len() + 2 * BLOCK_BYTES, 0);
     (out, starts)
 }
 
-fn changes(numbers: std::ops::RangeInclusive<u64>, bytes: usize) -> Vec<Line> {
-    numbers.map(|number| Line::Change(held(number, bytes))).collect()
+fn changes(numbers: std::ops::RangeInclusive<u64>, bytes: usize) -> Vec<QueueRecord> {
+    numbers.map(|number| QueueRecord::Change(held(number, bytes))).collect()
 }
 
 fn numbers(kept: &Kept) -> Vec<u64> {
@@ -39,19 +39,29 @@ fn a_queue_reads_as_it_was_written() {
     let batches = [
         changes(1..=3, 40),
         Vec::new(),
-        vec![Line::Done(1), Line::Change(held(4, 3000)), Line::Refused(refused(3)), Line::Sent(sent)],
+        vec![
+            QueueRecord::Done(1),
+            QueueRecord::Change(held(4, 3000)),
+            QueueRecord::Refused(refused(3)),
+            QueueRecord::Sent(sent),
+        ],
     ];
     let kept = replay(&file(&batches).0).expect("sound");
     assert_eq!((kept.done, kept.next(), kept.torn), (1, 5, 0));
     assert_eq!(kept.held, [held(2, 40), held(3, 40), held(4, 3000)]);
     assert_eq!((kept.sent, &kept.refused), (Some(sent), &VecDeque::from([refused(3)])));
-    let done = [batches.to_vec(), vec![vec![Line::Done(4)]]].concat();
+    let done = [batches.to_vec(), vec![vec![QueueRecord::Done(4)]]].concat();
     let kept = replay(&file(&done).0).expect("sound");
     assert_eq!((kept.done, kept.held.len(), kept.sent), (4, 0, None), "what became of it is known");
-    let idle = [batches.to_vec(), vec![vec![Line::Done(1)]]].concat();
+    let idle = [batches.to_vec(), vec![vec![QueueRecord::Done(1)]]].concat();
     let kept = replay(&file(&idle).0).expect("sound");
     assert_eq!((kept.done, kept.held.len(), kept.sent), (1, 3, None), "nothing happened, and nothing can");
-    let anew = file(&[vec![Line::Done(9), Line::Change(held(10, 5)), Line::Refused(refused(2))]]).0;
+    let anew = file(&[vec![
+        QueueRecord::Done(9),
+        QueueRecord::Change(held(10, 5)),
+        QueueRecord::Refused(refused(2)),
+    ]])
+    .0;
     assert_eq!(
         numbers(&replay(&anew).expect("sound")),
         [10],
@@ -61,27 +71,27 @@ fn a_queue_reads_as_it_was_written() {
 
 /// After a power cut, any sectors of the last write may be missing. They are still zeros.
 #[test]
-fn a_batch_that_lacks_a_sector_is_cut_and_all_before_it_stays() {
+fn a_batch_that_lacks_a_sector_is_dropped_and_all_before_it_stays() {
     let (whole, starts) = file(&[changes(1..=2, 100), changes(3..=9, 700)]);
     let (start, bytes) = (starts[1], HEADER_BYTES + 7 * (24 + 700) + 1);
     let sectors = bytes.div_ceil(SECTOR_BYTES);
     for lost in 1..1_u32 << sectors {
-        let mut cut = whole.clone();
+        let mut torn = whole.clone();
         for sector in (0..sectors).filter(|sector| lost >> sector & 1 == 1) {
-            cut[start + sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
+            torn[start + sector * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
         }
-        let kept = replay(&cut).unwrap_or_else(|error| panic!("{lost:b}: {error}"));
+        let kept = replay(&torn).unwrap_or_else(|error| panic!("{lost:b}: {error}"));
         assert_eq!(numbers(&kept), [1, 2], "{lost:b}");
         assert!(kept.torn > 0 || lost == (1 << sectors) - 1, "{lost:b}");
     }
     for length in start..start + bytes {
-        let kept = replay(&whole[..length]).unwrap_or_else(|error| panic!("cut to {length}: {error}"));
-        assert_eq!(numbers(&kept), [1, 2], "cut to {length}");
+        let kept = replay(&whole[..length]).unwrap_or_else(|error| panic!("truncated to {length}: {error}"));
+        assert_eq!(numbers(&kept), [1, 2], "truncated to {length}");
     }
 }
 
 #[test]
-fn every_flipped_bit_is_found_and_nothing_is_cut_for_it() {
+fn every_flipped_bit_is_found_and_nothing_is_truncated_for_it() {
     let (whole, starts) = file(&[changes(1..=2, 30), changes(3..=4, 30)]);
     let bytes = HEADER_BYTES + 2 * (24 + 30) + 1;
     let places = starts.iter().flat_map(|start| *start..start + bytes).chain(0..HEAD_BYTES);
@@ -118,21 +128,21 @@ fn data_after_an_unreadable_batch_is_damage() {
 
 #[test]
 fn impossible_numbers_are_refused() {
-    let sent = |last| Line::Sent(Sent { last, session: SESSION, number: 1 });
+    let sent = |last| QueueRecord::Sent(Sent { last, session: SESSION, number: 1 });
     let wrong = [
-        vec![Line::Change(held(2, 1))],
-        vec![Line::Change(held(1, 1)), Line::Change(held(1, 1))],
-        vec![Line::Change(held(1, 1)), Line::Done(2)],
-        vec![Line::Done(5), Line::Done(4)],
-        vec![Line::Change(held(1, 1)), sent(2)],
-        vec![Line::Done(3), sent(3)],
-        vec![Line::Refused(refused(1))],
+        vec![QueueRecord::Change(held(2, 1))],
+        vec![QueueRecord::Change(held(1, 1)), QueueRecord::Change(held(1, 1))],
+        vec![QueueRecord::Change(held(1, 1)), QueueRecord::Done(2)],
+        vec![QueueRecord::Done(5), QueueRecord::Done(4)],
+        vec![QueueRecord::Change(held(1, 1)), sent(2)],
+        vec![QueueRecord::Done(3), sent(3)],
+        vec![QueueRecord::Refused(refused(1))],
     ];
-    for lines in wrong {
-        let found = replay(&file(std::slice::from_ref(&lines)).0);
+    for records in wrong {
+        let found = replay(&file(std::slice::from_ref(&records)).0);
         let is_number =
             matches!(found, Err(QueueFileError::Corrupt { fault: QueueFault::Number { .. }, .. }));
-        assert!(is_number, "{lines:?}: {found:?}");
+        assert!(is_number, "{records:?}: {found:?}");
     }
 }
 

@@ -13,5 +13,5 @@ mod store;
 mod writer;
 
 pub use error::{QueueFault, QueueFileError};
-pub use format::{Held, Kept, Line, Refused, Sent, put_batch, put_head, replay};
+pub use format::{Held, Kept, QueueRecord, Refused, Sent, put_batch, put_head, replay};
 pub use store::{NAME, Queue, QueueFigures, QueueFull};

@@ -11,7 +11,7 @@ use crate::uring::{
 };
 
 use super::error::QueueFileError;
-use super::format::{Held, Kept, Line, Refused, Sent, held_bytes, replay};
+use super::format::{Held, Kept, QueueRecord, Refused, Sent, held_bytes, replay};
 use super::writer;
 
 /// Name of the file in a shard's folder.
@@ -41,7 +41,7 @@ pub struct QueueFigures {
 
 /// Record that waits to be written, and the caller that waits for it.
 pub(super) struct Waiting {
-    pub(super) line: Line,
+    pub(super) record: QueueRecord,
     pub(super) answer: Option<OneshotSender<Result<(), Errno>>>,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct State {
     /// Size of the held changes in bytes.
     pub(super) bytes: usize,
     /// Records that the file does not have yet.
-    pub(super) lines: VecDeque<Waiting>,
+    pub(super) records: VecDeque<Waiting>,
     /// Whether a caller waits for one of the records.
     pub(super) awaited: bool,
     pub(super) flushes: u64,
@@ -93,7 +93,7 @@ impl Queue {
             durable: kept.next() - 1,
             kept,
             bytes,
-            lines: VecDeque::new(),
+            records: VecDeque::new(),
             awaited: false,
             flushes: 0,
             closing: false,
@@ -135,7 +135,7 @@ impl Queue {
         let held = Held { number, at: Core::current().wall(), content: content.into() };
         state.bytes += held_bytes(&held);
         state.kept.held.push_back(held.clone());
-        let refused = state.put(Line::Change(held), Some(answer));
+        let refused = state.put(QueueRecord::Change(held), Some(answer));
         drop(state);
         self.0.work.notify();
         Ok(async move {
@@ -163,7 +163,7 @@ impl Queue {
     /// recorded.
     pub async fn send(&self, sent: Sent) -> Result<(), Errno> {
         self.0.state.borrow_mut().kept.sent = Some(sent);
-        self.write(Line::Sent(sent)).await
+        self.write(QueueRecord::Sent(sent)).await
     }
 
     /// Records that no proposal is in flight, because the last one changed nothing. All earlier records are durable too
@@ -177,12 +177,12 @@ impl Queue {
             state.kept.sent = None;
             state.kept.done
         };
-        self.write(Line::Done(done)).await
+        self.write(QueueRecord::Done(done)).await
     }
 
-    async fn write(&self, line: Line) -> Result<(), Errno> {
+    async fn write(&self, record: QueueRecord) -> Result<(), Errno> {
         let (answer, durable) = oneshot();
-        let refused = self.0.state.borrow_mut().put(line, Some(answer));
+        let refused = self.0.state.borrow_mut().put(record, Some(answer));
         self.0.work.notify();
         if refused { Err(Errno::CANCELED) } else { durable.await.unwrap_or(Err(Errno::CANCELED)) }
     }
@@ -195,7 +195,7 @@ impl Queue {
         let bytes: usize = state.kept.held.iter().take(count).map(held_bytes).sum();
         state.bytes -= bytes;
         state.kept.settle(to);
-        state.put(Line::Done(to), None);
+        state.put(QueueRecord::Done(to), None);
         drop(state);
         self.0.work.notify();
         self.0.moved.notify();
@@ -205,7 +205,7 @@ impl Queue {
     pub fn refuse(&self, refused: Refused) {
         let mut state = self.0.state.borrow_mut();
         state.kept.refuse(refused.clone());
-        state.put(Line::Refused(refused), None);
+        state.put(QueueRecord::Refused(refused), None);
         drop(state);
         self.0.work.notify();
         self.0.moved.notify();
@@ -266,21 +266,26 @@ impl Queue {
 
 impl State {
     /// Adds a record to be written. Returns true if the queue is closing and refuses the record.
-    fn put(&mut self, line: Line, answer: Option<OneshotSender<Result<(), Errno>>>) -> bool {
+    fn put(&mut self, record: QueueRecord, answer: Option<OneshotSender<Result<(), Errno>>>) -> bool {
         if self.closing {
             return true;
         }
         self.awaited |= answer.is_some();
-        self.lines.push_back(Waiting { line, answer });
+        self.records.push_back(Waiting { record, answer });
         false
     }
 
     /// Returns the records of a rewritten file.
-    pub(super) fn all(&self) -> Vec<Line> {
+    pub(super) fn all(&self) -> Vec<QueueRecord> {
         let Kept { done, held, sent, refused, torn: _ } = &self.kept;
-        let changes = held.iter().cloned().map(Line::Change);
-        let refused = refused.iter().cloned().map(Line::Refused);
-        [Line::Done(*done)].into_iter().chain(changes).chain(refused).chain(sent.map(Line::Sent)).collect()
+        let changes = held.iter().cloned().map(QueueRecord::Change);
+        let refused = refused.iter().cloned().map(QueueRecord::Refused);
+        [QueueRecord::Done(*done)]
+            .into_iter()
+            .chain(changes)
+            .chain(refused)
+            .chain(sent.map(QueueRecord::Sent))
+            .collect()
     }
 
     /// Removes the changes that are not durable. They were never acknowledged.

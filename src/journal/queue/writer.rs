@@ -19,7 +19,7 @@ use crate::journal::replace;
 use crate::limits::{LOG_MARK_AFTER, QUEUE_BATCH_BYTES_MAX, QUEUE_ROOM_BYTES};
 use crate::uring::{Buffer, Core, Errno, File, OpenOptions, WriteScheduler, timeout};
 
-use super::format::{BLOCK_BYTES, Line, line_bytes, put_batch, put_head};
+use super::format::{BLOCK_BYTES, QueueRecord, put_batch, put_head, record_bytes};
 use super::store::{Inner, NAME, Waiting};
 
 /// Open queue file.
@@ -50,10 +50,10 @@ pub(super) async fn run(queue: Rc<Inner>) {
     let mut writer = Writer { queue, active: None, is_marked: true };
     loop {
         let queue = Rc::clone(&writer.queue);
-        let rests = !writer.is_marked || !queue.state.borrow().lines.is_empty();
+        let rests = !writer.is_marked || !queue.state.borrow().records.is_empty();
         let next = queue.work.until(|| take(&queue, rests));
         let next = match rests {
-            true => timeout(LOG_MARK_AFTER, next).await.unwrap_or_else(|_| Next::Batch(take_lines(&queue))),
+            true => timeout(LOG_MARK_AFTER, next).await.unwrap_or_else(|_| Next::Batch(take_records(&queue))),
             false => next.await,
         };
         match next {
@@ -73,28 +73,28 @@ pub(super) async fn run(queue: Rc<Inner>) {
 fn take(queue: &Inner, rests: bool) -> Option<Next> {
     let (is_empty, awaited, closing) = {
         let state = queue.state.borrow();
-        (state.lines.is_empty(), state.awaited, state.closing)
+        (state.records.is_empty(), state.awaited, state.closing)
     };
     match (is_empty, closing) {
         (true, true) => Some(Next::Close),
         (true, false) => None,
-        (false, true) => Some(Next::Batch(take_lines(queue))),
-        (false, false) if awaited => Some(Next::Batch(take_lines(queue))),
+        (false, true) => Some(Next::Batch(take_records(queue))),
+        (false, false) if awaited => Some(Next::Batch(take_records(queue))),
         (false, false) => (!rests).then_some(Next::Rest),
     }
 }
 
-fn take_lines(queue: &Inner) -> Vec<Waiting> {
+fn take_records(queue: &Inner) -> Vec<Waiting> {
     let mut state = queue.state.borrow_mut();
     let (mut batch, mut bytes) = (Vec::new(), 0);
-    while let Some(next) = state.lines.front() {
-        bytes += line_bytes(&next.line);
+    while let Some(next) = state.records.front() {
+        bytes += record_bytes(&next.record);
         if bytes > QUEUE_BATCH_BYTES_MAX && !batch.is_empty() {
             break;
         }
-        batch.extend(state.lines.pop_front());
+        batch.extend(state.records.pop_front());
     }
-    state.awaited &= !state.lines.is_empty();
+    state.awaited &= !state.records.is_empty();
     batch
 }
 
@@ -106,21 +106,21 @@ impl Writer {
         let mut told = batch;
         match written {
             Ok(Reach::Batch) => {
-                let last = told.iter().filter_map(|waiting| change_of(&waiting.line)).max();
+                let last = told.iter().filter_map(|waiting| change_of(&waiting.record)).max();
                 state.durable = last.unwrap_or(state.durable);
                 self.is_marked = told.is_empty();
             }
-            Ok(Reach::All { last, lines }) => {
+            Ok(Reach::All { last, records }) => {
                 state.durable = last;
-                told.extend(state.lines.drain(..lines));
-                state.awaited &= !state.lines.is_empty();
+                told.extend(state.records.drain(..records));
+                state.awaited &= !state.records.is_empty();
                 self.is_marked = true;
             }
             Err(errno) => {
                 tracing::warn!(%errno, "the registrar's queue cannot be written; it is written anew next time");
                 self.active = None;
                 self.is_marked = true;
-                told.extend(state.lines.drain(..));
+                told.extend(state.records.drain(..));
                 state.awaited = false;
                 state.fall_back();
             }
@@ -138,7 +138,7 @@ impl Writer {
             return self.write_anew(batch.is_empty()).await;
         };
         let mut bytes = Vec::new();
-        put_batch(&mut bytes, active.salt, active.next_batch, batch.iter().map(|waiting| &waiting.line));
+        put_batch(&mut bytes, active.salt, active.next_batch, batch.iter().map(|waiting| &waiting.record));
         let mark = if batch.is_empty() { 0 } else { BLOCK_BYTES };
         if active.offset + (bytes.len() + mark) as u64 > active.bytes {
             return self.write_anew(batch.is_empty()).await;
@@ -164,7 +164,7 @@ impl Writer {
             let state = self.queue.state.borrow();
             put_batch(&mut bytes, salt, 1, &state.all());
             put_batch(&mut bytes, salt, 2, &[]);
-            Reach::All { last: state.kept.next() - 1, lines: state.lines.len() }
+            Reach::All { last: state.kept.next() - 1, records: state.records.len() }
         };
         let offset = bytes.len() as u64;
         let room = offset + QUEUE_ROOM_BYTES;
@@ -185,13 +185,13 @@ impl Writer {
 enum Reach {
     /// The records of the batch.
     Batch,
-    /// All changes up to `last`, and the first `lines` waiting records.
-    All { last: u64, lines: usize },
+    /// All changes up to `last`, and the first `records` waiting records.
+    All { last: u64, records: usize },
 }
 
-fn change_of(line: &Line) -> Option<u64> {
-    match line {
-        Line::Change(held) => Some(held.number),
-        Line::Sent(_) | Line::Done(_) | Line::Refused(_) => None,
+fn change_of(record: &QueueRecord) -> Option<u64> {
+    match record {
+        QueueRecord::Change(held) => Some(held.number),
+        QueueRecord::Sent(_) | QueueRecord::Done(_) | QueueRecord::Refused(_) => None,
     }
 }

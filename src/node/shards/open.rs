@@ -235,7 +235,7 @@ async fn open_shard(
         StoredGroup::read(Some(root.clone()), &raft, id.group(), config.node, incarnation, scheduler);
     let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
     let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
-    if let Some(cut) = &recovery.inventory_cut {
+    if let Some(cut) = &recovery.inventory_damage {
         tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");
     }
     tracing::debug!(shard = %id, ?recovery, "the shard's files are recovered");

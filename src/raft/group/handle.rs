@@ -32,9 +32,9 @@ use super::sleep::Sleep;
 use super::stored::StoredGroup;
 use super::watch::{GroupFigures, GroupRole, Watermarks, pass_on, watermarks};
 
-/// Number of leases without contact after which `live_leader` returns no leader. A new leader is elected after two. The
-/// limit is higher so that a busy machine does not report that there is none.
-const LEASES_MAX: u64 = 4;
+/// Number of leader leases without contact after which `live_leader` returns no leader. A new leader is elected after
+/// two. The limit is higher so that a busy machine does not report that there is none.
+const LEADER_LEASES_MAX: u64 = 4;
 
 /// Part of `snapshot_log_bytes` that a start may apply again after an orderly stop.
 const REPLAYED_SHARE: u64 = 16;
@@ -267,7 +267,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Returns the id of the leader if there was contact lately. Returns `None` if this node leads and no quorum has
-    /// answered for `LEASES_MAX` leases, or if it follows and no leader has called for as long.
+    /// answered for `LEADER_LEASES_MAX`, or if it follows and no leader has called for as long.
     ///
     /// openraft keeps naming the last leader until there is a new one: a node that would not be elected does not become
     /// a candidate.
@@ -287,7 +287,8 @@ impl<M: Machine> Group<M> {
         // While the group slept, there was contact without a call.
         let woken = Core::try_current().and_then(|core| Some(core.now().since(self.0.sleep.woken()?)));
         let since = since.into_iter().chain(woken).min();
-        leader.filter(|_| since.is_some_and(|since| since.0 < self.0.config.election_max.0 * LEASES_MAX))
+        leader
+            .filter(|_| since.is_some_and(|since| since.0 < self.0.config.election_max.0 * LEADER_LEASES_MAX))
     }
 
     /// Returns the notification for changes of a watermark, the role, the leader or the members.

@@ -269,12 +269,12 @@ mod tests {
     }
 
     #[test]
-    fn facts_read_back_whatever_a_newer_build_appends_and_are_refused_when_cut() {
+    fn facts_read_back_whatever_a_newer_build_appends_and_are_refused_when_truncated() {
         let facts = MemberFacts { version: "0.1.0".to_owned(), disk_free: 1, disk_total: u64::MAX };
         let mut bytes = write_facts(&facts).expect("short");
         assert_eq!(read_facts(&bytes), Ok(facts.clone()));
         for end in 0..bytes.len() {
-            assert!(read_facts(&bytes[..end]).is_err(), "cut at {end}");
+            assert!(read_facts(&bytes[..end]).is_err(), "truncated to {end}");
         }
         bytes.push(9);
         assert_eq!(read_facts(&bytes), Ok(facts));

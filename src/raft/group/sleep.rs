@@ -179,8 +179,8 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Returns whether a quorum has answered this leader within a lease. Signs of life do not tell that: a voter with a
-    /// new disk gives them too.
+    /// Returns whether a quorum has answered this leader within its lease. Signs of life do not tell that: a voter
+    /// with a new disk gives them too.
     fn is_answered(&self) -> bool {
         let is_fresh = |at| Core::current().now().since(at) < self.config().election_max;
         self.voters().len() < 2 || self.sleep().beats.confirmed().is_some_and(is_fresh)
@@ -278,7 +278,7 @@ impl<M: Machine> Group<M> {
         (!has_contradiction).then(|| others.iter().filter(is_running).cloned().collect())
     }
 
-    /// Wakes the group. A leader waits until a quorum has answered it again, for at most a lease.
+    /// Wakes the group. A leader waits until a quorum has answered it again, for at most a leader's lease.
     pub(super) async fn awake(&self) {
         let sleep = self.sleep();
         sleep.wake();

@@ -38,7 +38,7 @@ pub struct StoppedGroup<M: Machine> {
 }
 
 impl<M: Machine> StoppedGroup<M> {
-    /// Reads a group's snapshot and log. Cuts an incomplete last write off, as opening the group would.
+    /// Reads a group's snapshot and log. Truncates an incomplete last write, as opening the group would.
     ///
     /// # Errors
     /// Returns the error that opening the group would return.

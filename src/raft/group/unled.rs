@@ -14,9 +14,9 @@ use crate::uring::Core;
 use super::handle::Group;
 use super::watch::GroupRole;
 
-/// Leases after which a voter that has not asked for a pre-vote again counts as led. A voter with a short log
+/// Leader leases after which a voter that has not asked for a pre-vote again counts as led. A voter with a short log
 /// pauses for more than three.
-const GAP_LEASES: u64 = 5;
+const GAP_LEADER_LEASES: u64 = 5;
 
 /// Members that miss the leader of this follower.
 #[derive(Default)]
@@ -48,13 +48,14 @@ impl<M: Machine> Group<M> {
         if asked.is_empty() {
             return false;
         }
-        let lease = self.config().election_max;
+        let leader_lease = self.config().election_max;
         let is_led = self.watermarks().role == GroupRole::Follower && self.live_leader().is_some();
         let voters = self.voters();
         asked.retain(|member, (_, latest)| {
-            is_led && voters.contains_key(member) && now.since(*latest).0 < lease.0 * GAP_LEASES
+            is_led && voters.contains_key(member) && now.since(*latest).0 < leader_lease.0 * GAP_LEADER_LEASES
         });
-        let is_due = asked.values().any(|(first, latest)| latest.since(*first).0 >= lease.0 * UNLED_LEASES);
+        let is_due =
+            asked.values().any(|(first, latest)| latest.since(*first).0 >= leader_lease.0 * UNLED_LEASES);
         if is_due {
             asked.clear();
         }
@@ -65,7 +66,7 @@ impl<M: Machine> Group<M> {
     /// has a reason to ask for the next change then.
     pub async fn leader_to_relieve(&self) -> Option<NodeId> {
         let before = self.watermarks();
-        let (members, within) = (self.members(), Nanos(self.config().election_max.0 * GAP_LEASES));
+        let (members, within) = (self.members(), Nanos(self.config().election_max.0 * GAP_LEADER_LEASES));
         let others = members.iter().filter(|member| member.voter && member.node != self.node());
         let answers = join_all(others.map(|voter| self.answers((voter.node, &voter.member), within))).await;
         let is_fit = !answers.contains(&false) && self.read_barrier(within).await.is_ok();

@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_found() {
+    fn every_flipped_bit_and_every_truncation_is_found() {
         let bytes = encoded(&[5; 20]);
         for at in 0..(HEADER_BYTES + 20) * 8 {
             let mut bad = bytes.clone();
@@ -341,7 +341,7 @@ mod tests {
             assert!(Record::decode(&bad, STAMP).is_err(), "bit {at}");
         }
         for length in 0..HEADER_BYTES + 20 {
-            assert!(Record::decode(&bytes[..length], STAMP).is_err(), "cut to {length}");
+            assert!(Record::decode(&bytes[..length], STAMP).is_err(), "truncated to {length}");
         }
     }
 

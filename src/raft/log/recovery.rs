@@ -1,5 +1,5 @@
-//! Opens a log in four steps: reads all files, refuses damage, cuts the torn tail, and makes the rest durable before it
-//! is trusted.
+//! Opens a log in four steps: reads all files, refuses damage, drops the torn tail, and makes the rest durable before
+//! it is trusted.
 
 use crate::ids::GroupId;
 use crate::uring::{Buffer, Dir, Errno, File};

@@ -1,7 +1,7 @@
 //! Interprets the bytes of a log's files. Pure.
 //!
 //! An incomplete batch is a torn write if no valid batch follows it and a part of it was never written (see `tail`).
-//! Such a batch was never acknowledged, and recovery cuts it off. If a later batch exists, the incomplete one was
+//! Such a batch was never acknowledged, and recovery removes it. If a later batch exists, the incomplete one was
 //! durable before that batch was written, so the log is damaged.
 
 use crate::ids::{GroupId, LogIndex};

@@ -1,8 +1,8 @@
-//! Classifies the bytes after the last whole batch of a log: no data, a write that a crash or a power loss cut short,
+//! Classifies the bytes after the last whole batch of a log: no data, a write that a crash or a power loss broke off,
 //! or a complete write that has rotted since. Pure.
 //!
 //! The blocks of a file start as zeros and are written once, and a disk writes a sector entirely or not at all. A batch
-//! that was cut short therefore lacks at least one sector, which still holds zeros. If no sector is missing, the batch
+//! that broke off therefore lacks at least one sector, which still holds zeros. If no sector is missing, the batch
 //! was written completely, and was acknowledged or about to be: a record in it that does not decode is damage.
 //!
 //! Rot that replaces written data by zeros looks like a missing write. In the very last batch the two cannot be told
@@ -120,7 +120,10 @@ mod tests {
             let fault = if sector == 0 { 0 } else { record_bytes(8) };
             assert!(matches!(look(&torn, 0, fault, STAMP), Tail::Torn(_)), "sector {sector}");
             let short = &whole[..(sector * SECTOR_BYTES).max(100)];
-            assert!(matches!(look(short, 0, fault, STAMP), Tail::Torn(_)), "cut before sector {sector}");
+            assert!(
+                matches!(look(short, 0, fault, STAMP), Tail::Torn(_)),
+                "truncated before sector {sector}"
+            );
             let mut rotten = whole.clone();
             rotten[sector * SECTOR_BYTES + 20] ^= 1;
             assert_eq!(look(&rotten, 0, fault, STAMP), Tail::Rotten, "sector {sector}");

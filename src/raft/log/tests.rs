@@ -176,10 +176,10 @@ fn three_batches(folder: &tempfile::TempDir) -> (std::path::PathBuf, Vec<u8>) {
     (path, bytes)
 }
 
-/// Regression test: rot in the last acknowledged batch was taken for a torn write and cut off. The node went on without
+/// Regression test: rot in the last acknowledged batch was taken for a torn write and removed. The node went on without
 /// entries that it had promised to keep.
 #[test]
-fn a_last_batch_that_was_written_to_its_end_and_rots_is_reported_and_not_cut() {
+fn a_last_batch_that_was_written_to_its_end_and_rots_is_reported_and_not_truncated() {
     let folder = scratch();
     let (path, whole) = three_batches(&folder);
     let last = BLOCK_BYTES + 2 * 2 * BLOCK_BYTES;
@@ -229,7 +229,7 @@ fn a_zeroed_last_batch_is_detected_if_the_log_was_idle_after_it() {
 }
 
 #[test]
-fn a_torn_tail_is_cut_wherever_it_tears() {
+fn a_torn_tail_is_truncated_wherever_it_tears() {
     let folder = scratch();
     let (path, whole) = three_batches(&folder);
     let last = BLOCK_BYTES + 2 * 2 * BLOCK_BYTES;
@@ -245,7 +245,7 @@ fn a_torn_tail_is_cut_wherever_it_tears() {
         });
         on_core(async {
             let log = opened(&folder).await;
-            assert_eq!(log.ends().1, point(2, 3), "the log goes on where it was cut");
+            assert_eq!(log.ends().1, point(2, 3), "the log goes on where it was truncated");
             log.close().await.expect("closed");
         });
     }
@@ -294,7 +294,7 @@ fn a_full_file_gives_its_space_back_also_where_the_process_died_before_that() {
     let path = folder.path().join(files::name(1));
     let room = || std::fs::metadata(&path).expect("it is there").len();
     let needed = room();
-    assert!(needed < LOG_FILE_BYTES, "it was cut when the next one began");
+    assert!(needed < LOG_FILE_BYTES, "it was truncated when the next one began");
     std::fs::File::options()
         .write(true)
         .open(&path)
@@ -309,7 +309,7 @@ fn a_full_file_gives_its_space_back_also_where_the_process_died_before_that() {
 }
 
 #[test]
-fn damage_before_valid_batches_is_reported_and_nothing_is_cut() {
+fn damage_before_valid_batches_is_reported_and_nothing_is_truncated() {
     let folder = scratch();
     let (path, whole) = three_batches(&folder);
     let second = BLOCK_BYTES + 2 * BLOCK_BYTES;

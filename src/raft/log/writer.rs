@@ -128,7 +128,7 @@ fn tell(batch: impl IntoIterator<Item = Pending>, result: &Result<(), LogStopped
 }
 
 /// Record that is about to be written, and the ticket of its entry.
-struct Line {
+struct Unwritten {
     kind: Kind,
     point: LogPosition,
     content: Content,
@@ -141,7 +141,7 @@ enum Content {
     Entry(Shape),
 }
 
-impl Line {
+impl Unwritten {
     fn plain(kind: Kind, point: LogPosition) -> Self {
         Self { kind, point, content: Content::None, ticket: None }
     }
@@ -242,27 +242,28 @@ impl Writer {
     }
 
     async fn write(&mut self, batch: &[Pending]) -> Result<(), LogStopped> {
-        let mut lines: Vec<Line> = batch.iter().filter_map(|pending| Line::of(&pending.what)).collect();
-        let is_new = self.make_room(&lines).await?;
+        let mut unwritten: Vec<Unwritten> =
+            batch.iter().filter_map(|pending| Unwritten::of(&pending.what)).collect();
+        let is_new = self.make_room(&unwritten).await?;
         // A new file begins with the state that must outlive the older files: the vote and the purge position at this
         // point of the log.
         if is_new {
             let purged = Some(self.purged).filter(|purged| *purged != LogPosition::START);
-            let mut first: Vec<Line> = self.vote.map(Line::vote).into_iter().collect();
-            first.extend(purged.map(|purged| Line::plain(Kind::Purged, purged)));
-            lines.splice(0..0, first);
+            let mut first: Vec<Unwritten> = self.vote.map(Unwritten::vote).into_iter().collect();
+            first.extend(purged.map(|purged| Unwritten::plain(Kind::Purged, purged)));
+            unwritten.splice(0..0, first);
         }
         {
             let mut state = self.log.state.borrow_mut();
             if std::mem::take(&mut state.committed_waits) || (is_new && state.committed != LogPosition::START)
             {
-                lines.push(Line::plain(Kind::Committed, state.committed));
+                unwritten.push(Unwritten::plain(Kind::Committed, state.committed));
             }
         }
-        if lines.is_empty() && !batch.is_empty() {
+        if unwritten.is_empty() && !batch.is_empty() {
             return Ok(());
         }
-        self.put(&lines).await?;
+        self.put(&unwritten).await?;
         self.is_marked = batch.is_empty();
         for pending in batch {
             match &pending.what {
@@ -278,8 +279,8 @@ impl Writer {
     }
 
     /// Writes one batch and flushes it.
-    async fn put(&mut self, lines: &[Line]) -> Result<(), LogStopped> {
-        let bytes = batch_bytes(lines);
+    async fn put(&mut self, unwritten: &[Unwritten]) -> Result<(), LogStopped> {
+        let bytes = batch_bytes(unwritten);
         let padded = bytes.next_multiple_of(BLOCK_BYTES);
         let active = self.active.as_mut().expect("room was made");
         let stamp = Stamp { group: self.log.group, salt: active.salt };
@@ -287,19 +288,19 @@ impl Writer {
             Some(buffer) if buffer.capacity() >= padded => buffer,
             _ => Buffer::heap(padded.next_multiple_of(BUFFER_BYTES)),
         };
-        let spots = encode(lines, self.next_batch, stamp, &mut buffer.memory_mut()[..padded]);
+        let spots = encode(unwritten, self.next_batch, stamp, &mut buffer.memory_mut()[..padded]);
         self.ahead.clear(active.offset + padded as u64).await;
         let core = Core::current();
         let begun = core.now();
         let permit = self.log.scheduler.as_ref().map(crate::uring::WriteScheduler::urgent);
         // All earlier bytes of the file are durable: those of a batch, of the head, and of a repair at the start.
-        let (written, buffer) = match is_left_in_cache(lines) {
+        let (written, buffer) = match is_left_in_cache(unwritten) {
             true => active.file.write_at(buffer, 0..padded, active.offset).await,
             false => active.file.write_durably(buffer, 0..padded, active.offset).await,
         };
         drop(permit);
         // A larger buffer stays until the log is idle, when it writes a batch without entries.
-        if buffer.capacity() == BUFFER_BYTES || lines.iter().any(|line| !line.payload().is_empty()) {
+        if buffer.capacity() == BUFFER_BYTES || unwritten.iter().any(|one| !one.payload().is_empty()) {
             self.buffer = Some(buffer);
         }
         if let Err(errno) = written {
@@ -311,11 +312,11 @@ impl Writer {
         self.ahead.go_on(active, padded as u64);
         self.next_batch += 1;
         let mut state = self.log.state.borrow_mut();
-        for (line, (offset, bytes)) in lines.iter().zip(spots) {
-            if let Some(ticket) = line.ticket {
+        for (one, (offset, bytes)) in unwritten.iter().zip(spots) {
+            if let Some(ticket) = one.ticket {
                 let offset = u32::try_from(base).expect("a file is shorter than 4 GiB") + offset;
-                state.wrote(line.point.index.0, ticket, Written { file: active.number, offset, bytes });
-                if line.kind.has_files() {
+                state.wrote(one.point.index.0, ticket, Written { file: active.number, offset, bytes });
+                if one.kind.has_files() {
                     state.figures.bytes_with_files += u64::from(bytes);
                 }
             }
@@ -326,7 +327,7 @@ impl Writer {
         state.shrink_cache();
         let figures = &mut state.figures;
         figures.batches += 1;
-        figures.records += lines.len() as u64;
+        figures.records += unwritten.len() as u64;
         figures.bytes += padded as u64;
         figures.flush_latest = took;
         figures.flush_longest = figures.flush_longest.max(took);
@@ -334,9 +335,9 @@ impl Writer {
     }
 
     /// Ensures that a file has space for the batch. Returns true if the file is new.
-    async fn make_room(&mut self, lines: &[Line]) -> Result<bool, LogStopped> {
+    async fn make_room(&mut self, unwritten: &[Unwritten]) -> Result<bool, LogStopped> {
         let state_bytes = 4 * record_bytes(BATCH_BYTES);
-        let bytes = (batch_bytes(lines) + state_bytes).next_multiple_of(BLOCK_BYTES) as u64;
+        let bytes = (batch_bytes(unwritten) + state_bytes).next_multiple_of(BLOCK_BYTES) as u64;
         if self.active.as_ref().is_some_and(|active| active.offset + bytes <= active.bytes) {
             return Ok(false);
         }
@@ -418,25 +419,25 @@ async fn seal(log: &Inner, full: Active) -> Result<(), LogStopped> {
 
 /// Returns whether a deliberately broken build skips the flush. It does so for entries only, so votes are still
 /// durable.
-fn is_left_in_cache(lines: &[Line]) -> bool {
-    broken::is(Broken::EntriesUnflushed) && lines.iter().all(|line| line.kind != Kind::Vote)
+fn is_left_in_cache(unwritten: &[Unwritten]) -> bool {
+    broken::is(Broken::EntriesUnflushed) && unwritten.iter().all(|one| one.kind != Kind::Vote)
 }
 
-fn batch_bytes(lines: &[Line]) -> usize {
-    let records: usize = lines.iter().map(|line| record_bytes(line.payload().len())).sum();
+fn batch_bytes(unwritten: &[Unwritten]) -> usize {
+    let records: usize = unwritten.iter().map(|one| record_bytes(one.payload().len())).sum();
     record_bytes(BATCH_BYTES) + records
 }
 
 /// Encodes a batch with its padding. Returns the offset and the size of each record in it.
-fn encode(lines: &[Line], number: u64, stamp: Stamp, out: &mut [u8]) -> Vec<(u32, u32)> {
-    let payload = batch_payload(batch_bytes(lines), lines.len());
+fn encode(unwritten: &[Unwritten], number: u64, stamp: Stamp, out: &mut [u8]) -> Vec<(u32, u32)> {
+    let payload = batch_payload(batch_bytes(unwritten), unwritten.len());
     let head = Record { kind: Kind::Batch, term: Term(0), index: LogIndex(number), payload: &payload };
     let mut at = head.encode(stamp, out);
-    let mut spots = Vec::with_capacity(lines.len());
+    let mut spots = Vec::with_capacity(unwritten.len());
     let number = |value: usize| u32::try_from(value).expect("a batch is within its limit");
-    for line in lines {
-        let LogPosition { term, index } = line.point;
-        let record = Record { kind: line.kind, term, index, payload: line.payload() };
+    for one in unwritten {
+        let LogPosition { term, index } = one.point;
+        let record = Record { kind: one.kind, term, index, payload: one.payload() };
         let bytes = record.encode(stamp, &mut out[at..]);
         spots.push((number(at), number(bytes)));
         at += bytes;

@@ -18,7 +18,7 @@ use crate::uring::{self, Notify, OneshotReceiver, oneshot};
 #[derive(Debug)]
 pub struct CoreChannel;
 
-struct Line<T> {
+struct Channel<T> {
     queue: RefCell<VecDeque<T>>,
     capacity: usize,
     /// Notified when a value arrives or the last sender is dropped.
@@ -30,13 +30,13 @@ struct Line<T> {
 }
 
 /// Sender of a channel.
-pub struct ChannelSender<T>(Rc<Line<T>>);
+pub struct ChannelSender<T>(Rc<Channel<T>>);
 
 /// Sender that does not keep the channel open.
-pub struct ChannelWeakSender<T>(Weak<Line<T>>);
+pub struct ChannelWeakSender<T>(Weak<Channel<T>>);
 
 /// Receiver of a channel.
-pub struct ChannelReceiver<T>(Rc<Line<T>>);
+pub struct ChannelReceiver<T>(Rc<Channel<T>>);
 
 impl Mpsc for CoreChannel {
     type Sender<T: OptionalSend> = ChannelSender<T>;
@@ -44,7 +44,7 @@ impl Mpsc for CoreChannel {
     type WeakSender<T: OptionalSend> = ChannelWeakSender<T>;
 
     fn channel<T: OptionalSend>(capacity: usize) -> (ChannelSender<T>, ChannelReceiver<T>) {
-        let line = Rc::new(Line {
+        let channel = Rc::new(Channel {
             queue: RefCell::default(),
             capacity,
             filled: Notify::default(),
@@ -52,23 +52,23 @@ impl Mpsc for CoreChannel {
             senders: Cell::new(1),
             open: Cell::new(true),
         });
-        (ChannelSender(Rc::clone(&line)), ChannelReceiver(line))
+        (ChannelSender(Rc::clone(&channel)), ChannelReceiver(channel))
     }
 }
 
 impl<T> MpscSender<CoreChannel, T> for ChannelSender<T> {
     async fn send(&self, value: T) -> Result<(), SendError<T>> {
-        let line = &*self.0;
+        let channel = &*self.0;
         let room = || {
-            let may = !line.open.get() || line.queue.borrow().len() < line.capacity;
+            let may = !channel.open.get() || channel.queue.borrow().len() < channel.capacity;
             may.then_some(())
         };
-        line.drained.until(room).await;
-        if !line.open.get() {
+        channel.drained.until(room).await;
+        if !channel.open.get() {
             return Err(SendError(value));
         }
-        line.queue.borrow_mut().push_back(value);
-        line.filled.notify();
+        channel.queue.borrow_mut().push_back(value);
+        channel.filled.notify();
         Ok(())
     }
 
@@ -79,24 +79,24 @@ impl<T> MpscSender<CoreChannel, T> for ChannelSender<T> {
 
 impl<T> MpscReceiver<T> for ChannelReceiver<T> {
     async fn recv(&mut self) -> Option<T> {
-        let line = Rc::clone(&self.0);
+        let channel = Rc::clone(&self.0);
         let next = || match self.try_recv() {
             Ok(value) => Some(Some(value)),
             Err(TryRecvError::Disconnected) => Some(None),
             Err(TryRecvError::Empty) => None,
         };
-        line.filled.until(next).await
+        channel.filled.until(next).await
     }
 
     fn try_recv(&mut self) -> Result<T, TryRecvError> {
-        let line = &*self.0;
-        let value = line.queue.borrow_mut().pop_front();
+        let channel = &*self.0;
+        let value = channel.queue.borrow_mut().pop_front();
         match value {
             Some(value) => {
-                line.drained.notify();
+                channel.drained.notify();
                 Ok(value)
             }
-            None if line.senders.get() == 0 => Err(TryRecvError::Disconnected),
+            None if channel.senders.get() == 0 => Err(TryRecvError::Disconnected),
             None => Err(TryRecvError::Empty),
         }
     }
@@ -104,9 +104,9 @@ impl<T> MpscReceiver<T> for ChannelReceiver<T> {
 
 impl<T> MpscWeakSender<CoreChannel, T> for ChannelWeakSender<T> {
     fn upgrade(&self) -> Option<ChannelSender<T>> {
-        let line = self.0.upgrade().filter(|line| line.senders.get() > 0)?;
-        line.senders.set(line.senders.get() + 1);
-        Some(ChannelSender(line))
+        let channel = self.0.upgrade().filter(|channel| channel.senders.get() > 0)?;
+        channel.senders.set(channel.senders.get() + 1);
+        Some(ChannelSender(channel))
     }
 }
 

@@ -17,7 +17,7 @@ use crate::uring::{
 use crate::segment::disk::bytes::{read_into, write_all, write_file};
 use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::inventory::record::{Change, InventoryCut, Record, header};
+use crate::segment::inventory::record::{Change, InventoryDamage, Record, header};
 use crate::segment::inventory::table::{RecordState, Table};
 use crate::segment::inventory::unsynced::Unsynced;
 use crate::segment::private_names::SegmentVersion;
@@ -86,19 +86,19 @@ impl Log {
 
 impl Inventory {
     /// Reads the inventory's file in `folder`. Every record is suspect until the file that it names was checked.
-    pub(in crate::segment) async fn load(folder: Dir) -> Result<(Self, Option<InventoryCut>), DiskError> {
+    pub(in crate::segment) async fn load(folder: Dir) -> Result<(Self, Option<InventoryDamage>), DiskError> {
         let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
         let file = folder.open(INVENTORY, options).await.map_err(failed(Doing::Open, INVENTORY))?;
         let (bytes, unreadable) = content(&file).await?;
         let (end, has_header) = (bytes.len() as u64, bytes.starts_with(&header()));
         let read = move || Table::read(&bytes);
-        let (table, records, cut) = if end < LARGE_BYTES { read() } else { beside(read).await };
-        let cut = cut.or(unreadable);
+        let (table, records, damage) = if end < LARGE_BYTES { read() } else { beside(read).await };
+        let damage = damage.or(unreadable);
         // The next flush replaces a file of an older version by one of the current version.
-        let sound = cut.is_none() && has_header;
+        let sound = damage.is_none() && has_header;
         let log = Log { file: sound.then_some(file), end, records, ..Log::default() };
         let inner = Inner { folder, table: RefCell::new(table), log: RefCell::new(log) };
-        Ok((Self(Rc::new(inner)), cut))
+        Ok((Self(Rc::new(inner)), damage))
     }
 
     /// Makes changes durable, then shows them in the table. The call continues to its end even if the caller drops the
@@ -320,7 +320,7 @@ impl Inventory {
 }
 
 /// Returns the bytes of the inventory's file, and the position from which the disk cannot read it.
-async fn content(file: &File) -> Result<(Mapping, Option<InventoryCut>), DiskError> {
+async fn content(file: &File) -> Result<(Mapping, Option<InventoryDamage>), DiskError> {
     let all = file.stat().await.map_err(failed(Doing::Stat, INVENTORY))?.bytes;
     // The store's lock keeps other processes from changing the file while it is mapped.
     if all >= LARGE_BYTES
@@ -333,7 +333,7 @@ async fn content(file: &File) -> Result<(Mapping, Option<InventoryCut>), DiskErr
         Ok(()) => None,
         Err(error) if error.errno.is_damage() => {
             let offset = bytes.len() as u64;
-            Some(InventoryCut { offset, bytes: all.saturating_sub(offset) })
+            Some(InventoryDamage { offset, bytes: all.saturating_sub(offset) })
         }
         Err(error) => return Err(error),
     };
@@ -370,7 +370,7 @@ async fn flush(inventory: Inventory) {
 /// Returns the records of an inventory's file, for callers that only read it, and the position from which the file is
 /// unreadable.
 #[must_use]
-pub fn records_in(file: &[u8]) -> (Vec<Record>, Option<InventoryCut>) {
-    let (table, _, cut) = Table::read(file);
-    (table.into_records().collect(), cut)
+pub fn records_in(file: &[u8]) -> (Vec<Record>, Option<InventoryDamage>) {
+    let (table, _, damage) = Table::read(file);
+    (table.into_records().collect(), damage)
 }

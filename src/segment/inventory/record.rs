@@ -169,7 +169,7 @@ fn checksum(length: u32, body: &[u8]) -> u32 {
 /// files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the inventory is unreadable at byte {offset} for {bytes} bytes")]
-pub struct InventoryCut {
+pub struct InventoryDamage {
     /// Offset of the first byte that was not read.
     pub offset: u64,
     /// Number of bytes from there to the end of the file.
@@ -177,17 +177,18 @@ pub struct InventoryCut {
 }
 
 /// Passes the changes of a whole file to `take`, up to the first one that is torn or damaged.
-pub(in crate::segment) fn decode_all(file: &[u8], mut take: impl FnMut(Change)) -> Option<InventoryCut> {
-    let cut = |offset: usize| InventoryCut { offset: offset as u64, bytes: (file.len() - offset) as u64 };
+pub(in crate::segment) fn decode_all(file: &[u8], mut take: impl FnMut(Change)) -> Option<InventoryDamage> {
+    let damage =
+        |offset: usize| InventoryDamage { offset: offset as u64, bytes: (file.len() - offset) as u64 };
     if file.is_empty() {
         return None;
     }
     if !VERSIONS.iter().any(|version| file.starts_with(&header_of(*version))) {
-        return Some(cut(0));
+        return Some(damage(0));
     }
     let mut at = HEADER_BYTES;
     while at < file.len() {
-        let Some((change, bytes)) = decode_frame(&file[at..]) else { return Some(cut(at)) };
+        let Some((change, bytes)) = decode_frame(&file[at..]) else { return Some(damage(at)) };
         take(change);
         at += bytes;
     }
@@ -211,10 +212,10 @@ mod tests {
     use super::*;
     use crate::wire::page::{hex, vector};
 
-    fn decoded(file: &[u8]) -> (Vec<Change>, Option<InventoryCut>) {
+    fn decoded(file: &[u8]) -> (Vec<Change>, Option<InventoryDamage>) {
         let mut changes = Vec::new();
-        let cut = decode_all(file, |change| changes.push(change));
-        (changes, cut)
+        let damage = decode_all(file, |change| changes.push(change));
+        (changes, damage)
     }
 
     fn changes() -> Vec<Change> {
@@ -263,14 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_cut_anywhere_gives_the_whole_records_before_the_cut() {
+    fn a_file_truncated_anywhere_gives_the_whole_records_before_its_end() {
         let file = file();
         for len in 1..file.len() {
-            let (found, cut) = decoded(&file[..len]);
+            let (found, damage) = decoded(&file[..len]);
             assert!(changes().starts_with(&found), "{len} bytes");
             assert_eq!(found.len() == changes().len(), len == file.len());
-            match cut {
-                Some(cut) => assert_eq!(cut.offset + cut.bytes, len as u64),
+            match damage {
+                Some(damage) => assert_eq!(damage.offset + damage.bytes, len as u64),
                 None => assert!(len >= HEADER_BYTES, "{len} bytes end between two records"),
             }
         }
@@ -282,9 +283,9 @@ mod tests {
         for bit in 0..file.len() * 8 {
             let mut bad = file.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            let (found, cut) = decoded(&bad);
+            let (found, damage) = decoded(&bad);
             assert!(changes().starts_with(&found) && found.len() < changes().len(), "bit {bit} passed");
-            assert!(cut.is_some(), "bit {bit} was not noticed");
+            assert!(damage.is_some(), "bit {bit} was not noticed");
         }
     }
 }

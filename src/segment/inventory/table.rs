@@ -6,7 +6,7 @@ use std::ops::Bound;
 use crate::heap::grow_ahead;
 use crate::ids::{Digest, LogIndex, SegmentId};
 
-use crate::segment::inventory::record::{Change, InventoryCut, Ownership, Record, decode_all};
+use crate::segment::inventory::record::{Change, InventoryDamage, Ownership, Record, decode_all};
 use crate::segment::path::{RelativePath, folders_above};
 use crate::segment::private_names::SegmentVersion;
 
@@ -62,13 +62,13 @@ struct Replay {
 impl Table {
     /// Reads the inventory's file. Returns a table in which all records are suspect, the number of changes, and the
     /// position from which the file is unreadable.
-    pub(in crate::segment) fn read(file: &[u8]) -> (Self, usize, Option<InventoryCut>) {
+    pub(in crate::segment) fn read(file: &[u8]) -> (Self, usize, Option<InventoryDamage>) {
         let (mut replay, mut changes) = (Replay::default(), 0);
-        let cut = decode_all(file, |change| {
+        let damage = decode_all(file, |change| {
             replay.apply(change);
             changes += 1;
         });
-        (replay.into_table(), changes, cut)
+        (replay.into_table(), changes, damage)
     }
 
     pub(in crate::segment) fn apply(&mut self, change: Change, standing: RecordState) {

@@ -412,7 +412,7 @@ impl Flight {
         Err(LandError::Incomplete { expected: self.staging.chunks.chunk_count(), found: state.written.len() })
     }
 
-    /// Cuts off the padding, if there is any, and sets the attributes.
+    /// Removes the padding, if there is any, and sets the attributes.
     async fn truncate(&mut self) -> Result<(), LandError> {
         let Staging { want, file, .. } = &*self.staging;
         let stat = file.stat().await.map_err(failed(Doing::Stat, &want.path))?;

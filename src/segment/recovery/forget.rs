@@ -17,7 +17,7 @@ use crate::segment::private_names::SegmentVersion;
 /// # Errors
 /// The error of the disk.
 pub async fn forget(private: &Dir, segments: &Dir, indexes: Range<LogIndex>) -> Result<(), DiskError> {
-    let (inventory, _cut) = Inventory::load(private.clone()).await?;
+    let (inventory, _damage) = Inventory::load(private.clone()).await?;
     let records: Vec<Record> = {
         let table = inventory.table();
         table

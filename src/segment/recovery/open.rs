@@ -18,7 +18,7 @@ use crate::segment::file::stat::Folders;
 use crate::segment::handover::Handover;
 use crate::segment::hooks::{Hooks, Sabotage};
 use crate::segment::inventory::file::Inventory;
-use crate::segment::inventory::record::{InventoryCut, Ownership, Record};
+use crate::segment::inventory::record::{InventoryDamage, Ownership, Record};
 use crate::segment::inventory::table::RecordState;
 use crate::segment::locks::Locks;
 use crate::segment::path::PRIVATE_FOLDER;
@@ -41,7 +41,7 @@ pub struct Recovery {
     /// Versions that are partly staged.
     pub staged: Vec<SegmentVersion>,
     /// Position from which the inventory was unreadable. Files whose records were lost there are hashed again.
-    pub inventory_cut: Option<InventoryCut>,
+    pub inventory_damage: Option<InventoryDamage>,
     /// Names in the private folders that Ringway did not choose. These files are left alone. A large store may
     /// open before it knows those in `pins/`.
     pub strangers: Vec<String>,
@@ -109,7 +109,7 @@ impl LockedStore {
     /// A disk operation fails.
     pub async fn open(self) -> Result<(Store, Recovery), OpenError> {
         let Self { options, segments, folders, trash, hooks } = self;
-        let (inventory, inventory_cut) = Inventory::load(folders.private.clone()).await?;
+        let (inventory, inventory_damage) = Inventory::load(folders.private.clone()).await?;
         let has_many_pins = inventory.table().engine_files() > options.looks_first;
         let inner = Inner {
             options,
@@ -150,7 +150,7 @@ impl LockedStore {
             hooks,
         };
         let store = Store(Rc::new(inner));
-        let mut recovery = Recovery { inventory_cut, ..Recovery::default() };
+        let mut recovery = Recovery { inventory_damage, ..Recovery::default() };
         store.find_staged(&mut recovery).await?;
         if !has_many_pins {
             store.find_pins(&mut recovery).await?;
@@ -236,7 +236,7 @@ impl Store {
     async fn look_at_records(&self, recovery: &mut Recovery) -> Result<(), DiskError> {
         let count = self.0.inventory.table().len();
         if count > self.0.options.looks_first
-            && recovery.inventory_cut.is_none()
+            && recovery.inventory_damage.is_none()
             && self.is_sample_unchanged().await?
         {
             self.0.inventory.believe_all();

@@ -36,7 +36,7 @@ pub struct Staging {
     pub(in crate::segment) is_unnamed: bool,
     pub(in crate::segment) state: RefCell<Progress>,
     pub(in crate::segment) is_ruined: Cell<bool>,
-    /// Whether the fully written file has exactly the segment's length, so that nothing has to be cut off.
+    /// Whether the fully written file has exactly the segment's length, so that it needs no truncation.
     pub(in crate::segment) is_exact: Cell<bool>,
     /// Whether the segment's zeros are left as holes, which take no space.
     has_holes: bool,

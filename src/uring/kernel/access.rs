@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acl_has_the_mode_of_its_mask_and_a_cut_one_grants_nothing_more() {
+    fn an_acl_has_the_mode_of_its_mask_and_a_truncated_one_grants_nothing_more() {
         for seed in 0..500_u32 {
             let [owner, named, group, mask, others, has_mask] =
                 [0, 3, 6, 9, 12, 15].map(|shift| (crc32fast::hash(&seed.to_le_bytes()) >> shift) & 7);
@@ -162,9 +162,10 @@ mod tests {
             }
             let (acl, middle) = (Acl(value), if has_mask { mask } else { group });
             assert_eq!(acl.mode(), (owner << 6) | (middle << 3) | others, "seed {seed}");
-            let cut = Acl(acl.0[..seed as usize % acl.0.len()].to_vec());
-            let [denied, denied_by_cut] = [acl, cut].map(|acl| Acl::denied_to_group(Ok(Some(acl))));
-            assert_eq!((denied, denied_by_cut & denied), ((7 - group) << 3, denied), "seed {seed}");
+            let truncated = Acl(acl.0[..seed as usize % acl.0.len()].to_vec());
+            let [denied, denied_by_truncated] =
+                [acl, truncated].map(|acl| Acl::denied_to_group(Ok(Some(acl))));
+            assert_eq!((denied, denied_by_truncated & denied), ((7 - group) << 3, denied), "seed {seed}");
         }
     }
 }

@@ -77,8 +77,8 @@ fn sync_file_system(device: u64, mut files: Vec<(i32, &mut Synced)>) {
         return;
     }
     if let Err(errno) = fs::syncfs(borrowed(files[0].0)).map_err(errno) {
-        // An error of content stays with its file, and one of metadata stops a journal. So each file's own flush tells.
-        // Without a journal, this was the only report of a lost inode.
+        // An error of content stays with its file, and one of metadata stops the file system's journal. So each file's
+        // own flush tells. Without that journal, this was the only report of a lost inode.
         if kind == EXT4 && !is_filtered(errno) && has_journal(device) != Some(true) {
             files.into_iter().for_each(|(_, result)| *result = Some(Err(errno)));
         }

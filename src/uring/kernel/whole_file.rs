@@ -33,7 +33,7 @@ impl FirstName {
     }
 }
 
-/// Returns whether unnamed files can be linked, and a journal commits the name and the count of links together.
+/// Returns whether unnamed files can be linked, and the file system's journal commits name and link count together.
 fn has_durable_links(folder: &Path) -> Option<bool> {
     let folder = std::path::absolute(folder).ok()?;
     let folder = File::open(folder.ancestors().find(|above| above.is_dir())?).ok()?;

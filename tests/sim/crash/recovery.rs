@@ -201,7 +201,7 @@ fn a_torn_or_lost_inventory_costs_hashing_and_no_fetch() {
             _ => sim.host(node).disk.remove(&inventory),
         }
         let (core, store, recovery) = reopened(&mut sim, node, store);
-        assert_eq!(recovery.inventory_cut.is_some(), damage != "lost", "{damage}");
+        assert_eq!(recovery.inventory_damage.is_some(), damage != "lost", "{damage}");
         // If the record is torn, its intent is still there, and the landing is completed again.
         assert_eq!(recovery.held == 20, damage == "torn", "{damage}: {}", recovery.held);
         let wants: Vec<_> = segments.iter().map(|segment| segment.want.clone()).collect();
@@ -210,7 +210,7 @@ fn a_torn_or_lost_inventory_costs_hashing_and_no_fetch() {
         assert_eq!((done.adopted.len(), done.refetched.len()), (20, 0), "{damage}");
         assert_eq!(store.held().count(), 20);
         let (_, _, recovery) = reopened(&mut sim, node, store);
-        assert_eq!((recovery.held, recovery.inventory_cut), (20, None), "{damage}: written anew");
+        assert_eq!((recovery.held, recovery.inventory_damage), (20, None), "{damage}: written anew");
     }
 }
 

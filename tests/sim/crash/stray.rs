@@ -282,12 +282,12 @@ fn an_old_inventory_is_read_and_extended() {
     sim.restart(node);
     let core = sim.core(node, 0);
     let (store, recovery) = open(&mut sim, &core, 1);
-    assert_eq!((recovery.held, recovery.inventory_cut), (1, None));
+    assert_eq!((recovery.held, recovery.inventory_damage), (1, None));
     let ours = store.clone();
     sim.block_on(&core, async move { land(&ours, &second).await });
     assert_eq!(sim.host(node).disk.file(&inventory).expect("it is there")[8], 2);
     let (_, _, recovery) = reopened(&mut sim, node, store);
-    assert_eq!((recovery.held, recovery.inventory_cut), (2, None));
+    assert_eq!((recovery.held, recovery.inventory_damage), (2, None));
 }
 
 /// Regression test: the whole segment was fetched again.

@@ -8,7 +8,7 @@ use ringway::digest::{
 };
 use ringway::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
 use ringway::journal::{
-    Change, EventBatch, EventsHead, Facts, Held, Line, NewSegment, Refused, Sent, SessionRecord,
+    Change, EventBatch, EventsHead, Facts, Held, NewSegment, QueueRecord, Refused, Sent, SessionRecord,
     decode_change, encode_change, put_batch, put_events_batch, put_events_head, put_head, read_events,
     replay,
 };
@@ -243,11 +243,11 @@ fn the_queue_of_a_registrar_is_written_and_read_as_its_vectors() {
     let sent = Sent { last: 2, session: SessionId([3; 16]), number: 77 };
     let refused = Refused { number: 1, path: "db/a".to_owned(), why: "gone".to_owned() };
     let lines = [
-        Line::Change(held(1, &update)),
-        Line::Change(held(2, &delete)),
-        Line::Refused(refused.clone()),
-        Line::Done(1),
-        Line::Sent(sent),
+        QueueRecord::Change(held(1, &update)),
+        QueueRecord::Change(held(2, &delete)),
+        QueueRecord::Refused(refused.clone()),
+        QueueRecord::Done(1),
+        QueueRecord::Sent(sent),
     ];
     let salt = u64::from_le_bytes(head.of("salt").try_into().unwrap());
     let mut bytes = put_head(salt);

@@ -1,6 +1,6 @@
 //! Tests broken networks: cuts, partitions and corruption. Bytes arrive unchanged or not at all.
 
-use ringway::transport::{Class, Cut, Purpose, StreamError};
+use ringway::transport::{Class, Disconnect, Purpose, StreamError};
 use ringway::uring::{Priority, sleep, timeout};
 use ringway::wire::RaftRequest;
 use support::seeds::Seeds;
@@ -115,7 +115,7 @@ fn a_partition_ends_the_connection_by_silence_and_a_healed_one_is_dialled_again(
         let before = pair.sim.now();
         let ended = pair.run(async move { held.receive().await.map(|_| ()) });
         // If one direction still works, the other side may give up first, and its close arrives.
-        let gone = matches!(ended, Err(StreamError::Connection(Cut::Silent | Cut::Ended)));
+        let gone = matches!(ended, Err(StreamError::Connection(Disconnect::Silent | Disconnect::Ended)));
         assert!(gone, "{ended:?}");
         assert!(pair.sim.now().since(before) < secs(25), "{}", pair.sim.now().since(before));
         let theirs = user.clone();
@@ -175,7 +175,7 @@ fn a_transport_that_is_shut_down_ends_all_and_dials_no_more() {
         let mut stream = user.open_stream(peer, GROUP, Class::Control, Purpose::Raft).await.expect("a peer");
         user.shut_down();
         let ended = stream.receive().await.map(|_| ());
-        assert_eq!(ended, Err(StreamError::Connection(Cut::ShutDown)));
+        assert_eq!(ended, Err(StreamError::Connection(Disconnect::ShutDown)));
         let refused = user.open_stream(peer, GROUP, Class::Control, Purpose::Raft).await.map(|_| ());
         assert_eq!(refused, Err(ringway::transport::DialError::ShutDown));
         sleep(secs(1)).await;
