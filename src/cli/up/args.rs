@@ -43,3 +43,10 @@ pub(crate) struct Up {
     #[arg(long, default_value_t = 0)]
     pub(crate) port: u16,
 }
+
+/// Verbosity of the command on standard error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Verbosity {
+    pub(crate) verbose: u8,
+    pub(crate) quiet: bool,
+}

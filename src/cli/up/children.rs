@@ -1,21 +1,19 @@
 //! Processes of the nodes. Each node watches its standard input, which is a pipe from this process. The nodes therefore
 //! end with this process, even if it is killed.
 
-use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::args::Verbosity;
 use super::plan::{LocalNode, Plan};
-use super::run::Verbosity;
+use super::ports::wait_for_ports;
 use crate::cli::process::exit::{Exit, Failure};
 
 /// Time for a node to stop before it is killed.
 const STOP_TIME: Duration = Duration::from_secs(20);
-/// Time for the nodes of an earlier start to release their ports.
-const PORT_TIME: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Processes of the nodes.
@@ -127,24 +125,6 @@ fn spawn(local: &LocalNode, verbosity: Verbosity) -> Result<Child, Failure> {
     // nodes.
     command.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
     command.spawn().map_err(|error| Failure::from(error).at(format_args!("node {}", local.node)))
-}
-
-/// Waits until all addresses are free, because the nodes of a killed start take a moment to end. Otherwise returns a
-/// text with the address that stays in use.
-pub(super) fn wait_for_ports(
-    addresses: impl IntoIterator<Item = SocketAddr>,
-    stop: &AtomicBool,
-) -> Result<(), String> {
-    let until = Instant::now() + PORT_TIME;
-    for address in addresses {
-        while let Err(error) = TcpListener::bind(address) {
-            if Instant::now() >= until || stop.load(Ordering::Relaxed) {
-                return Err(format!("cannot listen on {address}: {error}"));
-            }
-            thread::sleep(PAUSE);
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

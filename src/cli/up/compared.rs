@@ -11,7 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ring::digest::{SHA256, digest};
 
-use super::import::{From, Item};
+use super::import::{Content, Item};
 use super::plan::Plan;
 use super::root::write_durably;
 
@@ -30,7 +30,7 @@ pub(super) struct Original([u64; 4]);
 impl Original {
     /// Returns `None` for the sample, and for a file that has changed within a tick: another write may keep its ctime.
     pub(super) fn of(item: &Item) -> Option<Self> {
-        let From::File(dir, found) = &item.from else { return None };
+        let Content::File(dir, found) = &item.content else { return None };
         let facts = fs::symlink_metadata(dir.join(&found.path)).ok().filter(|facts| found.is(facts))?;
         let (seconds, nanos) = (u64::try_from(facts.ctime()).ok()?, u32::try_from(facts.ctime_nsec()).ok()?);
         let age = UNIX_EPOCH.checked_add(Duration::new(seconds, nanos))?.elapsed().ok()?;

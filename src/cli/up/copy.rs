@@ -15,7 +15,7 @@ use ringway::internal::{ImportWriter, sync_together};
 use serde::{Deserialize, Serialize};
 
 use super::compared::{Compared, Original};
-use super::import::{From, Item};
+use super::import::{Content, Item};
 use super::plan::Plan;
 use super::root::{sync_dir, write_durably};
 use crate::cli::process::exit::{Exit, Failure};
@@ -97,11 +97,11 @@ pub(super) fn place(
     for item in items {
         let (to, original) = (plan.segments(item.shard).join(&item.path), Original::of(item));
         let is_known = |copy: &Metadata| original.is_some_and(|original| compared.has(original, copy));
-        if !stands(item, &to, is_known).map_err(|error| Failure::from(error).at(to.display()))? {
+        if !is_copied(item, &to, is_known).map_err(|error| Failure::from(error).at(to.display()))? {
             wanted.push((item, to));
         }
         originals.push(original);
-        check(stop)?;
+        check_stop(stop)?;
     }
     if !wanted.is_empty() {
         pending.add(wanted.iter().map(|(item, _)| Placed::of(item)))?;
@@ -116,13 +116,13 @@ pub(super) fn place(
     Ok(())
 }
 
-fn check(stop: &AtomicBool) -> Result<(), Failure> {
+fn check_stop(stop: &AtomicBool) -> Result<(), Failure> {
     if stop.load(Ordering::Relaxed) { Err(Failure::new(Exit::Interrupted, "interrupted")) } else { Ok(()) }
 }
 
 /// Whether node 1 has the file already. The contents of an imported file and its copy are compared, unless `is_known`
 /// says that an earlier import has found them equal.
-fn stands(item: &Item, to: &Path, is_known: impl Fn(&Metadata) -> bool) -> io::Result<bool> {
+fn is_copied(item: &Item, to: &Path, is_known: impl Fn(&Metadata) -> bool) -> io::Result<bool> {
     let facts = match fs::symlink_metadata(to) {
         Ok(facts) => facts,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -131,10 +131,10 @@ fn stands(item: &Item, to: &Path, is_known: impl Fn(&Metadata) -> bool) -> io::R
     if !facts.is_file() || facts.len() != item.bytes {
         return Ok(false);
     }
-    match &item.from {
-        From::Sample(_) => Ok(facts.modified()? == item.modified),
-        From::File(..) if is_known(&facts) => Ok(true),
-        From::File(dir, found) => match found.open(dir)? {
+    match &item.content {
+        Content::Sample(_) => Ok(facts.modified()? == item.modified),
+        Content::File(..) if is_known(&facts) => Ok(true),
+        Content::File(dir, found) => match found.open(dir)? {
             Some(file) => same_content(file, File::open(to)?),
             None => Ok(false),
         },
@@ -177,7 +177,7 @@ fn copy_all(
         fs::create_dir_all(&staging)?;
         while !failed.load(Ordering::Relaxed) {
             let Some(group) = groups.get(next.fetch_add(1, Ordering::Relaxed)) else { break };
-            check(stop)
+            check_stop(stop)
                 .and_then(|()| copy(group, &staging))
                 .inspect_err(|_| failed.store(true, Ordering::Relaxed))?;
             bar.inc(group.iter().map(|(item, _)| item.bytes).sum());
@@ -231,9 +231,9 @@ fn write(item: &Item, new: &Path, to: &Path) -> Result<File, Failure> {
 
 /// Gives an empty file an item's content: by shared extents, or else through `writer`.
 fn fill(item: &Item, file: &File, writer: &mut impl Write) -> Result<(), Failure> {
-    let written = match &item.from {
-        From::Sample(sample) => sample.write(writer).map(|()| item.bytes)?,
-        From::File(dir, found) => {
+    let written = match &item.content {
+        Content::Sample(sample) => sample.write(writer).map(|()| item.bytes)?,
+        Content::File(dir, found) => {
             let changed = || Failure::failed("changed while it was imported; import files that are sealed");
             let source = found.open(dir)?.ok_or_else(changed)?;
             let written = match rustix::fs::ioctl_ficlone(file, &source) {

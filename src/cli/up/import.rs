@@ -18,11 +18,11 @@ pub(super) struct Item {
     pub(super) path: String,
     pub(super) bytes: u64,
     pub(super) modified: SystemTime,
-    pub(super) from: From,
+    pub(super) content: Content,
 }
 
 /// Source of a file's content.
-pub(super) enum From {
+pub(super) enum Content {
     /// File found below the directory.
     File(Arc<Path>, Found),
     Sample(Sample),
@@ -41,10 +41,10 @@ pub(super) fn check(dir: &Path, root: &Path) -> Result<(), Failure> {
     let at = |error| Failure::from(error).at(dir.display());
     let dir = fs::canonicalize(dir).map_err(at)?;
     fs::read_dir(&dir).map_err(at)?;
-    outside(&dir, &settled(root)?)
+    refuse_root_inside(&dir, &resolved(root)?)
 }
 
-fn outside(dir: &Path, root: &Path) -> Result<(), Failure> {
+fn refuse_root_inside(dir: &Path, root: &Path) -> Result<(), Failure> {
     if !root.starts_with(dir) {
         return Ok(());
     }
@@ -57,7 +57,7 @@ fn outside(dir: &Path, root: &Path) -> Result<(), Failure> {
 }
 
 /// Resolves the links of a path that need not exist yet. The part that does not exist stays as it is.
-fn settled(path: &Path) -> Result<PathBuf, Failure> {
+fn resolved(path: &Path) -> Result<PathBuf, Failure> {
     let path = std::path::absolute(path).map_err(|error| Failure::from(error).at(path.display()))?;
     let found = path.ancestors().find_map(|part| Some((fs::canonicalize(part).ok()?, part)));
     let (there, part) = found.unwrap_or((PathBuf::from("/"), Path::new("/")));
@@ -67,7 +67,7 @@ fn settled(path: &Path) -> Result<PathBuf, Failure> {
 /// Returns the files of a directory, and the number of entries that are not imported. The log names each of them.
 pub(super) fn directory(dir: &Path, root: &Path, shards: u32) -> Result<(Vec<Item>, usize), Failure> {
     let dir = fs::canonicalize(dir).map_err(|error| Failure::from(error).at(dir.display()))?;
-    outside(&dir, root)?;
+    refuse_root_inside(&dir, root)?;
     let found = walk(&dir)?;
     for skipped in &found.skipped {
         tracing::warn!(path = skipped.path, why = %skipped.why, "not imported");
@@ -78,7 +78,7 @@ pub(super) fn directory(dir: &Path, root: &Path, shards: u32) -> Result<(Vec<Ite
         path: found.path.clone(),
         bytes: found.facts.bytes,
         modified: found.facts.modified_at(),
-        from: From::File(Arc::clone(&dir), found),
+        content: Content::File(Arc::clone(&dir), found),
     };
     Ok((found.files.into_iter().map(item).collect(), found.skipped.len()))
 }
@@ -90,7 +90,7 @@ pub(super) fn sample(shards: u32) -> Vec<Item> {
         path: sample.path(),
         bytes: sample.bytes(),
         modified: sample.modified(),
-        from: From::Sample(sample),
+        content: Content::Sample(sample),
     };
     Sample::all().map(item).collect()
 }

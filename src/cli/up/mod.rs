@@ -1,6 +1,6 @@
 //! `ringway up`: runs a whole cluster on this machine, with one process per node.
 //!
-//! - `plan` creates or reads the cluster's files, and `root` locks their directory.
+//! - `root` locks the cluster's directory, `prepare` creates its files with free `ports`, and `plan` reads them.
 //! - `children` starts and stops the processes.
 //! - `import` and `sample` select the files, `copy` copies them into node 1, and `register` registers them.
 //! - `compared` remembers the files that a repeated import need not read.
@@ -16,6 +16,8 @@ mod copy;
 mod import;
 mod live;
 mod plan;
+mod ports;
+mod prepare;
 mod register;
 mod root;
 mod run;
@@ -23,6 +25,6 @@ mod s3;
 mod sample;
 mod watch;
 
-pub(crate) use args::Up;
+pub(crate) use args::{Up, Verbosity};
 pub(crate) use plan::CONFIG;
-pub(crate) use run::{Verbosity, run};
+pub(crate) use run::run;

@@ -7,12 +7,13 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::args::Up;
+use super::args::{Up, Verbosity};
 use super::children::{Children, Ended};
 use super::copy::{Pending, Placed, place};
 use super::import::{self, Item};
 use super::live::{Live, first_cut};
 use super::plan::Plan;
+use super::prepare::prepare;
 use super::register::register;
 use super::root::Root;
 use super::watch::{View, Watch};
@@ -26,15 +27,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for the nodes to recover, elect leaders and found the cluster.
 const FOUND_TIME: Duration = Duration::from_secs(90);
 
-/// Verbosity of the command on standard error.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Verbosity {
-    pub(crate) verbose: u8,
-    pub(crate) quiet: bool,
-}
-
 #[derive(Serialize)]
-struct Report {
+struct ClusterSummary {
     root: String,
     nodes: usize,
     shards: u32,
@@ -56,7 +50,7 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
     }
     let live = Live::of(args)?;
     let root = Root::take(&args.root)?;
-    let plan = Plan::prepare(args, live.as_ref(), &root.path, &stop)?;
+    let plan = prepare(args, live.as_ref(), &root.path, &stop)?;
     let pending = Pending::load(&plan)?;
     let (items, skipped) = items(args, &plan, &pending)?;
     let mut up = RunningCluster {
@@ -74,7 +68,7 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
     let synced = view.is_some();
     let view = view.unwrap_or_else(|| Watch::new(&plan).look());
     let (segments, size) = view.manifest();
-    let report = Report {
+    let report = ClusterSummary {
         root: plan.root.display().to_string(),
         nodes: plan.nodes.len(),
         shards: plan.shards,
@@ -93,10 +87,10 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
     up.children.stop(&plan).and(ended)
 }
 
-fn tell(report: &Report, plan: &Plan, output: Output, ends: bool) -> Result<(), Failure> {
+fn tell(report: &ClusterSummary, plan: &Plan, output: Output, ends: bool) -> Result<(), Failure> {
     let variables = super::s3::variables(plan)?;
     print(output, report, |out| {
-        let Report { bytes_fetched, skipped, seconds, .. } = report;
+        let ClusterSummary { bytes_fetched, skipped, seconds, .. } = report;
         let (nodes, shards) = (count(report.nodes as u64, "node"), count(report.shards, "shard"));
         let segments = count(report.segments, "segment");
         let state = if report.synced { "synced" } else { "not synced" };

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 
 use super::args::Up;
-use super::plan::{Plan, ports};
+use super::plan::Plan;
+use super::ports::ports;
 use super::root::write_durably;
 use crate::cli::access::s3_keys::{self, KEYS_FILE};
 use crate::cli::process::exit::Failure;
