@@ -1,5 +1,5 @@
-//! Keeps the rot of a watched directory out of the manifest. A file with the registered size and time, which nobody was
-//! seen to write or to rename, has to have the registered bytes.
+//! Keeps the rot of a watched directory out of the manifest. A file with the registered size and time has to have the
+//! registered bytes, unless a notification has shown a write or a rename.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,7 +23,7 @@ pub(super) struct Damage {
 
 impl Damage {
     /// Returns whether a file has other bytes than those with this root, and asks for its repair then.
-    pub(super) fn is_damaged(&mut self, shard: &Shard, (path, found): (&str, Facts), root: Digest) -> bool {
+    pub(super) fn is_damaged(&mut self, shard: &Shard, path: &str, found: Facts, root: Digest) -> bool {
         if self.found.get(path) != Some(&found) {
             let file = shard.directory().join(path);
             let is_unchanged = || fs::symlink_metadata(&file).is_ok_and(|now| Facts::of(&now) == found);
@@ -50,7 +50,7 @@ impl Damage {
         self.repaired.extend(self.found.extract_if(.., is_over).map(|(path, _)| path));
     }
 
-    /// Returns whether a problem lasts until somebody empties the quarantine.
+    /// Returns whether a problem lasts until an operator empties the quarantine.
     pub(super) fn is_named(&self) -> bool {
         !self.repaired.is_empty()
     }

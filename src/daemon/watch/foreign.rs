@@ -7,8 +7,7 @@ use ringway::engine::{ChangeError, Facts, Problem, SegmentFilter, Shard, tree_di
 use ringway::ids::Digest;
 
 use super::problems::not_registered;
-use super::scan::Scan;
-use super::{Known, facts};
+use super::scan::{Known, Scan, facts};
 
 /// Number of paths in one question to the shard.
 const PAGE: usize = 1000;

@@ -6,7 +6,8 @@
 //!
 //! - `scan` brings the listing of the cuts up to date when `notifications` says that the `source` may have changed, at
 //!   most once a second. It leaves out the folders that `mounts` finds without their disks.
-//! - `watcher` compares a listing with the manifest, and commits the difference.
+//! - `watcher` is the loop, and `records` stores its state. The pure `plan` decides which files are sealed or deleted,
+//!   and `compare` commits these changes.
 //! - `foreign` finds the changes of files that other nodes have registered, and `owners` the nodes whose files this
 //!   one takes over.
 //! - `damage` keeps rot out of the manifest, and `leaving` hurries the watcher before the node goes.
@@ -18,6 +19,7 @@
 //! nothing, so one unreadable file would delay all others. It also takes every file in the directory for the engine's
 //! own.
 
+mod compare;
 mod damage;
 mod deletions;
 mod foreign;
@@ -29,23 +31,22 @@ mod notifications;
 mod outlines;
 mod own_outline;
 mod owners;
+mod plan;
 mod problems;
+mod records;
 mod scan;
 mod source;
 mod watcher;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringway::engine::Facts;
 use ringway::ids::Nanos;
 
 pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport, answer};
 pub(crate) use deletions::{discard, is_watched};
 pub(crate) use leaving::register_closed_files;
 pub(crate) use notifications::Notifications;
-pub(crate) use owners::former_shards;
-pub(crate) use watcher::{Watched, start};
+pub(crate) use watcher::{Watched, former_shards, start};
 
 /// Time for the watchers to register their closed files before the node goes. A file counts as open for 3 s.
 pub(crate) const LEAVING_TIME: Duration = Duration::from_secs(8);
@@ -53,13 +54,6 @@ pub(crate) const LEAVING_TIME: Duration = Duration::from_secs(8);
 const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time for a leader to commit a batch.
 const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(30);
-
-/// Size, inode and modification time of each file, as of its registration or its arrival.
-type Known = BTreeMap<String, (u64, u64, i128)>;
-
-fn facts(of: Facts) -> (u64, u64, i128) {
-    (of.bytes, of.inode, of.modified)
-}
 
 /// Returns the folders above a path, the outermost first.
 fn folders(path: &str) -> impl Iterator<Item = &str> {

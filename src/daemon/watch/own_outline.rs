@@ -9,8 +9,8 @@ use ringway::internal::cuts::CUTS_FOLDER;
 use ringway::internal::{Outline, Shape};
 
 use super::outlines::{Failure, Outlines, at};
-use super::scan::{Scan, below};
-use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, Known, folders};
+use super::scan::{Known, Scan, below};
+use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, folders};
 
 /// Time for which a vanished entry waits longer than a file. A mass deletion that has begun with it is held by then.
 const AFTER_FILES: Duration = Duration::from_secs(2);

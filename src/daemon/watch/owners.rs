@@ -1,15 +1,11 @@
 //! Finds the nodes whose files a watcher takes over, because they no longer watch the directory.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ringway::config::NodeConfig;
 use ringway::engine::Engine;
 use ringway::ids::ShardId;
 use ringway::internal::watchers;
-
-use super::Watched;
 
 /// Pause between two questions to the members.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -39,17 +35,4 @@ impl Owners {
         let former = self.others.iter().copied().filter(is_former).collect();
         std::mem::replace(&mut self.former, former) != self.former
     }
-}
-
-/// Returns the file in which a watcher keeps the metadata of its registered files.
-pub(super) fn memory_file(root: &Path, shard: u32) -> PathBuf {
-    root.join(format!("registered-{shard:04}.json"))
-}
-
-/// Returns the shards whose directories this node has watched, and no longer watches.
-pub(crate) fn former_shards(node: &NodeConfig, watched: &[Watched]) -> Vec<ShardId> {
-    let is_former = |shard: &u32| {
-        watched.iter().all(|one| one.shard != *shard) && memory_file(&node.root, *shard).exists()
-    };
-    (0..node.shards).filter(is_former).map(ShardId).collect()
 }

@@ -17,7 +17,7 @@ use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
 use super::source::WatchedSource;
-use super::{BARRIER_TIMEOUT, Known, folders};
+use super::{BARRIER_TIMEOUT, folders};
 
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -25,6 +25,8 @@ const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_PER_FILE: Duration = Duration::from_millis(8);
 const PAUSE_MAX: Duration = Duration::from_secs(1800);
 
+/// Size, inode and modification time of each file, as of its registration or its arrival.
+pub(super) type Known = BTreeMap<String, (u64, u64, i128)>;
 /// Permission bits of files, by size, inode and time.
 pub(super) type Modes = BTreeMap<(u64, u64, i128), u32>;
 
@@ -292,4 +294,9 @@ pub(super) fn below<'a>(
     let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
     let from = known.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
     from.take_while(move |(path, _)| path.starts_with(&prefix))
+}
+
+/// Returns the entry of a file in `Known`.
+pub(super) fn facts(of: Facts) -> (u64, u64, i128) {
+    (of.bytes, of.inode, of.modified)
 }
