@@ -22,8 +22,8 @@ use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::host::digests::open_regular;
 use crate::host::new_file::create_anew;
 use crate::host::outline::Shape;
-use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged};
-use crate::ids::{Digest, ShardId};
+use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged, Wanted};
+use crate::ids::ShardId;
 use crate::manifest::RESERVED_COMPONENT;
 use crate::segment::{Attributes, is_cut_file};
 use crate::types::change::NewSegment;
@@ -515,14 +515,14 @@ impl<'a> Restore<'a> {
         dir: &Path,
         path: &str,
         entry: &Entry,
-        write: impl FnOnce((Digest, Option<Attributes>), &mut dyn Read) -> Result<T, PlaceError>,
+        write: impl FnOnce(Wanted, &mut dyn Read) -> Result<T, PlaceError>,
     ) -> Result<Option<T>, BackupError> {
         let Ok(root) = entry.root.parse() else {
             self.fail(shard, entry, GapKind::Damaged, "the document has no valid digest for it");
             return Ok(None);
         };
         let (mut stored, attributes) = (self.backups.content(entry), Attributes::among(&entry.labels));
-        let (kind, why) = match write((root, attributes), &mut stored) {
+        let (kind, why) = match write(Wanted { root, attributes }, &mut stored) {
             Ok(written) => return Ok(Some(written)),
             Err(PlaceError::Damaged) => (GapKind::Damaged, self.backups.note_damage(entry, &other_content())),
             Err(PlaceError::Read(error)) => (GapKind::Damaged, self.backups.note_damage(entry, &error)),

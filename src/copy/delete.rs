@@ -55,7 +55,8 @@ impl Deletion {
     /// the source. Returns the number of deleted files.
     pub(crate) async fn delete(
         &self,
-        (store, mut tree): (&Store, Option<&mut Tree>),
+        store: &Store,
+        mut tree: Option<&mut Tree>,
         prefix: &str,
         gone: &Gone,
     ) -> Result<u64, PullError> {

@@ -44,10 +44,12 @@ pub(crate) struct Fetching {
 
 impl Fetching {
     pub(crate) fn new(
-        (options, is_live): (&PullOptions, bool),
+        options: &PullOptions,
+        is_live: bool,
         store: &Rc<Store>,
         listed: Files,
-        (progress, stats): (PullProgress, &Rc<TransferStats>),
+        progress: PullProgress,
+        stats: &Rc<TransferStats>,
         pacer: Pacer,
     ) -> Rc<Self> {
         Rc::new(Self {
@@ -86,7 +88,8 @@ impl Fetching {
     /// Fetches all files. Returns those that were given up.
     pub(crate) async fn run(
         self: Rc<Self>,
-        (transport, peer): (Transport, Peer),
+        transport: Transport,
+        peer: Peer,
         helpers: Option<Rc<Helpers>>,
         tell: Rc<dyn Fn(PullProgress)>,
     ) -> Result<Losses, PullError> {

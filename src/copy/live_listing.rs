@@ -66,7 +66,8 @@ impl Live {
     pub(crate) fn new(
         directory: &Rc<Directory>,
         catalog: Catalog,
-        (requests, bytes_done): (Sender<Ticket>, Arc<AtomicU64>),
+        requests: Sender<Ticket>,
+        bytes_done: Arc<AtomicU64>,
     ) -> Rc<Self> {
         Rc::new(Self {
             directory: Rc::clone(directory),

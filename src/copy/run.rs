@@ -42,7 +42,8 @@ const DESCRIPTORS_MIN: usize = 32;
 pub(crate) async fn run(
     mut request: PullRequest,
     secrets: SecretSet,
-    (boot, others): ([u8; 16], Rc<PullCores>),
+    boot: [u8; 16],
+    others: Rc<PullCores>,
     tell: Rc<dyn Fn(PullProgress)>,
 ) -> Result<PullOutcome, PullError> {
     let begun = Core::current().now();
@@ -158,7 +159,7 @@ impl Pull {
         if let Some(deletion) = deletion.filter(|_| is_last || changed.is_empty()) {
             for dest in dests {
                 report.removed +=
-                    deletion.delete((&dest.store, dest.tree.as_mut()), &dest.prefix, &dest.gone).await?;
+                    deletion.delete(&dest.store, dest.tree.as_mut(), &dest.prefix, &dest.gone).await?;
             }
         }
         Ok((PullOutcome { report, left_out, plan: None }, !changed.is_empty()))
@@ -238,8 +239,8 @@ impl Pull {
                 None => open_store(&place, self.boot).await?,
             };
             self.stores.insert(place.root.clone(), Rc::clone(&store));
-            let listed = (files, entries_of(&place, &places, &entries));
-            let dest = Destination::compare(&store, place, listed, (listing, &self.filter)).await?;
+            let entries = entries_of(&place, &places, &entries);
+            let dest = Destination::compare(&store, place, files, entries, listing, &self.filter).await?;
             if !self.request.dry_run {
                 dest.discard_unwanted().await?;
             }
@@ -273,17 +274,17 @@ impl Pull {
             let want = std::mem::take(&mut dest.want);
             let missing = want.values().map(|file| file.bytes).sum();
             let helpers = Rc::clone(&self.others).helpers(missing);
-            let options = (&self.request.options, listing.names_left_out);
+            let (options, is_live) = (&self.request.options, listing.names_left_out);
             let pacer = self.limits.pacer(ShardId(0), Direction::Receive);
-            let fetching = Fetching::new(options, &dest.store, want, (progress, &self.stats), pacer);
+            let fetching = Fetching::new(options, is_live, &dest.store, want, progress, &self.stats, pacer);
             if self.request.archive {
                 fetching.give_attributes();
             } else {
                 let (modes, prefix) = (Rc::clone(&listing.folder_modes), dest.prefix.clone());
                 fetching.give_modes(move |folder| modes.get(&format!("{prefix}{folder}")).copied());
             }
-            let connection = (self.transport.clone(), self.peer);
-            let given_up = Rc::clone(&fetching).run(connection, helpers, Rc::clone(&self.tell)).await?;
+            let (transport, tell) = (self.transport.clone(), Rc::clone(&self.tell));
+            let given_up = Rc::clone(&fetching).run(transport, self.peer, helpers, tell).await?;
             progress = fetching.progress();
             lost.extend(given_up.into_iter().map(|(mut file, why)| {
                 file.path.insert_str(0, &dest.prefix);

@@ -87,7 +87,7 @@ pub(crate) async fn run(
     let Serving { first, requests, scans, bytes_done } = serving;
     let root = first.open_root().await.map_err(|why| ServeError::Directory { why })?;
     let directory = Rc::new(Directory::new(root, true, first.files));
-    let live = Live::new(&directory, first.catalog, (requests, bytes_done));
+    let live = Live::new(&directory, first.catalog, requests, bytes_done);
     drop(Core::current().spawn(Priority::Bulk, Rc::clone(&live).take_scans(scans)));
     drop(Core::current().spawn(Priority::Bulk, Rc::clone(&live).heed_stale()));
     let holdings = Holdings::Directory(directory);

@@ -85,8 +85,10 @@ impl<H: Host> Keeper<H> {
             let links = Vec::from_iter(draft.links.keys().cloned());
             self.drop_written(&mut draft, &links)?;
             let steps = draft.steps().map(|(path, entry)| (path.clone(), entry.cloned())).collect();
-            let (ends, files) = ((self.ended_logs.steps(), self.ended_steps(&draft)), draft.captured.len());
-            let records = self.tree.next(self.rules.patterns(), steps, ends, &mut || tenure.next_id());
+            let (earlier, ends, files) =
+                (self.ended_logs.steps(), self.ended_steps(&draft), draft.captured.len());
+            let records =
+                self.tree.next(self.rules.patterns(), steps, earlier, ends, &mut || tenure.next_id());
             for (id, record) in &records {
                 let (path, bytes) = (id.record_path(), encode_value(record));
                 self.create(tenure, &path, &bytes)?;
@@ -355,7 +357,7 @@ impl<H: Host> Keeper<H> {
                 .is_none_or(|before| is_lost(&self.rules, path, before, Some(&one.entry)))
         };
         let new = draft.captured.iter().filter(is_new).map(|(path, _)| path.clone()).collect();
-        self.kept.formers.note((head.summary.number, now), draft.losses.formers.take(), new);
+        self.kept.formers.note(head.summary.number, now, draft.losses.formers.take(), new);
         let is_of_last = |segment: &&String| Keeping::parse(segment).map(|(_, head)| head) == self.tree.head;
         let last =
             draft.losses.segments.iter().find(is_of_last).map(|segment| (segment.clone(), self.tree.clone()));

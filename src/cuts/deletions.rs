@@ -15,6 +15,14 @@ use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::Trouble;
 
+/// Result of an operator's requests, which are answered after the next cut.
+pub(super) struct Decision {
+    /// Whether the directory gives cuts, so that the requests concern the kept cuts.
+    gives_cuts: bool,
+    /// Answer to a `Discard`.
+    discarded: CutAnswer,
+}
+
 impl<H: Host> Keeper<H> {
     /// Notes whether the directory gives no cut, and the files that a confirmation would delete then.
     pub(super) fn note_refusal(&mut self, gives_no_cut: bool) {
@@ -28,9 +36,8 @@ impl<H: Host> Keeper<H> {
         }
     }
 
-    /// Prepares the next cut for an operator's requests. Returns whether they concern the kept cuts, and the answer to
-    /// a `Discard`.
-    pub(super) async fn decide(&mut self, tenure: &mut Tenure) -> Result<(bool, CutAnswer), Trouble> {
+    /// Prepares the next cut for an operator's requests.
+    pub(super) async fn decide(&mut self, tenure: &mut Tenure) -> Result<Decision, Trouble> {
         tenure.is_confirmed = false;
         // The end of one kept cut needs no further cut.
         while self.named_cut(CutRequest::Confirm).is_some() {
@@ -40,7 +47,7 @@ impl<H: Host> Keeper<H> {
         let [confirms, discards] =
             [CutRequest::Confirm, CutRequest::Discard].map(|request| self.is_asked(request));
         if !confirms && !discards && self.host.now() < self.verify_at {
-            return Ok((false, Ok(None)));
+            return Ok(Decision { gives_cuts: false, discarded: Ok(None) });
         }
         tenure.captured.clear();
         self.look()?;
@@ -63,15 +70,15 @@ impl<H: Host> Keeper<H> {
             }
             None => self.verify(false).await?,
         }
-        Ok((gives_cuts, answer))
+        Ok(Decision { gives_cuts, discarded: answer })
     }
 
-    /// Answers the requests. `lack` says what the last cut lacks, and the pair is the result of `decide`.
+    /// Answers the requests. `lack` says what the last cut lacks.
     pub(super) async fn answer_after_cut(
         &mut self,
         tenure: &mut Tenure,
         lack: Option<String>,
-        (gives_cuts, discarded): (bool, CutAnswer),
+        Decision { gives_cuts, discarded }: Decision,
     ) -> Result<(), Trouble> {
         if self.is_asked(CutRequest::Wait) {
             let lack = if lack.is_none() { self.first_stale().await } else { lack };

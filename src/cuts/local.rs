@@ -18,7 +18,7 @@ use super::host::{At, Disk, Kind, Stat};
 use super::paths::parent;
 use crate::root::layout::beside;
 use crate::segment::PRIVATE_FOLDER;
-use crate::uring::DESCRIPTORS;
+use crate::uring::{DESCRIPTORS, Owner};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
@@ -28,14 +28,14 @@ pub struct LocalDisk {
     directory: PathBuf,
     private: PathBuf,
     /// User and group of the files that get attributes.
-    owner: (Option<u32>, Option<u32>),
+    owner: Owner,
     uses_ballast: bool,
 }
 
 impl LocalDisk {
     /// Describes a directory. Each call opens it anew, so that it may be removed and made again.
     #[must_use]
-    pub fn new(directory: &Path, owner: (Option<u32>, Option<u32>)) -> Self {
+    pub fn new(directory: &Path, owner: Owner) -> Self {
         Self {
             directory: directory.to_owned(),
             private: beside(directory).join(PRIVATE_FOLDER),

@@ -100,7 +100,7 @@ impl Formers {
     }
 
     /// Notes a committed cut. `cuts` is the result of `after`, if the cut has lost files.
-    pub(super) fn note(&mut self, (number, now): (u64, Nanos), cuts: Option<Vec<Former>>, new: Vec<String>) {
+    pub(super) fn note(&mut self, number: u64, now: Nanos, cuts: Option<Vec<Former>>, new: Vec<String>) {
         if let Some(cuts) = cuts {
             self.cuts = cuts.into_iter().filter(|one| !one.is_due()).collect();
         }

@@ -174,7 +174,7 @@ fn a_tree_that_skips_cuts_equals_that_of_the_writer_and_chains_stay_short() {
             patterns.markers.extend((chance.below(150) == 0).then(|| "marker".to_owned()));
             let steps = BTreeMap::from_iter((0..chance.below(6)).map(|_| chance.step()));
             model.extend(steps.clone());
-            let records = writer.next(&patterns, steps, Default::default(), &mut || chance.id());
+            let records = writer.next(&patterns, steps, Vec::new(), Vec::new(), &mut || chance.id());
             let head = chance.head(records.last().unwrap().0);
             stored.extend(records);
             follow(&mut writer, head, &stored, seed);
@@ -331,7 +331,7 @@ fn the_loss_of_each_recent_cut_is_that_of_its_own_files() {
                 assert!(one.loss.bytes * 10 >= one.bytes && one.loss.files > 1, "seed {seed}");
                 chosen += 1;
             }
-            formers.note((number, now), after, new);
+            formers.note(number, now, after, new);
             cuts.push(next);
         }
     }
@@ -349,7 +349,7 @@ fn a_reader_of_records_knows_the_end_of_a_log_only_from_a_pair_of_steps() {
         let (partial, whole, earlier) = (log(), log(), log());
         let steps =
             |entry: &Option<Entry>| BTreeMap::from(["a", "b"].map(|path| (path.to_owned(), entry.clone())));
-        let mut records = tree.next(&patterns, steps(&partial), Default::default(), &mut || chance.id());
+        let mut records = tree.next(&patterns, steps(&partial), Vec::new(), Vec::new(), &mut || chance.id());
         tree.advance(chance.head(records[0].0), records.clone());
         tree.is_broken = seed % 2 == 0;
         let ends = vec![("a".to_owned(), whole.clone()), ("b".to_owned(), None)];

@@ -82,7 +82,8 @@ impl Tree {
         &self,
         patterns: &Patterns,
         mut steps: BTreeMap<String, Option<Entry>>,
-        (earlier, ends): (Vec<Step>, Vec<Step>),
+        earlier: Vec<Step>,
+        ends: Vec<Step>,
         next: &mut dyn FnMut() -> Id,
     ) -> Vec<(Id, Record)> {
         let goes_on =

@@ -27,10 +27,10 @@ impl FileOwners {
 
     /// Gives the directories to their owners. The opening of a shard reports a directory that is missing.
     pub(crate) fn hand_over(&self, config: &NodeConfig) -> Result<(), OpenError> {
-        for (shard, owner) in self.0.iter().filter(|(_, owner)| **owner != (None, None)) {
+        for (shard, &(user, group)) in self.0.iter().filter(|(_, owner)| **owner != (None, None)) {
             let directory = config.segments_dir(*shard);
             if directory.is_dir() {
-                let done = hand_over(&directory, &config.shard_dir(*shard).join("owner-probe"), *owner);
+                let done = hand_over(&directory, &config.shard_dir(*shard).join("owner-probe"), user, group);
                 done.map_err(|why| OpenError::root(&directory, false, &why))?;
             }
         }
@@ -38,7 +38,7 @@ impl FileOwners {
     }
 }
 
-fn hand_over(directory: &Path, probe: &Path, owner @ (user, group): Owner) -> Result<(), String> {
+fn hand_over(directory: &Path, probe: &Path, user: Option<u32>, group: Option<u32>) -> Result<(), String> {
     let refused = |error: io::Error| {
         format!(
             "the node cannot give files to their configured owner: {error}; a group needs the node's user as a \
@@ -49,7 +49,8 @@ fn hand_over(directory: &Path, probe: &Path, owner @ (user, group): Owner) -> Re
     // A node has to start on a full disk too. A landing reports the refusal then.
     let Ok(file) = File::create_new(probe) else { return Ok(()) };
     let node = file.metadata().map_err(refused)?.uid();
-    let tried = give(&file, owner, 0o600).and_then(|()| File::options().read(true).write(true).open(probe));
+    let tried =
+        give(&file, user, group, 0o600).and_then(|()| File::options().read(true).write(true).open(probe));
     fs::remove_file(probe).and(tried).map_err(refused)?;
     let is_closed = |above: &&Path| {
         let is_foreign = |id| user.map_or(id == node, |user| user != id && user != 0);
@@ -66,12 +67,12 @@ fn hand_over(directory: &Path, probe: &Path, owner @ (user, group): Owner) -> Re
     // The directory of another user is as that user wants it.
     if facts.uid() == node {
         let for_group = if group.is_some() && user.is_none() { 0o050 } else { 0 };
-        give(&opened, owner, (facts.mode() & 0o7777) | for_group).map_err(refused)?;
+        give(&opened, user, group, (facts.mode() & 0o7777) | for_group).map_err(refused)?;
     }
     Ok(())
 }
 
-fn give(file: &File, (user, group): Owner, mode: u32) -> io::Result<()> {
+fn give(file: &File, user: Option<u32>, group: Option<u32>, mode: u32) -> io::Result<()> {
     fchown(file, user, group)?;
     file.set_permissions(Permissions::from_mode(mode))
 }

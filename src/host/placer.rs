@@ -29,8 +29,13 @@ const UNFINISHED: &str = "restoring-";
 /// Flags that open a file for reading. Opening a FIFO would otherwise wait for a writer.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
 
-/// Root of the digest tree of a file, and its attributes.
-type Wanted = (Digest, Option<Attributes>);
+/// Content and attributes that a file is to have.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted {
+    /// Root of the content's digest tree.
+    pub(crate) root: Digest,
+    pub(crate) attributes: Option<Attributes>,
+}
 
 /// Writer of restored files into one directory. New files and folders get the owner, the group and the permissions of
 /// that directory, as far as this process and the file system can give them. The calls block.
@@ -98,7 +103,7 @@ impl FilePlacer {
     /// # Errors
     /// [`PlaceError`].
     pub fn place(&mut self, path: &str, root: Digest, content: &mut dyn Read) -> Result<Placed, PlaceError> {
-        self.place_with(path, (root, None), content)
+        self.place_with(path, Wanted { root, attributes: None }, content)
     }
 
     /// Gives `path` the content like `place`. A new file gets the attributes.
@@ -111,7 +116,7 @@ impl FilePlacer {
         SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
-            Ok(found) => return self.compare(File::from(found), above, wanted.0),
+            Ok(found) => return self.compare(File::from(found), above, wanted.root),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(refused(error)),
         }
@@ -282,7 +287,7 @@ impl FilePlacer {
         &mut self,
         folder: &File,
         name: &str,
-        (root, attributes): Wanted,
+        Wanted { root, attributes }: Wanted,
         content: &mut dyn Read,
     ) -> Result<File, PlaceError> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;

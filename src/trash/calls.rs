@@ -7,7 +7,7 @@ use crate::cuts::saved::real_path;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
-use crate::node::calls::trash_question::{Page, TrashQuestion};
+use crate::node::calls::trash::{Page, TrashQuestion};
 use crate::node::state::request::ask_core;
 use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
 use crate::types::reply::Reply;
@@ -47,9 +47,10 @@ impl TrashSource for Engine {
     fn read_trashed(
         &self,
         node: u64,
-        (shard, id, root): (ShardId, SegmentId, Digest),
+        version: (ShardId, SegmentId, Digest),
         offset: u64,
     ) -> Result<Vec<u8>, TrashError> {
+        let (shard, id, root) = version;
         self.ask_trash(node, TrashQuestion::Read(shard, SegmentVersion { id, root }, offset)).wait()
     }
 }

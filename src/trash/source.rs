@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
 use super::shapes::{deleted_shapes, is_outline, place_shapes};
-use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged};
+use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged, Wanted};
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::segment::Attributes;
 use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
@@ -128,8 +128,7 @@ pub(super) fn place<'a>(
     overwrite: bool,
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
 ) -> Result<Placed, String> {
-    let (root, name) = (file.version().ok_or("the listing is not valid")?.root, file.name());
-    let wanted = (root, Attributes::among(&file.labels));
+    let (wanted, name) = (wanted(file)?, file.name());
     let offers_overwrite = !overwrite && placer.has_file(&name);
     let mut attempt = |content: &mut dyn Read| match overwrite {
         true => placer.replace(&name, wanted, content),
@@ -144,8 +143,13 @@ pub(super) fn stage<'a>(
     file: &TrashedFile,
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
 ) -> Result<Staged, String> {
-    let wanted = (file.version().ok_or("the listing is not valid")?.root, Attributes::among(&file.labels));
+    let wanted = wanted(file)?;
     from_any_node(file, open, false, &mut |content| placer.stage(wanted, content))
+}
+
+fn wanted(file: &TrashedFile) -> Result<Wanted, String> {
+    let root = file.version().ok_or("the listing is not valid")?.root;
+    Ok(Wanted { root, attributes: Attributes::among(&file.labels) })
 }
 
 fn from_any_node<'a, T>(

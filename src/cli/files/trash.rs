@@ -192,9 +192,10 @@ impl TrashSource for Remote {
     fn read_trashed(
         &self,
         node: u64,
-        (shard, id, root): (ShardId, SegmentId, Digest),
+        version: (ShardId, SegmentId, Digest),
         offset: u64,
     ) -> Result<Vec<u8>, TrashError> {
+        let (shard, id, root) = version;
         let body = TrashContentBody {
             shard: shard.0,
             segment: id.to_string(),

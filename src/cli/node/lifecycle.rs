@@ -90,7 +90,7 @@ pub(super) fn run_until(
         let Some(loaded) = start::load(&args.config, stop)? else {
             return Ok(false);
         };
-        match run_once(args, loaded, output, (stop, is_replaced), is_first)? {
+        match run_once(args, loaded, output, stop, is_replaced, is_first)? {
             End::LeftBehind => is_first = false,
             ended @ (End::Stopped | End::Replaced) => return Ok(ended == End::Replaced),
         }
@@ -101,7 +101,8 @@ fn run_once(
     args: &Node,
     loaded: Loaded,
     output: Output,
-    ends: (&AtomicBool, IsReplaced<'_>),
+    stop: &AtomicBool,
+    is_replaced: IsReplaced<'_>,
     is_first: bool,
 ) -> Result<End, Failure> {
     let host = start::host(args.host, &loaded)?;
@@ -120,8 +121,7 @@ fn run_once(
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
     let s3 = read.s3.clone().map(|rules| serve_s3(&engine, rules)).transpose()?;
     let s3_address = s3.as_ref().map(|server| server.address().to_string());
-    let running =
-        Running::new(&args.config, engine.clone(), (Arc::clone(&rules), s3), loaded.changeable, read);
+    let running = Running::new(&args.config, engine.clone(), Arc::clone(&rules), s3, loaded.changeable, read);
     let running = Arc::new(running);
     rules.on_reload({
         let running = Arc::downgrade(&running);
@@ -149,7 +149,7 @@ fn run_once(
     }
     systemd::opened(&engine)?;
     let founds = args.bootstrap || args.bootstrap_node == Some(node);
-    let ended = work(&running, &executors, founds && is_first, ends);
+    let ended = work(&running, &executors, founds && is_first, stop, is_replaced);
     if matches!(ended, Ok(End::Stopped) | Err(_)) {
         systemd::stopping();
     }
@@ -230,7 +230,8 @@ fn work(
     running: &Running,
     executors: &Executors,
     bootstrap: bool,
-    (stop, is_replaced): (&AtomicBool, IsReplaced<'_>),
+    stop: &AtomicBool,
+    is_replaced: IsReplaced<'_>,
 ) -> Result<End, Failure> {
     let engine = running.engine();
     let reload = reload_signal()?;

@@ -65,7 +65,8 @@ impl Running {
     pub(super) fn new(
         config: &Path,
         engine: Engine,
-        (admin, s3): (Arc<AdminAccess>, Option<s3::Server>),
+        admin: Arc<AdminAccess>,
+        s3: Option<s3::Server>,
         changeable: Changeable,
         read: ReadAccess,
     ) -> Self {

@@ -52,9 +52,11 @@ impl Tree {
     /// Compares a place with the wanted entries and its complete files. The call changes nothing. Folders keep the
     /// bits of their modes that the source does not tell, `untold`.
     pub(crate) async fn compare(
-        (root, store): (PathBuf, &Rc<Store>),
+        root: PathBuf,
+        store: &Rc<Store>,
         record: Record,
-        (mut wanted, untold): (Entries, u32),
+        mut wanted: Entries,
+        untold: u32,
         have: &Files,
     ) -> Result<Self, PullError> {
         let bad = |error| PullError::Dest { why: format!("{}: {error}", root.display()) };
@@ -105,7 +107,7 @@ impl Tree {
         let mut record = self.record_of_ours();
         let is_claimed =
             |(path, entry): &(&String, &Entry)| entry.is_folder() || self.missing.contains(*path);
-        record.entries.extend(self.wanted.iter().filter(is_claimed).map(recorded));
+        record.entries.extend(targets(self.wanted.iter().filter(is_claimed)));
         record.is_durable = self.record.is_durable
             && record.entries == self.record.entries
             && changed.is_empty()
@@ -229,7 +231,7 @@ impl Tree {
     }
 
     fn record_of_ours(&self) -> Record {
-        Record { is_durable: true, entries: self.ours.iter().map(recorded).collect() }
+        Record { is_durable: true, entries: targets(self.ours.iter()).collect() }
     }
 
     async fn save(&mut self, record: Record) -> Result<(), PullError> {
@@ -263,6 +265,9 @@ impl Tree {
     }
 }
 
-fn recorded((path, entry): (&String, &Entry)) -> (String, Option<String>) {
-    (path.clone(), entry.target.clone())
+/// Returns entries as the record has them: each path with the target of its link.
+fn targets<'a>(
+    entries: impl Iterator<Item = (&'a String, &'a Entry)>,
+) -> impl Iterator<Item = (String, Option<String>)> {
+    entries.map(|(path, entry)| (path.clone(), entry.target.clone()))
 }

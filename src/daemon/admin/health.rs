@@ -99,7 +99,8 @@ pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
 }
 
 /// Adds to a refusal the paths that the request was about.
-pub(super) fn at_paths((code, why): Refusal, shard: u32, paths: &[String]) -> Refusal {
+pub(super) fn at_paths(refusal: Refusal, shard: u32, paths: &[String]) -> Refusal {
+    let (code, why) = refusal;
     match paths {
         [] => (code, why),
         [path] => (code, format!("{path:?} of shard {shard}: {why}")),

@@ -68,8 +68,10 @@ struct LocalHost {
 /// Runs a keeper until the signal stops it.
 pub(super) fn run(
     engine: Engine,
-    (control, section): (CutControl, Option<Section>),
-    (disk, engine_lock): (LocalDisk, PathBuf),
+    control: CutControl,
+    section: Option<Section>,
+    disk: LocalDisk,
+    engine_lock: PathBuf,
     signal: &Arc<Signal>,
 ) {
     let (waits, started) = (Rc::new(RefCell::new(Waits::default())), Instant::now());

@@ -102,7 +102,7 @@ fn spawn(engine: &Engine, shard: &Shard, section: Option<Section>) -> io::Result
             .map(|rules| Arc::new(Counter::new(rules))),
     };
     let (engine, own) = (engine.clone(), Arc::clone(&signal));
-    let keep = move || run(engine, (control, section), (disk, engine_lock), &own);
+    let keep = move || run(engine, control, section, disk, engine_lock, &own);
     let thread = thread::Builder::new().name("ringway-cuts".to_owned()).spawn(keep)?;
     lock().insert(id, directory);
     Ok(KeeperThread(signal, Some(thread)))

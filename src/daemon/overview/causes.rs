@@ -104,7 +104,7 @@ pub(super) fn causes(problems: &[Located], known: &Known<'_>, shards: &[ShardRow
     let facts = Facts::new(problems, known, shards);
     let (mut events, mut rest) = (BTreeMap::<Event, Vec<Located>>::new(), Vec::new());
     for located in problems {
-        match facts.event(located) {
+        match facts.event(located.0, &located.1) {
             Some(event) => events.entry(event).or_default().push(located.clone()),
             None => rest.push(located.clone()),
         }
@@ -156,7 +156,7 @@ impl<'a> Facts<'a> {
         self.shards.get(problem.shard? as usize)
     }
 
-    fn event(&self, (node, problem): &Located) -> Option<Event> {
+    fn event(&self, node: Option<u64>, problem: &Problem) -> Option<Event> {
         let (kind, row) = (problem.kind, self.row(problem));
         let is_held_by = |nodes: &BTreeSet<u64>| match row {
             Some(row) => row.copies.iter().any(|copy| nodes.contains(&copy.node)),

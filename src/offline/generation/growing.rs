@@ -67,8 +67,10 @@ impl Plan {
     /// Compares the copies on all roots, and those of members that answered, with a manifest whose log ends at `end`.
     /// The manifest gets the files whose openings its log lacks. No root is changed.
     pub(crate) async fn new(
-        (config, roots): (&NodeConfig, &[PathBuf]),
-        (shard, end): (ShardId, LogIndex),
+        config: &NodeConfig,
+        roots: &[PathBuf],
+        shard: ShardId,
+        end: LogIndex,
         state: &mut State,
         answered: &[(NodeId, Extent)],
     ) -> Result<Self, RootError> {

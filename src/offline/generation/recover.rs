@@ -283,7 +283,7 @@ async fn survey_growing(
     for found in groups {
         let Some(shard) = found.group.shard() else { continue };
         let (mut state, end) = (read_again::<State>(found).await?, end_of(begun, found)?);
-        let plan = Plan::new((&request.config, &request.roots), (shard, end.index), &mut state, answered);
+        let plan = Plan::new(&request.config, &request.roots, shard, end.index, &mut state, answered);
         files.extend(plan.await?.report());
     }
     Ok(files)
@@ -484,7 +484,7 @@ async fn take_over(
                 let landed = land_logged_files((shard, config.node), (&store, transport), log, &state).await;
                 landed.map_err(|why| RootError::Group { path: path.clone(), why })?;
             }
-            let plan = Plan::new((config, &request.roots), (shard, end.index), &mut state, &[]).await?;
+            let plan = Plan::new(config, &request.roots, shard, end.index, &mut state, &[]).await?;
             growing.extend(plan.carry_out().await?);
             if found.last < at {
                 state.recover_growing(config.node, incarnation);
