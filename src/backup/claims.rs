@@ -3,14 +3,14 @@
 //! A run first writes its claim and then looks for others, so of two runs at least one sees the other. No timer ends a
 //! claim. One of a process that has ended on this host is removed; any other one is named to the operator.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
 use super::document::read_json;
 use super::error::BackupError;
+use crate::host::new_file::create_flushed;
 use crate::host::random::new_cluster_id;
 use crate::ids::ClusterId;
 
@@ -37,9 +37,7 @@ struct Process {
 impl Claim {
     pub(super) fn new(dir: &Path, kind: &str) -> io::Result<Self> {
         let claim = Self(dir.join(format!("{kind}{}", new_cluster_id())));
-        let mut file = File::create_new(&claim.0)?;
-        file.write_all(&serde_json::to_vec(&Process::own())?)?;
-        file.sync_all()?;
+        create_flushed(&claim.0, &serde_json::to_vec(&Process::own())?, 0o666)?;
         Ok(claim)
     }
 }

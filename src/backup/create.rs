@@ -368,7 +368,7 @@ fn copy(writer: &Writer, copier: usize, held: &Held<'_>, file: &SourceFile) -> R
     }
     let path = writer.unfinished(copier);
     for _ in 0..ATTEMPTS {
-        let mut new = create_anew(&path).map_err(BackupError::disk(&path))?;
+        let mut new = create_anew(&path, 0o666).map_err(BackupError::disk(&path))?;
         let mut hasher = TreeAndFlat::new(kernel());
         for chunk in 0..u32::try_from(file.bytes.div_ceil(CHUNK_BYTES as u64)).unwrap_or(u32::MAX) {
             let bytes = match held.handle.chunk(file, chunk) {

@@ -42,7 +42,7 @@ impl GrowingReader<'_> {
 
     fn write(&mut self, end: &GrowingEnd) -> Result<Result<Entry, String>, BackupError> {
         let path = self.writer.unfinished(self.copier);
-        let mut new = create_anew(&path).map_err(BackupError::disk(&path))?;
+        let mut new = create_anew(&path, 0o666).map_err(BackupError::disk(&path))?;
         let (mut hasher, mut place) = (TreeAndFlat::new(kernel()), TailPlace::default());
         while place.offset < end.place.offset {
             let bytes = match self.next(end, &mut place) {

@@ -20,7 +20,7 @@ use crate::backup::claims;
 use crate::cuts::saved::is_head;
 use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::host::digests::open_regular;
-use crate::host::new_file::create_anew;
+use crate::host::new_file::replace_flushed;
 use crate::host::outline::Shape;
 use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged, Wanted};
 use crate::ids::ShardId;
@@ -261,11 +261,9 @@ impl<'a> Restore<'a> {
             one.split_once("  ").map(|of| of.1).cmp(&other.split_once("  ").map(|of| of.1))
         });
         let (unfinished, path) = (dir.join(SUMS_UNFINISHED), dir.join(SUMS));
-        let written = create_anew(&unfinished).and_then(|mut file| {
-            file.write_all(sums.concat().as_bytes())?;
-            file.sync_all()
-        });
-        written.and_then(|()| fs::rename(&unfinished, &path)).map_err(BackupError::disk(&path))?;
+        let written =
+            replace_flushed(&path, &unfinished, 0o666, |file| file.write_all(sums.concat().as_bytes()));
+        written.map_err(BackupError::disk(&path))?;
         flush_path(dir)
     }
 

@@ -18,7 +18,7 @@ use super::document::{Document, Entry, VERSION};
 use super::error::BackupError;
 use crate::backup::claims;
 use crate::host::digests::open_regular;
-use crate::host::new_file::create_anew;
+use crate::host::new_file::replace_flushed;
 use crate::host::placer::flush_folder;
 
 /// File of the journal. Its lock is that of the directory, also for versions without a mark.
@@ -109,9 +109,7 @@ impl Writer {
         new.iter().for_each(|entry| self.backups.forget_damage(&entry.sha256));
         let folder = self.backups.dir.join(DOCUMENTS);
         let (unfinished, path) = (folder.join("new"), self.backups.document_path(name));
-        let written = create_anew(&unfinished)
-            .and_then(|file| write_json(file, document))
-            .and_then(|()| fs::rename(&unfinished, &path));
+        let written = replace_flushed(&path, &unfinished, 0o666, |file| write_json(file, document));
         if written.is_err() {
             let _replaced_by_the_next_backup = fs::remove_file(&unfinished);
         }
@@ -202,14 +200,14 @@ fn is_of_older_version(backups: &Backups) -> bool {
 fn write_mark(dir: &Path, last: u64) -> Result<(), BackupError> {
     let path = dir.join(MARK);
     File::create(&path)
-        .and_then(|file| write_json(file, &Mark { version: VERSION, last }))
+        .and_then(|file| write_json(&file, &Mark { version: VERSION, last }).and_then(|()| file.sync_all()))
         .map_err(BackupError::disk(&path))
 }
 
-fn write_json(file: File, value: &impl serde::Serialize) -> io::Result<()> {
+fn write_json(file: &File, value: &impl serde::Serialize) -> io::Result<()> {
     let mut file = BufWriter::new(file);
     serde_json::to_writer(&mut file, value)?;
-    file.into_inner()?.sync_all()
+    file.flush()
 }
 
 pub(super) fn flush_path(folder: &Path) -> Result<(), BackupError> {

@@ -13,7 +13,7 @@ use super::copy::{digest, pull, serve};
 use super::files::{change, cuts, deletions, fetch, follow, repair, segments, sync, trash};
 use super::node::{config, doctor, join, lifecycle, reload, status, support};
 use super::offline::{adopt, recover, rejoin, seal, verify};
-use super::process::exit::Failure;
+use super::process::exit::{Failure, at};
 use super::process::output::{Output, print, write};
 use super::process::stop::{
     end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_own_writes, survive_stray_signals,
@@ -313,8 +313,6 @@ fn run(cli: Cli) -> Result<(), Failure> {
 }
 
 fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
-    fs::create_dir_all(dir)
-        .and_then(|()| clap_mangen::generate_to(grammar(), dir))
-        .map_err(|error| Failure::from(error).at(dir.display()))?;
+    fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(grammar(), dir)).map_err(at(dir))?;
     print(output, &Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
 }

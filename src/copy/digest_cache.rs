@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::digesting::FileDigest;
 use super::survey::Seen;
 use crate::digest::ChunkList;
-use crate::host::new_file::create_anew;
+use crate::host::new_file::replace_flushed;
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::{PATH_BYTES_MAX, SEGMENT_CHUNKS_MAX};
 use crate::transfer::Stamp;
@@ -105,11 +105,8 @@ impl Cache {
         if let Some(parent) = path.parent() {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
         }
-        let new = path.with_extension("new");
-        let mut file = create_anew(&new)?;
-        file.write_all(&self.encode(magic).map_err(|error| io::Error::other(error.to_string()))?)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
+        let bytes = self.encode(magic).map_err(|error| io::Error::other(error.to_string()))?;
+        replace_flushed(path, &path.with_extension("new"), 0o666, |file| file.write_all(&bytes))
     }
 
     fn encode(&self, magic: Magic) -> Result<Vec<u8>, CodecError> {

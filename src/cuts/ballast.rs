@@ -2,9 +2,11 @@
 //! deleted. A file is renamed into use, because an engine that retries would take its blocks (decision D44).
 
 use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+
+use crate::host::new_file::write_anew;
 
 /// Private folder of the files, their number, and the size of each.
 const FOLDER: &str = "cuts/ballast";
@@ -24,9 +26,7 @@ pub(super) fn fill(private: &Path) -> io::Result<()> {
         }
         fs::create_dir_all(&folder)?;
         // After a power cut, the name may lead to a record.
-        let _absent = fs::remove_file(&path);
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-        file.write_all(&vec![0xb5; FILE_BYTES])?;
+        write_anew(&path, &vec![0xb5; FILE_BYTES], 0o600)?;
     }
     Ok(())
 }

@@ -16,7 +16,6 @@ mod host;
 mod http;
 mod metrics;
 pub(crate) mod names;
-pub(crate) mod new_file;
 pub(crate) mod overview;
 mod page;
 pub(crate) mod recent;

@@ -4,7 +4,7 @@
 //! - `run_core` drives a core on the calling thread.
 //! - `digests` hashes files, and `segment_chunks` verifies parts of them.
 //! - `placer` puts restored files into a directory, with the folders and links of an `outline`.
-//! - `new_file` creates a file under a temporary name.
+//! - `new_file` creates and replaces files durably.
 //! - `file_owners` checks that the process can give files away.
 
 pub(crate) mod capabilities;

@@ -12,6 +12,7 @@ pub use crate::handles::duties::{has_own_writer, holds_buckets};
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
 pub use crate::host::imported::ImportWriter;
+pub use crate::host::new_file::{create_anew, create_flushed, replace_durably, sync_folder, write_anew};
 pub use crate::host::outline::{Outline, Shape};
 #[cfg(feature = "sim")]
 pub use crate::node::open::Opened;

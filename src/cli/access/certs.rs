@@ -4,9 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -18,6 +17,7 @@ use rcgen::{
 };
 use ringway::engine::{CertificateRole, Certificates};
 use ringway::ids::NodeId;
+use ringway::internal::replace_durably;
 use serde::Serialize;
 use time::OffsetDateTime;
 use x509_parser::extensions::GeneralName;
@@ -25,7 +25,7 @@ use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 use x509_parser::parse_x509_certificate;
 
 use super::credentials::read_public;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, print};
 use crate::daemon::units::{DAY, Unit};
 
@@ -127,7 +127,7 @@ pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
 
 fn make(args: &Certs) -> Result<Report, Failure> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&args.dir);
-    made.map_err(|error| Failure::from(error).at(args.dir.display()))?;
+    made.map_err(at(&args.dir))?;
     let authority = authority(&args.dir)?;
     let (now, mut requested) = (now(), requested(args));
     let days = (authority.ends_at - now).max(0) / DAY_SECONDS;
@@ -219,13 +219,13 @@ fn make_authority(certificate: &Path, key: &Path) -> Result<(), Failure> {
 }
 
 fn params(names: Vec<String>, title: &str, now: i64, ends_at: i64) -> Result<CertificateParams, Failure> {
-    let at = |seconds: i64| OffsetDateTime::from_unix_timestamp(seconds).map_err(Failure::failed);
+    let time = |seconds: i64| OffsetDateTime::from_unix_timestamp(seconds).map_err(Failure::failed);
     let mut params = CertificateParams::new(names).map_err(|error| Failure::new(Exit::Usage, error))?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, title);
     // The clocks of other hosts may be behind.
-    params.not_before = at(now - DAY_SECONDS)?;
-    params.not_after = at(ends_at)?;
+    params.not_before = time(now - DAY_SECONDS)?;
+    params.not_after = time(ends_at)?;
     Ok(params)
 }
 
@@ -251,27 +251,16 @@ fn sign(path: &Path, names: Vec<String>, authority: &Signer, now: i64, ends_at: 
 
 /// Writes a file. After a power cut, it has the old content or the new one.
 fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
-    let new = path.with_extension("new");
-    let write = || -> io::Result<()> {
-        // A file that an interrupted run has left would keep its mode.
-        let _mostly_missing = fs::remove_file(&new);
-        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        fs::File::open(path.parent().unwrap_or(path))?.sync_all()
-    };
-    write().map_err(|error| Failure::from(error).at(path.display()))
+    replace_durably(path, text.as_bytes(), mode).map_err(at(path))
 }
 
 /// Returns the certificates of the directory, by file.
 fn present(dir: &Path) -> Result<BTreeMap<String, Present>, Failure> {
-    let at = |error: io::Error| Failure::from(error).at(dir.display());
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(dir).map_err(at)? {
-        let name = entry.map_err(at)?.file_name().to_string_lossy().into_owned();
+    for entry in fs::read_dir(dir).map_err(at(dir))? {
+        let name = entry.map_err(at(dir))?.file_name().to_string_lossy().into_owned();
         if name.ends_with(".pem") && name != AUTHORITY {
-            let bytes = fs::read(dir.join(&name)).map_err(at)?;
+            let bytes = fs::read(dir.join(&name)).map_err(at(dir))?;
             let read =
                 read(&bytes).ok_or_else(|| Failure::new(Exit::Config, "not a certificate").at(&name))?;
             found.insert(name, read);

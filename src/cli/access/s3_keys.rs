@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use super::secret::{read_private, read_random};
+use super::secret::{read_private, read_random, write_private};
 use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::new_file::replace_durably;
 use crate::daemon::s3::{Key, Keys};
 
 /// Name of the file with the keys, where Ringway writes it.
@@ -24,10 +23,6 @@ pub(crate) fn provide(path: &Path) -> Result<Key, Failure> {
         write_private(path, &toml::to_string(&keys).map_err(Failure::failed)?)?;
     }
     Ok(key)
-}
-
-pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), Failure> {
-    replace_durably(path, text.as_bytes(), 0o600).map_err(|error| Failure::from(error).at(path.display()))
 }
 
 fn random() -> Result<Key, Failure> {

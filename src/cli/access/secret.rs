@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::env;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use clap::Subcommand;
 use ringway::engine::{OpenError, admin_token};
+use ringway::internal::{create_flushed, replace_durably};
 use serde::Serialize;
 
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, print};
 use crate::daemon::{home, text};
 
@@ -49,17 +50,17 @@ pub(crate) fn new(path: &Path) -> Result<(), Failure> {
     read_random(&mut random)?;
     let mut text: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
     text.push('\n');
-    let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-    let mut file = made.map_err(|error| {
-        if error.kind() == io::ErrorKind::AlreadyExists {
-            Failure::failed(format!("{}: the file exists and is kept; choose another name", path.display()))
-        } else {
-            Failure::from(error).at(path.display())
+    create_flushed(path, text.as_bytes(), 0o600).map_err(|error| {
+        match error.kind() == io::ErrorKind::AlreadyExists {
+            true => Failure::failed("the file exists and is kept; choose another name").at(path.display()),
+            false => at(path)(error),
         }
-    })?;
-    file.write_all(text.as_bytes())
-        .and_then(|()| file.sync_all())
-        .map_err(|error| Failure::from(error).at(path.display()))
+    })
+}
+
+/// Replaces a file durably by one that only its owner can read.
+pub(crate) fn write_private(path: &Path, text: &str) -> Result<(), Failure> {
+    replace_durably(path, text.as_bytes(), 0o600).map_err(at(path))
 }
 
 /// Reads the file of a secret. A file that other users can read is refused, as is a text that is not a secret.

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use ringway::engine::{ShardTails, TailPlace, TailStatus};
+use ringway::internal::write_anew;
 
 use crate::cli::client::args::{OfShard, WriteArgs};
 use crate::cli::client::endpoint::cluster_client;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::bytes as size;
-use crate::daemon::new_file::write_anew;
 use crate::daemon::{TailBody, TailHead};
 
 /// Time for which the node waits for bytes.

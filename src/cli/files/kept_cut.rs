@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use ringway::internal::cuts::{StoredContent, StoredCut};
-use ringway::internal::{Attributes, Shape};
+use ringway::internal::{Attributes, Shape, sync_folder};
 
 use super::fetch::fetch_segment;
 use crate::cli::client::endpoint::Endpoint;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 
 /// Copies the cut with this head to a directory that is empty or missing. Returns the paths of its files. The copy goes
 /// on after a file that no node has, and then fails.
@@ -22,10 +22,6 @@ pub(super) fn copy(endpoint: &Endpoint, shard: u32, head: &str, to: &Path) -> Re
     };
     let cut = StoredCut::read([head].into_iter(), &read).map_err(|why| Failure::new(Exit::Failed, why))?;
     let cut = cut.ok_or_else(|| Failure::new(Exit::Failed, "the node's answer names no cut"))?;
-    let at = |path: &Path| {
-        let path = path.display().to_string();
-        move |error: io::Error| Failure::from(error).at(path)
-    };
     if fs::create_dir_all(to).and_then(|()| fs::read_dir(to)).map_err(at(to))?.next().is_some() {
         return Err(Failure::new(Exit::Usage, "it is not empty; name a new directory").at(to.display()));
     }
@@ -65,7 +61,7 @@ pub(super) fn copy(endpoint: &Endpoint, shard: u32, head: &str, to: &Path) -> Re
         }
         .map_err(at(&place))?;
     }
-    File::open(to).and_then(|folder| folder.sync_all()).map_err(at(to))?;
+    sync_folder(to).map_err(at(to))?;
     let count = failed.len();
     failed
         .into_iter()

@@ -1,15 +1,14 @@
 //! `ringway config`: writes the secret and the configurations of a new cluster, or checks one configuration.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, OpenOptions};
-use std::io::Write;
+use std::fs::{self, File};
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use ringway::engine::{Problem, new_cluster_id};
-use ringway::internal::project_of;
+use ringway::internal::{create_flushed, project_of};
 use serde::Serialize;
 
 use super::start;
@@ -17,7 +16,7 @@ use crate::cli::access::credentials::{self, OwnTls};
 use crate::cli::access::s3_keys::{self, KEYS_FILE};
 use crate::cli::access::{certs, secret};
 use crate::cli::cluster::placement;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, count, print, shell_word};
 use crate::daemon::{self, Address};
@@ -70,7 +69,7 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
     let admin_ports = next_ports(&args.member, &mut taken)?;
     let s3_ports = if args.s3 { next_ports(&args.member, &mut taken)? } else { Vec::new() };
     placement::warn_of_few_nodes(args.copies.map(u32::from), args.member.len());
-    fs::create_dir_all(&args.dir).map_err(|error| Failure::from(error).at(args.dir.display()))?;
+    fs::create_dir_all(&args.dir).map_err(at(&args.dir))?;
     let mut made = Made { cluster: new_cluster_id().to_string(), files: Vec::new() };
     let secret_file = args.dir.join("secret");
     secret::new(&secret_file)?;
@@ -92,7 +91,7 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         );
         let text = text(args, &made.cluster, node, *port, if has_tls { &tls } else { "" })?;
         let s3 = s3_ports.get(node - 1).map(|port| s3_section(*port, has_tls));
-        write_new(&path, &(text + &s3.unwrap_or_default()))?;
+        create_flushed(&path, (text + &s3.unwrap_or_default()).as_bytes(), 0o666).map_err(at(&path))?;
         made.files.push(path.display().to_string());
     }
     print(output, &made, |out| {
@@ -187,12 +186,6 @@ fn text(args: &Init, cluster: &str, node: usize, port: u16, tls: &str) -> Result
          secret_file = \"secret\"\nshards = {shards}\n{copies}{tls}\n[members]\n{}",
         members.collect::<String>()
     ))
-}
-
-fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
-    let file = OpenOptions::new().write(true).create_new(true).open(path);
-    let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
-    written.map_err(|error| Failure::from(error).at(path.display()))
 }
 
 #[derive(Serialize)]

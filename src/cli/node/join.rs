@@ -3,28 +3,28 @@
 //! A seed suggests the next free number, and the cluster's log decides which node gets it. A node that loses the number
 //! to another one discards the state that it has made under that number, and asks again.
 
-use std::fs::{self, File};
-use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{self, Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use std::{fs, io};
 
 use clap::Args;
 use ringway::engine::{Engine, Invitation, JoinToken};
+use ringway::internal::sync_folder;
 
 use super::applicant::{Applicant, soon};
 use super::lifecycle::{self, Node};
 use super::start;
 use crate::cli::access::credentials;
+use crate::cli::access::secret::write_private;
 use crate::cli::client::address::AdminAddress;
 use crate::cli::client::args::EndpointArgs;
 use crate::cli::client::endpoint::client_within;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, shell_word};
 use crate::cli::process::stop::stop_signal;
-use crate::daemon::new_file::replace_durably;
 use crate::daemon::{InviteBody, InviteReport, Loaded};
 
 /// Time to wait for the answer of a seed.
@@ -110,10 +110,8 @@ pub(crate) fn run(args: &Join, output: Output) -> Result<(), Failure> {
             return Ok(());
         }
         // A start without a configuration finishes the job, if this process is killed.
-        write(&undecided, "")?;
-        fs::remove_file(&node.config)
-            .and_then(|()| File::open(&args.root)?.sync_all())
-            .map_err(at(&node.config))?;
+        write_private(&undecided, "")?;
+        fs::remove_file(&node.config).and_then(|()| sync_folder(&args.root)).map_err(at(&node.config))?;
     }
 }
 
@@ -153,22 +151,22 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     let (invitation, previous) = invited(&seeds, &tokens)?;
     let former = former_number(args, &invitation)?;
     fs::create_dir_all(&args.root).map_err(at(&args.root))?;
-    write(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
+    write_private(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
     if let Some(previous) = &previous {
-        write(&args.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
+        write_private(&args.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
     }
     let state = node_state(&args.root).map_err(at(&args.root))?;
     if is_again {
         for path in &state {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(at(path))?;
-            path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all()).map_err(at(path))?;
+            path.parent().map_or(Ok(()), sync_folder).map_err(at(path))?;
         }
     } else if state.is_empty() && args.node.or(former).is_none() {
-        write(&undecided, "")?;
+        write_private(&undecided, "")?;
     }
     let number = args.node.or(former).unwrap_or(invitation.node.0);
     let guards_reads = seeds.iter().any(guards_reads);
-    write(config, &config_text(args, &invitation, number, previous.is_some(), guards_reads)?)
+    write_private(config, &config_text(args, &invitation, number, previous.is_some(), guards_reads)?)
 }
 
 /// Returns the number of the member with this node's address. The node is that member, which may have lost its disk.
@@ -251,16 +249,6 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, 
 fn guards_reads(seed: &EndpointArgs) -> bool {
     let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
     answer.is_ok_and(|answer| answer.is_err_and(|error| error.is_unauthorized()))
-}
-
-fn at(path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
-    let path = path.display().to_string();
-    move |error| Failure::from(error).at(path)
-}
-
-/// Writes a file durably. A process that is killed leaves no part of it under its name.
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    replace_durably(path, text.as_bytes(), 0o600).map_err(at(path))
 }
 
 fn config_text(

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cli::client::args::ReadArgs;
 use crate::cli::client::endpoint::read_client;
-use crate::cli::process::exit::Failure;
+use crate::cli::process::exit::{Failure, at};
 use crate::cli::process::output::{Output, print};
 
 /// Documents of a node, by the names of their files.
@@ -37,11 +37,11 @@ struct Collected {
 
 pub(crate) fn run(args: &Support, output: Output) -> Result<(), Failure> {
     let endpoint = read_client(&args.node)?;
-    fs::create_dir(&args.dir).map_err(|error| Failure::from(error).at(args.dir.display()))?;
+    fs::create_dir(&args.dir).map_err(at(&args.dir))?;
     let mut collected = Collected { files: Vec::new() };
     let mut keep = |name: &str, text: &str| -> Result<(), Failure> {
         let path = args.dir.join(name);
-        fs::write(&path, text).map_err(|error| Failure::from(error).at(path.display()))?;
+        fs::write(&path, text).map_err(at(&path))?;
         collected.files.push(path.display().to_string());
         Ok(())
     };

@@ -9,7 +9,7 @@ use ringway::ids::ShardId;
 use ringway::internal::ELSEWHERE;
 use serde::Serialize;
 
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::cli::process::progress_bar::bar;
 use crate::cli::up::CONFIG;
@@ -134,8 +134,7 @@ fn all_shards(root: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
 
 /// Returns the directories in a directory, in the order of their names.
 fn folders(root: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let at = |error| Failure::from(error).at(root.display());
-    let entries = fs::read_dir(root).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(at)?;
+    let entries = fs::read_dir(root).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(at(root))?;
     let mut found: Vec<_> =
         entries.into_iter().map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
     found.sort();

@@ -1,5 +1,6 @@
 //! Result of a failed command: its exit code and its line on standard error.
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::{fmt, io};
 
@@ -84,6 +85,11 @@ pub(crate) fn tells_of_full_disk(why: &str) -> bool {
     let kernel = [libc::ENOSPC, libc::EDQUOT].map(|code| io::Error::from_raw_os_error(code).to_string());
     let reserve = ChangeError::DiskFull { why: String::new() }.to_string();
     kernel.iter().chain([&reserve]).any(|words| why.contains(words))
+}
+
+/// Returns a function that turns an error of the system into a failure that names the path.
+pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Failure + Copy {
+    move |error| Failure::from(error).at(path.display())
 }
 
 impl From<io::Error> for Failure {

@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use indicatif::ProgressBar;
-use ringway::internal::{ImportWriter, sync_together};
+use ringway::internal::{ImportWriter, create_anew, sync_folder, sync_together};
 use serde::{Deserialize, Serialize};
 
 use super::compared::{Compared, Original};
 use super::import::{Content, Item};
 use super::plan::Plan;
-use super::root::{sync_dir, write_durably};
-use crate::cli::process::exit::{Exit, Failure};
+use super::root::write_durably;
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::open_files;
 
 /// Number of parallel copies, so that their waits for the disk overlap.
@@ -58,7 +58,7 @@ impl Pending {
                 )
             })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
-            Err(error) => return Err(Failure::from(error).at(file.display())),
+            Err(error) => return Err(at(&file)(error)),
         };
         Ok(Self { file, all })
     }
@@ -72,13 +72,10 @@ impl Pending {
     pub(super) fn clear(self, plan: &Plan) -> Result<(), Failure> {
         for shard in BTreeSet::from_iter(self.all.iter().map(|placed| placed.shard)) {
             let segments = plan.segments(shard);
-            ImportWriter::remove_lists(&segments)
-                .map_err(|error| Failure::from(error).at(segments.display()))?;
+            ImportWriter::remove_lists(&segments).map_err(at(&segments))?;
         }
         match fs::remove_file(&self.file) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(Failure::from(error).at(self.file.display()))
-            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(&self.file)(error)),
             _ => Ok(()),
         }
     }
@@ -97,7 +94,7 @@ pub(super) fn place(
     for item in items {
         let (to, original) = (plan.segments(item.shard).join(&item.path), Original::of(item));
         let is_known = |copy: &Metadata| original.is_some_and(|original| compared.has(original, copy));
-        if !is_copied(item, &to, is_known).map_err(|error| Failure::from(error).at(to.display()))? {
+        if !is_copied(item, &to, is_known).map_err(at(&to))? {
             wanted.push((item, to));
         }
         originals.push(original);
@@ -196,10 +193,10 @@ fn copy_all(
 
 /// Writes files under temporary names, syncs them together, and renames them.
 fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
-    let named = || group.iter().enumerate().map(|(at, (item, to))| (item, staging.join(at.to_string()), to));
+    let named =
+        || group.iter().enumerate().map(|(index, (item, to))| (item, staging.join(index.to_string()), to));
     let files = named().map(|(item, new, to)| write(item, &new, to).map_err(|error| error.at(&item.path)));
-    sync_together(&files.collect::<Result<Vec<_>, _>>()?)
-        .map_err(|error| Failure::from(error).at(staging.display()))?;
+    sync_together(&files.collect::<Result<Vec<_>, _>>()?).map_err(at(staging))?;
     named().try_for_each(|(item, new, to)| {
         let named = fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::rename(new, to));
         named.map_err(|error| Failure::from(error).at(&item.path))
@@ -208,12 +205,7 @@ fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
 
 fn write(item: &Item, new: &Path, to: &Path) -> Result<File, Failure> {
     // An interrupted import may have left a list for the inode with this name.
-    let file = match File::create_new(new) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-            fs::remove_file(new).and_then(|()| File::create_new(new))
-        }
-        created => created,
-    }?;
+    let file = create_anew(new, 0o666)?;
     let mut writer = ImportWriter::new(&file, item.bytes);
     match &mut writer {
         Some(writer) => fill(item, &file, writer)?,
@@ -264,10 +256,7 @@ fn sync_folders(plan: &Plan, wanted: &[(&Item, PathBuf)]) -> Result<(), Failure>
     }
     folders.insert(plan.nodes[0].dir.clone());
     // Inner folders come first.
-    folders
-        .iter()
-        .rev()
-        .try_for_each(|folder| sync_dir(folder).map_err(|error| Failure::from(error).at(folder.display())))
+    folders.iter().rev().try_for_each(|folder| sync_folder(folder).map_err(at(folder)))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use ring::digest::{SHA256, digest};
 use ringway::engine::{Found, walk};
 
 use super::sample::Sample;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 
 /// File to copy into node 1.
 pub(super) struct Item {
@@ -38,7 +38,7 @@ pub(super) fn shard_of(path: &str, shards: u32) -> u32 {
 
 /// Refuses a directory that cannot be imported into the root. The check runs before the root is created.
 pub(super) fn check(dir: &Path, root: &Path) -> Result<(), Failure> {
-    let at = |error| Failure::from(error).at(dir.display());
+    let at = at(dir);
     let dir = fs::canonicalize(dir).map_err(at)?;
     fs::read_dir(&dir).map_err(at)?;
     refuse_root_inside(&dir, &resolved(root)?)
@@ -58,7 +58,7 @@ fn refuse_root_inside(dir: &Path, root: &Path) -> Result<(), Failure> {
 
 /// Resolves the links of a path that need not exist yet. The part that does not exist stays as it is.
 fn resolved(path: &Path) -> Result<PathBuf, Failure> {
-    let path = std::path::absolute(path).map_err(|error| Failure::from(error).at(path.display()))?;
+    let path = std::path::absolute(path).map_err(at(path))?;
     let found = path.ancestors().find_map(|part| Some((fs::canonicalize(part).ok()?, part)));
     let (there, part) = found.unwrap_or((PathBuf::from("/"), Path::new("/")));
     Ok(path.strip_prefix(part).map_or_else(|_| there.clone(), |rest| there.join(rest)))
@@ -66,7 +66,7 @@ fn resolved(path: &Path) -> Result<PathBuf, Failure> {
 
 /// Returns the files of a directory, and the number of entries that are not imported. The log names each of them.
 pub(super) fn directory(dir: &Path, root: &Path, shards: u32) -> Result<(Vec<Item>, usize), Failure> {
-    let dir = fs::canonicalize(dir).map_err(|error| Failure::from(error).at(dir.display()))?;
+    let dir = fs::canonicalize(dir).map_err(at(dir))?;
     refuse_root_inside(&dir, root)?;
     let found = walk(&dir)?;
     for skipped in &found.skipped {

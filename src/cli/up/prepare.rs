@@ -16,7 +16,7 @@ use super::root::write_durably;
 use super::s3;
 use crate::cli::access::secret::{self, read_random};
 use crate::cli::cluster::placement;
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::log;
 use crate::daemon::{self, Loaded, NodeFile};
 
@@ -88,7 +88,7 @@ fn make(args: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Resul
     for node in (1..=nodes).rev() {
         let dir = node_dir(root, u64::from(node));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
-        made.map_err(|error| Failure::from(error).at(dir.display()))?;
+        made.map_err(at(&dir))?;
         let mut file = NodeFile {
             cluster: ClusterId(id).to_string(),
             node: u64::from(node),

@@ -1,12 +1,12 @@
 //! Root directory of `ringway up`: its lock, and durable writes of small files.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::new_file::replace_durably;
+use ringway::internal::replace_durably;
+
+use crate::cli::process::exit::{Exit, Failure, at};
 
 /// Locked root. No other `ringway up` can use it while this value exists.
 pub(super) struct Root {
@@ -18,7 +18,7 @@ pub(super) struct Root {
 impl Root {
     /// Creates the root if it does not exist, and locks it.
     pub(super) fn take(path: &Path) -> Result<Self, Failure> {
-        let at = |error| Failure::from(error).at(path.display());
+        let at = at(path);
         DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(at)?;
         let path = fs::canonicalize(path).map_err(at)?;
         if path.join("identity").exists() {
@@ -40,10 +40,5 @@ impl Root {
 
 /// Writes a file atomically: after a power cut, it has its whole content or does not exist.
 pub(super) fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    replace_durably(path, bytes, 0o666).map_err(|error| Failure::from(error).at(path.display()))
-}
-
-/// Makes the names in a directory durable.
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
+    replace_durably(path, bytes, 0o666).map_err(at(path))
 }

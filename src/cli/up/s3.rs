@@ -9,7 +9,8 @@ use super::plan::Plan;
 use super::ports::ports;
 use super::root::write_durably;
 use crate::cli::access::s3_keys::{self, KEYS_FILE};
-use crate::cli::process::exit::Failure;
+use crate::cli::access::secret::write_private;
+use crate::cli::process::exit::{Failure, at};
 use crate::cli::process::output::shell_word;
 
 /// File in the root with the variables.
@@ -36,8 +37,7 @@ pub(super) fn configure(args: &Up, plan: &Plan, stop: &AtomicBool) -> Result<boo
         first => ports(first, 3 * count, stop)?.split_off(2 * count),
     };
     for local in lacking {
-        let text = fs::read_to_string(&local.config)
-            .map_err(|error| Failure::from(error).at(local.config.display()))?;
+        let text = fs::read_to_string(&local.config).map_err(at(&local.config))?;
         let listen = free[local.node as usize - 1];
         write_durably(
             &local.config,
@@ -64,5 +64,5 @@ pub(super) fn variables(plan: &Plan) -> Result<String, Failure> {
     let text = String::from_iter(
         lines.map(|(name, value)| format!("export {name}={}\n", shell_word(value.as_ref()))),
     );
-    s3_keys::write_private(&plan.root.join(VARIABLES_FILE), &text).map(|()| text)
+    write_private(&plan.root.join(VARIABLES_FILE), &text).map(|()| text)
 }

@@ -12,10 +12,10 @@ use std::{fs, io};
 
 use ringway::engine::{Engine, Problem, ProblemKind, Reply, RouteError};
 use ringway::ids::{Nanos, NodeId};
+use ringway::internal::replace_durably;
 
 use super::all;
 use super::runs::{EngineFigures, Now, Run, RunState, Runs};
-use crate::daemon::new_file::replace_durably;
 
 /// File in the root with the records.
 const FILE: &str = "engines.json";

@@ -9,13 +9,12 @@ use std::{fs, io, thread};
 use ringway::engine::{Engine, MissingFiles, SegmentStatus, Shard, ShardError};
 use ringway::ids::ShardId;
 use ringway::internal::cuts::Rules;
-use ringway::internal::{is_cut_file, restore_folders};
+use ringway::internal::{is_cut_file, replace_durably, restore_folders};
 use serde::{Deserialize, Serialize};
 
 use super::leaving::Leaving;
 use super::outlines::Outlines;
 use crate::daemon::http::Refusal;
-use crate::daemon::new_file::replace_durably;
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
 const PAGE: usize = 1000;

@@ -16,11 +16,10 @@ use ringway::engine::{
     ShardError,
 };
 use ringway::ids::{NodeId, ShardId};
-use ringway::internal::{Outline, Shape, cuts};
+use ringway::internal::{Outline, Shape, cuts, replace_durably};
 use serde::{Deserialize, Serialize};
 
 use super::{BARRIER_TIMEOUT, folders};
-use crate::daemon::new_file::replace_durably;
 
 /// Shortest pause between two checks of a shard.
 const PAUSE: Duration = Duration::from_secs(1);

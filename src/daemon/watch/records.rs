@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use ringway::engine::{Problem, ProblemKind, ProblemReporter};
 use ringway::ids::ShardId;
+use ringway::internal::write_anew;
 
 use super::deletions::Hold;
 use super::scan::Known;
-use crate::daemon::new_file::write_anew;
 
 /// Extension of the file that has the generation of the shard.
 const GENERATION: &str = "generation";
