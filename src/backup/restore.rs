@@ -22,6 +22,7 @@ use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::host::digests::open_regular;
 use crate::host::new_file::replace_flushed;
 use crate::host::outline::Shape;
+use crate::host::paths::with_folders;
 use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged, Wanted};
 use crate::ids::ShardId;
 use crate::manifest::RESERVED_COMPONENT;
@@ -100,11 +101,6 @@ impl RestoreOptions {
         }
         unknown.first().map(|path| format!("file or folder {path:?}"))
     }
-}
-
-/// Returns a path and the folders above it.
-fn with_folders(path: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(above, _)| above))
 }
 
 /// Restore in progress. No run removes its backup meanwhile.

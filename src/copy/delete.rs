@@ -12,6 +12,7 @@ use super::remote_listing::{Listing, names_exist};
 use super::report::PullError;
 use crate::copy::archive::entry::folders_above;
 use crate::copy::archive::tree::Tree;
+use crate::host::paths::{folders, with_folders};
 use crate::ids::SegmentId;
 use crate::segment::Store;
 use crate::transport::{Peer, Transport};
@@ -29,8 +30,7 @@ impl<'a> Covered<'a> {
     }
 
     fn covers(&self, path: &str) -> bool {
-        let mut ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
-        !self.0.is_empty() && ends.any(|end| self.0.contains(&path.as_bytes()[..end]))
+        !self.0.is_empty() && with_folders(path).any(|part| self.0.contains(part.as_bytes()))
     }
 }
 
@@ -122,7 +122,7 @@ pub(crate) fn take_in_the_way<'a>(
 /// Returns the files of `gone` whose path is a parent of `path`, or lies below it. Nothing lies below the path
 /// of a folder with its `/`.
 fn in_way_of(path: &str, gone: &Gone) -> Vec<(String, Option<SegmentId>)> {
-    let above = path.match_indices('/').filter_map(|(end, _)| gone.get_key_value(&path[..end]));
+    let above = folders(path).filter_map(|folder| gone.get_key_value(folder));
     let folder = format!("{path}/");
     let below = gone.range(folder.clone()..).take_while(|(path, _)| path.starts_with(&folder));
     above.chain(below).map(|(path, id)| (path.clone(), *id)).collect()

@@ -16,6 +16,7 @@ use super::catalog::Catalog;
 use super::digest_directory::{DigestProgress, Scan, Scanner};
 use super::listing::ListRequest;
 use crate::copy::listing;
+use crate::host::paths::split;
 use crate::ids::Nanos;
 use crate::limits::ANSWER_TIMEOUT;
 use crate::transfer::{Directory, Page, Pages};
@@ -196,7 +197,7 @@ impl Lister {
 /// Returns whether a name exists below the root and is no folder. A name that cannot be looked at counts as existing.
 async fn exists(root: &Dir, path: &[u8]) -> bool {
     let Ok(path) = std::str::from_utf8(path) else { return true };
-    let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+    let (folder, name) = split(path);
     let stat = async {
         let folder = if folder.is_empty() { root.clone() } else { root.open_dir(folder).await? };
         folder.stat_name(name).await

@@ -10,10 +10,10 @@ use super::host::{Host, Kind};
 use super::keeper::Keeper;
 use super::kept::Kept;
 use super::order::Order;
-use super::paths::folders;
 use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::Trouble;
+use crate::host::paths::folders;
 
 /// Result of an operator's requests, which are answered after the next cut.
 pub(super) struct Decision {

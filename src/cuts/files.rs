@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use super::host::{At, Disk, Kind, Stat};
-use super::paths::{folders, join};
+use crate::host::paths::{folders, join};
 use crate::limits::CHUNK_BYTES;
 
 /// Private folder for files on their way into or out of the directory. Nothing in it outlasts a start.

@@ -8,10 +8,10 @@ use super::host::{Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::listing::UNREADABLE;
 use super::loss::Loss;
-use super::paths::{below, folders};
 use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::{EXCLUDE, RESTORE, Trouble};
+use crate::host::paths::{below, folders};
 
 impl<H: Host> Keeper<H> {
     /// Returns the steps for the entries that the directory has lost, and the bytes that these steps delete.

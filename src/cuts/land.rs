@@ -12,11 +12,11 @@ use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::memory::Position;
 use super::order::Order;
-use super::paths::{below, parent};
 use super::rules::{Class, Rank};
 use super::stage::{Staged, seal, staged_path};
 use super::trouble::{Trouble, on};
 use crate::broken::{self, Broken};
+use crate::host::paths::{below, parent};
 use crate::types::lookup::SegmentInfo;
 
 impl<H: Host> Keeper<H> {

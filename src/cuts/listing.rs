@@ -6,9 +6,9 @@ use std::mem;
 
 use super::files::{is_absent, present};
 use super::host::{At, Disk, Kind, Source, Stat};
-use super::paths::{below, folders, join, parent};
 use super::rules::{Class, Rules};
 use super::trouble::{Trouble, on};
+use crate::host::paths::{below, folders, join, parent};
 use crate::manifest::SafePath;
 use crate::segment::is_inside_link;
 

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use super::ballast;
 use super::host::{At, Disk, Kind, Stat};
-use super::paths::parent;
+use crate::host::paths::parent;
 use crate::root::layout::beside;
 use crate::segment::PRIVATE_FOLDER;
 use crate::uring::{DESCRIPTORS, Owner};

@@ -10,9 +10,9 @@ use super::format::{Entry, Step};
 use super::host::{At, Disk, Host, Kind};
 use super::keeper::Keeper;
 use super::loss::RECENT;
-use super::paths::{join, parent};
 use super::rules::Class;
 use super::tenure::Tenure;
+use crate::host::paths::{join, parent};
 use crate::ids::Nanos;
 
 /// Most logs that are open, and most deleted ones that a new chain of records repeats.

@@ -34,7 +34,6 @@ mod logs;
 mod loss;
 mod memory;
 mod order;
-mod paths;
 mod plan;
 mod recovery;
 mod rules;

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::format::{Entry, Head};
 use super::host::{Host, Kind};
 use super::keeper::Keeper;
-use super::paths::{below, folders, parent};
 use super::rules::Class;
 use super::trouble::Trouble;
 use crate::broken::{self, Broken};
+use crate::host::paths::{below, folders, parent};
 
 /// Departures of a landing from the usual order.
 #[derive(Default, Debug)]

@@ -9,9 +9,9 @@ use super::files::present;
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
 use super::memory::{Known, Memory, replace};
-use super::paths::{folders, parent};
 use super::stage::staged_path;
 use super::trouble::{Trouble, on};
+use crate::host::paths::{folders, parent};
 use crate::wire::{decode_value, encode_value};
 
 const PLAN: &str = "cuts/plan";

@@ -2,8 +2,8 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::paths::{folders, parent};
 use crate::copy::path_filter::{PathFilter, PatternError};
+use crate::host::paths::{folders, parent};
 use crate::manifest::{PUTS_FOLDER, RESERVED_COMPONENT};
 use crate::segment::CUTS_FOLDER;
 use crate::tail::is_log_file;

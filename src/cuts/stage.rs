@@ -11,9 +11,9 @@ use super::format::{Content, Entry, Head};
 use super::host::{At, Disk, Host, Stat};
 use super::keeper::Keeper;
 use super::memory::Known;
-use super::paths::parent;
 use super::rules::Class;
 use super::trouble::{Trouble, on};
+use crate::host::paths::parent;
 
 /// Entry that waits in the staging folder, under its own path.
 pub(super) struct Staged {

@@ -4,7 +4,7 @@
 //! - `run_core` drives a core on the calling thread.
 //! - `digests` hashes files, and `segment_chunks` verifies parts of them.
 //! - `placer` puts restored files into a directory, with the folders and links of an `outline`.
-//! - `new_file` creates and replaces files durably.
+//! - `new_file` creates and replaces files durably, and `paths` takes relative paths apart.
 //! - `file_owners` checks that the process can give files away.
 
 pub(crate) mod capabilities;
@@ -14,6 +14,7 @@ pub(crate) mod file_owners;
 pub(crate) mod imported;
 pub(crate) mod new_file;
 pub(crate) mod outline;
+pub(crate) mod paths;
 pub(crate) mod placer;
 pub(crate) mod random;
 pub(crate) mod run_core;

@@ -17,6 +17,7 @@ use rustix::io::Errno;
 
 use super::digests::{kernel, tree_digest_of};
 use super::outline::Shape;
+use super::paths::{parent, split};
 use super::random::new_cluster_id;
 use crate::digest::TreeHasher;
 use crate::ids::{Digest, Nanos};
@@ -114,7 +115,7 @@ impl FilePlacer {
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
         SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (above, name) = split(path);
         match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
             Ok(found) => return self.compare(File::from(found), above, wanted.root),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -138,7 +139,7 @@ impl FilePlacer {
 
     /// Returns whether `path` names something that `replace` can replace: no folder, and nothing below a file.
     pub(crate) fn has_file(&self, path: &str) -> bool {
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (above, name) = split(path);
         let found = self
             .folder(above, false)
             .and_then(|folder| Ok(statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?));
@@ -160,7 +161,7 @@ impl FilePlacer {
         content: &mut dyn Read,
         replaces: bool,
     ) -> Result<Placed, PlaceError> {
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (above, name) = split(path);
         let staged = self.stage(wanted, content)?;
         let folder = self.folder(above, true).map_err(refused)?;
         match replaces {
@@ -186,7 +187,7 @@ impl FilePlacer {
         if !shape.is_allowed_at(path) {
             return Err(PlaceError::Path { why: "it leads out of the directory".to_owned() });
         }
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (above, name) = split(path);
         let place = || {
             let folder = self.folder(above, true)?;
             match (shape, shape_at(&folder, name)?) {
@@ -226,7 +227,7 @@ impl FilePlacer {
     /// The directory refuses the removal.
     #[doc(hidden)]
     pub fn remove_shape(&mut self, path: &str, shape: &Shape) -> io::Result<bool> {
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let (above, name) = split(path);
         let removed = self.folder(above, false).and_then(|folder| {
             match shape {
                 Shape::Folder(_) => unlinkat(&folder, name, AtFlags::REMOVEDIR)?,
@@ -278,7 +279,7 @@ impl FilePlacer {
 
     fn note_changed(&mut self, mut folder: &str) {
         while self.changed.insert(folder.to_owned()) && !folder.is_empty() {
-            folder = folder.rsplit_once('/').map_or("", |(above, _)| above);
+            folder = parent(folder);
         }
     }
 

@@ -14,6 +14,7 @@ pub use crate::handles::restore::{RestoredFiles, RestoredObject};
 pub use crate::host::imported::ImportWriter;
 pub use crate::host::new_file::{create_anew, create_flushed, replace_durably, sync_folder, write_anew};
 pub use crate::host::outline::{Outline, Shape};
+pub use crate::host::paths::{entries_below, folders, with_folders};
 #[cfg(feature = "sim")]
 pub use crate::node::open::Opened;
 pub use crate::node::state::section::HandOverDelay;

@@ -6,6 +6,7 @@ use super::stopped_root::{RootError, disk, open, open_if_there};
 use crate::config::NodeConfig;
 use crate::digest::chunk_digest;
 use crate::host::digests::kernel;
+use crate::host::paths::split;
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::journal::{read_whole, replace};
 use crate::limits::TAIL_SLOT_BYTES;
@@ -187,7 +188,7 @@ impl StoppedCopy {
     async fn open(&self, write: bool) -> Result<Option<(Dir, String, File)>, RootError> {
         let path = self.record.path.as_str();
         let (top, (above, name)) = match self.record.is_writer {
-            true => (self.shard.segments.clone(), path.rsplit_once('/').unwrap_or(("", path))),
+            true => (self.shard.segments.clone(), split(path)),
             false => (self.shard.tails(), ("", "")),
         };
         let name = if self.record.is_writer { name.to_owned() } else { data(&self.name) };

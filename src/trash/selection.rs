@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::host::outline::Outline;
+use crate::host::paths::with_folders;
 use crate::segment::TrashCause;
 use crate::types::trash::TrashedFile;
 
@@ -69,9 +70,4 @@ impl TrashSelection {
         }
         paths
     }
-}
-
-/// Returns the folders of a path, and the path.
-pub(super) fn with_folders(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').map(|(at, _)| &path[..at]).chain([path])
 }

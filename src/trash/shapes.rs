@@ -6,10 +6,11 @@ use std::path::Path;
 use std::thread;
 use std::time::Instant;
 
-use super::selection::{TrashSelection, with_folders};
+use super::selection::TrashSelection;
 use super::source::{PENDING_PAUSE, PENDING_TIME, Pieces, TrashSource};
 use crate::handles::engine::Engine;
 use crate::host::outline::{Outline, Shape};
+use crate::host::paths::with_folders;
 use crate::host::placer::FilePlacer;
 use crate::ids::ShardId;
 use crate::segment::TrashCause;

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 
 use crate::copy::listing::Listed;
 use crate::copy::path_filter::PathFilter;
+use crate::host::paths::folders;
 use crate::segment::Attributes;
 
 /// Path of the served directory itself.
@@ -46,7 +47,7 @@ pub(crate) fn attributes_of(facts: &Metadata) -> Attributes {
 
 /// Returns the folders that lead to a path, from the root on.
 pub(crate) fn folders_above(path: &str) -> impl Iterator<Item = &str> {
-    [ROOT].into_iter().chain(path.match_indices('/').map(|(end, _)| &path[..end]))
+    [ROOT].into_iter().chain(folders(path))
 }
 
 /// Returns the entries that the filter selects, and the folders that lead to them or to one of `files`.

@@ -54,8 +54,3 @@ pub(crate) const LEAVING_TIME: Duration = Duration::from_secs(8);
 const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time for a leader to commit a batch.
 const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(30);
-
-/// Returns the folders above a path, the outermost first.
-fn folders(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').map(|(end, _)| &path[..end])
-}

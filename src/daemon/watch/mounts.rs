@@ -8,11 +8,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ringway::internal::replace_durably;
+use ringway::internal::{folders, replace_durably};
 use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, fstatvfs, makedev, statx};
 use serde::{Deserialize, Serialize};
-
-use super::folders;
 
 /// Identity of a mounted disk, which outlasts an unmount. The kernel gives the numbers of devices and mounts to the
 /// next disk, so these identify none.

@@ -16,10 +16,10 @@ use ringway::engine::{
     ShardError,
 };
 use ringway::ids::{NodeId, ShardId};
-use ringway::internal::{Outline, Shape, cuts, replace_durably};
+use ringway::internal::{Outline, Shape, cuts, folders, replace_durably};
 use serde::{Deserialize, Serialize};
 
-use super::{BARRIER_TIMEOUT, folders};
+use super::BARRIER_TIMEOUT;
 
 /// Shortest pause between two checks of a shard.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use ringway::engine::{Change, ChangeOptions, Durability, Engine, FilePlacer, NewSegment, new_cluster_id};
 use ringway::internal::cuts::CUTS_FOLDER;
-use ringway::internal::{Outline, Shape};
+use ringway::internal::{Outline, Shape, entries_below, folders, with_folders};
 
 use super::outlines::{Failure, Outlines, at};
-use super::scan::{Known, Scan, below};
-use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, folders};
+use super::scan::{Known, Scan};
+use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT};
 
 /// Time for which a vanished entry waits longer than a file. A mass deletion that has begun with it is held by then.
 const AFTER_FILES: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ impl Outlines {
         let was_replicated = |(path, _): &(&String, &Shape)| {
             let (own, folder) = (&self.own.0, format!("{path}/"));
             own.contains_key(*path)
-                || below(known, path).next().is_some()
+                || entries_below(known, path).next().is_some()
                 || own.range(folder.clone()..).next().is_some_and(|(first, _)| first.starts_with(&folder))
         };
         let gone = self.last_shapes.iter().filter(is_gone).filter(was_replicated);
@@ -94,7 +94,8 @@ impl Outlines {
         state: &Compared<'a>,
     ) -> Vec<(&'a String, Option<&'a Shape>, Option<Duration>)> {
         let Compared { scan, known, quiet, holds, .. } = *state;
-        let has_registered = |path: &str| known.contains_key(path) || below(known, path).next().is_some();
+        let has_registered =
+            |path: &str| known.contains_key(path) || entries_below(known, path).next().is_some();
         let mut all = Vec::new();
         for (path, shape) in scan.shapes.iter().filter(|(path, _)| !scan.filled.contains(*path)) {
             let is_foreign = at(&self.memory.landed, path).next().is_some()
@@ -106,7 +107,7 @@ impl Outlines {
         for (path, shape) in &self.own.0 {
             let is_filled =
                 scan.filled.contains(path) && (matches!(shape, Shape::Link(_)) || has_registered(path));
-            if is_filled || folders(path).chain([&**path]).any(|part| scan.files.contains_key(part)) {
+            if is_filled || with_folders(path).any(|part| scan.files.contains_key(part)) {
                 all.push((path, None, Some(Duration::ZERO)));
             } else if !scan.shapes.contains_key(path) && scan.lacks(path) {
                 all.push((path, None, (!holds).then_some(quiet.saturating_add(AFTER_FILES))));

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 
 use ringway::engine::{Change, Facts, PathFilter};
 use ringway::ids::Digest;
-use ringway::internal::Attributes;
+use ringway::internal::{Attributes, entries_below, folders};
 
 use super::deletions::Hold;
-use super::folders;
 use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
-use super::scan::{Known, Modes, Scan, below, facts};
+use super::scan::{Known, Modes, Scan, facts};
 
 /// Pause before a refused file is tried again, and between two look-ups of the held paths.
 pub(super) const RETRY: Duration = Duration::from_secs(3);
@@ -86,8 +85,11 @@ impl Plan {
     pub(super) fn note_written(&mut self, scan: &Scan) {
         self.written.extend(scan.written.iter().map(|path| (path.clone(), self.now)));
         self.written.retain(|path, at| scan.files.contains_key(path) && self.now - *at < self.quiet);
-        let moved =
-            scan.written.iter().flat_map(|folder| below(&self.known, folder)).map(|(path, _)| path.clone());
+        let moved = scan
+            .written
+            .iter()
+            .flat_map(|folder| entries_below(&self.known, folder))
+            .map(|(path, _)| path.clone());
         for path in scan.written.union(&scan.arrived).chain(&Vec::from_iter(moved)) {
             let Some((known, found)) = self.known.get_mut(path).zip(scan.files.get(path)) else { continue };
             if scan.written.contains(path) || *known != facts(*found) {

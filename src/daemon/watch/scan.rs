@@ -1,7 +1,6 @@
 //! Lists a watched directory, and tells when that is worth doing again. Whatever a listing leaves out is a problem.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,14 +9,14 @@ use std::{fs, mem};
 
 use ringway::engine::{Facts, Problem, ProblemKind, Shard};
 use ringway::internal::cuts::{At, Kind, Listing, LocalDisk, Stat};
-use ringway::internal::{Shape, is_log_file};
+use ringway::internal::{Shape, entries_below, folders, is_log_file, with_folders};
 
+use super::BARRIER_TIMEOUT;
 use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
 use super::source::WatchedSource;
-use super::{BARRIER_TIMEOUT, folders};
 
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -52,7 +51,7 @@ pub(super) struct Scan {
 impl Scan {
     /// Returns whether the scan shows that no file has the path.
     pub(super) fn lacks(&self, path: &str) -> bool {
-        !self.files.contains_key(path) && !folders(path).chain([path]).any(|part| self.opaque.contains(part))
+        !self.files.contains_key(path) && !with_folders(path).any(|part| self.opaque.contains(part))
     }
 }
 
@@ -128,7 +127,7 @@ impl Scanner {
         let mut is_lasting = !self.listing.has_unreadable();
         is_lasting &= self.leave_growing(&mut scan, problems)? == 0;
         self.leave_displaced(&mut scan, &mounts, known, problems)?;
-        scan.shapes.retain(|path, _| !folders(path).chain([&**path]).any(|part| scan.opaque.contains(part)));
+        scan.shapes.retain(|path, _| !with_folders(path).any(|part| scan.opaque.contains(part)));
         is_lasting &= self.mounts.is_stored();
         // The node opens a directory that was removed and made again.
         if root.is_some()
@@ -253,7 +252,7 @@ impl Scanner {
         };
         let displaced = self.mounts.displaced(points, |folder| {
             let selected =
-                below(known, folder).filter(|(path, _)| self.directory.rules.filter().selects(path));
+                entries_below(known, folder).filter(|(path, _)| self.directory.rules.filter().selects(path));
             selected.map(|(path, was)| (path.as_str(), found(path, *was)))
         });
         if let Err(error) = self.mounts.store() {
@@ -284,16 +283,6 @@ impl Scanner {
         }
         Some(())
     }
-}
-
-/// Returns the files below a folder. The path of the root is empty.
-pub(super) fn below<'a>(
-    known: &'a Known,
-    folder: &str,
-) -> impl Iterator<Item = (&'a String, &'a (u64, u64, i128))> + use<'a> {
-    let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-    let from = known.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
-    from.take_while(move |(path, _)| path.starts_with(&prefix))
 }
 
 /// Returns the entry of a file in `Known`.
