@@ -9,6 +9,7 @@
 
 mod address;
 mod admin;
+pub(crate) mod clock;
 mod config;
 pub(crate) mod cuts;
 pub(crate) mod home;

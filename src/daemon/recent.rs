@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
 use std::sync::{Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use tracing::field::{Field, Visit};
@@ -13,6 +12,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::LookupSpan;
+
+use crate::daemon::clock::since_epoch;
 
 /// Number of events kept.
 const EVENTS_MAX: usize = 50;
@@ -57,7 +58,7 @@ impl<S: Subscriber> Layer<S> for Keeper {
         let mut text = Text::default();
         event.record(&mut text);
         let level = event.metadata().level().as_str().to_lowercase();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let now = since_epoch().as_millis();
         let unix_millis = u64::try_from(now).unwrap_or(u64::MAX);
         let event = LogEvent { unix_millis, level, text: text.whole() };
         let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);

@@ -8,7 +8,6 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use rcgen::{
@@ -27,6 +26,7 @@ use x509_parser::parse_x509_certificate;
 use super::credentials::read_public;
 use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, print};
+use crate::daemon::clock::since_epoch;
 use crate::daemon::units::{DAY, Unit};
 
 const AUTHORITY: &str = "authority.pem";
@@ -167,7 +167,7 @@ fn make(args: &Certs) -> Result<Report, Failure> {
 }
 
 fn now() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = since_epoch().as_secs();
     i64::try_from(now).unwrap_or(i64::MAX)
 }
 

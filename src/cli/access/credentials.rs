@@ -1,12 +1,12 @@
 //! Secrets, certificates and tokens, read from their files.
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{Access, CertificateRole, Certificates, Problem};
 
 use super::secret;
 use crate::cli::process::exit::{Exit, Failure};
+use crate::daemon::clock::since_epoch;
 use crate::daemon::{AdminRules, Loaded, TlsFiles, s3};
 
 /// Largest file with certificates. The bundle of all public authorities has less than 1 MiB.
@@ -141,5 +141,5 @@ pub(crate) fn access(secret: &str, previous: Option<&str>, tls: Option<&OwnTls>)
 }
 
 pub(super) fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
+    since_epoch().as_secs()
 }

@@ -10,8 +10,8 @@ use ringway::internal::RestoredFiles;
 use serde::de::IgnoredAny;
 
 use crate::cli::access::secret;
-use crate::cli::client::endpoint::{Endpoint, PAGE, repeated};
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::client::endpoint::{Endpoint, PAGE, each_segment, repeated};
+use crate::cli::process::exit::Failure;
 use crate::daemon::{
     self, ChangeBody, DutyBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport,
     TrashListBody,
@@ -28,7 +28,7 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(config: &Path) -> Result<Self, Failure> {
-        let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+        let loaded = daemon::load(config)?;
         let (_, token) = secret::read_with_token(&loaded.secret_file)?;
         Ok(Self { endpoint: Endpoint::of_node(&loaded)?.with_token(&token), loaded })
     }
@@ -57,15 +57,10 @@ impl RestoreTarget for Target {
     }
 
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {
-        let (mut all, mut after) = (BTreeMap::new(), None);
-        loop {
-            let page = repeated(|| self.endpoint.segments(shard.0, after.as_deref(), PAGE))?;
-            all.extend(page.segments.into_iter().map(|row| (row.segment.path, row.segment.root)));
-            after = page.next;
-            if after.is_none() {
-                return Ok(all);
-            }
-        }
+        let mut all = BTreeMap::new();
+        let page = |after: Option<&str>| repeated(|| self.endpoint.segments(shard.0, after, PAGE));
+        each_segment(page, |row| _ = all.insert(row.segment.path, row.segment.root))?;
+        Ok(all)
     }
 
     fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
@@ -79,16 +74,9 @@ impl RestoreTarget for Target {
             tier: file.tier,
             labels: file.labels.clone(),
         };
-        let body = ChangeBody {
-            shard: shard.0,
-            kind: "register".to_owned(),
-            facts: files.iter().map(facts).collect(),
-            paths: files.into_iter().map(|file| file.path).collect(),
-            reason: String::new(),
-            durability: "committed".to_owned(),
-            timeout_millis: WITHIN_MILLIS,
-            strict: false,
-        };
+        let paths = files.iter().map(|file| file.path.clone()).collect();
+        let mut body = ChangeBody::new(shard.0, "register", paths, WITHIN_MILLIS);
+        body.facts = files.iter().map(facts).collect();
         Ok(repeated(|| self.endpoint.change(&body)).map(drop)?)
     }
 

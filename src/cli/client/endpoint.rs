@@ -22,7 +22,7 @@ use crate::cli::access::credentials::read_public;
 use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
-use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRows, StatusReport};
+use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport};
 
 /// Time to wait for the answer of a node that is alive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -452,6 +452,22 @@ fn agent(authority: Option<&Path>) -> Result<Agent, Failure> {
         .unversioned_rustls_crypto_provider(provider)
         .build();
     Ok(config.tls_config(tls).build().into())
+}
+
+/// Calls `take` with each segment of a manifest. `page` requests the page after a path.
+pub(crate) fn each_segment<E>(
+    page: impl Fn(Option<&str>) -> Result<SegmentRows, E>,
+    mut take: impl FnMut(SegmentRow),
+) -> Result<(), E> {
+    let mut after: Option<String> = None;
+    loop {
+        let SegmentRows { segments, next, .. } = page(after.as_deref())?;
+        segments.into_iter().for_each(&mut take);
+        after = next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 /// Repeats a request like `repeated`, and fails the command with its last error.

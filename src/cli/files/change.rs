@@ -4,7 +4,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::cli::client::args::{OfShard, Within, WriteArgs, value_word};
-use crate::cli::client::endpoint::{PAGE, cluster_client, write_client};
+use crate::cli::client::endpoint::{PAGE, cluster_client, each_segment, write_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
@@ -88,16 +88,9 @@ pub(crate) struct Compact {
 }
 
 pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
-    let body = ChangeBody {
-        shard: args.shard.id,
-        kind: if args.update { "update" } else { "register" }.to_owned(),
-        paths: args.paths.clone(),
-        reason: String::new(),
-        durability: value_word(args.durability),
-        timeout_millis: args.within.millis(),
-        strict: false,
-        facts: Vec::new(),
-    };
+    let kind = if args.update { "update" } else { "register" };
+    let mut body = ChangeBody::new(args.shard.id, kind, args.paths.clone(), args.within.millis());
+    body.durability = value_word(args.durability);
     let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/change", &body)?;
     print(output, &report, |out| {
         let ChangeReport { index, landed, replicas, .. } = report;
@@ -123,16 +116,8 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
         args.yes,
     )?;
     let endpoint = cluster_client(&args.node)?;
-    let body = ChangeBody {
-        shard: args.shard.id,
-        kind: "delete".to_owned(),
-        paths: args.paths.clone(),
-        reason: args.reason.clone(),
-        durability: "committed".to_owned(),
-        timeout_millis: args.within.millis(),
-        strict: args.strict,
-        facts: Vec::new(),
-    };
+    let mut body = ChangeBody::new(args.shard.id, "delete", args.paths.clone(), args.within.millis());
+    (body.reason, body.strict) = (args.reason.clone(), args.strict);
     let report: ChangeReport = endpoint.post_patiently("/v1/change", &body)?;
     print(output, &report, |out| {
         let deleted = count((args.paths.len() - report.absent.len()) as u64, "path");
@@ -144,18 +129,10 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
 /// Lists the segments that a deletion would remove.
 fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
     let (endpoint, mut found) = (cluster_client(&args.node)?, AllSegments { segments: Vec::new() });
-    let mut after = None;
-    loop {
-        let page = endpoint.segments(args.shard.id, after.as_deref(), PAGE)?;
-        let is_named = |row: &SegmentRow| {
-            args.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path)
-        };
-        found.segments.extend(page.segments.into_iter().filter(is_named));
-        after = page.next;
-        if after.is_none() {
-            break;
-        }
-    }
+    let is_named =
+        |row: &SegmentRow| args.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path);
+    let page = |after: Option<&str>| endpoint.segments(args.shard.id, after, PAGE);
+    each_segment(page, |row| found.segments.extend(Some(row).filter(is_named)))?;
     print(output, &found, |out| {
         found.segments.iter().try_for_each(|row| writeln!(out, "would delete {}", row.segment.path))?;
         let absent = args.paths.len().saturating_sub(found.segments.len());

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use ringway::engine::{Engine, MemberStatus, NoAnswer, TokenRight, limited_token};
@@ -10,6 +10,7 @@ use ringway::engine::{Engine, MemberStatus, NoAnswer, TokenRight, limited_token}
 use crate::cli::client::args::EndpointArgs;
 use crate::cli::client::endpoint::{Done, client_within};
 use crate::cli::process::exit::Failure;
+use crate::daemon::clock::since_epoch;
 use crate::daemon::{MemberBody, MemberRole, MembersReport};
 
 /// Time for the commit of the new member.
@@ -42,7 +43,7 @@ pub(super) struct Applicant {
 
 /// Returns the end of a token that is made now, in seconds since 1970.
 pub(super) fn soon() -> u64 {
-    (SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + TOKEN_TIME).as_secs()
+    (since_epoch() + TOKEN_TIME).as_secs()
 }
 
 impl Applicant {

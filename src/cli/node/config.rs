@@ -232,7 +232,7 @@ fn check_directory(directory: &Path) -> Result<(), String> {
 
 /// Checks that a node could start with the configuration, and that peers would accept its certificate.
 pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(config)?;
     let tls = credentials::read(&loaded)?.tls;
     tls.iter().try_for_each(OwnTls::check)?;
     start::host(None, &loaded)

@@ -217,7 +217,7 @@ pub(crate) fn run(args: &Reload, output: Output) -> Result<(), Failure> {
 
 /// Lets the node with this configuration read it again.
 fn reload_node_of(config: &Path) -> Result<ReloadReport, Failure> {
-    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(config)?;
     let node = Endpoint::of_node(&loaded)?;
     let request = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
     match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {

@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use ringway::engine::{
@@ -20,6 +19,7 @@ use crate::cli::files::follow::write_growing;
 use crate::cli::files::trash::write_trash;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
+use crate::daemon::clock::since_epoch;
 use crate::daemon::{self, StatusReport};
 
 /// `ringway status`.
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failur
 
 /// Asks the node with this configuration. Only a node that demands a token needs its secret to be readable.
 fn status_of(config: &Path) -> Result<StatusReport, Failure> {
-    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(config)?;
     let node = Endpoint::of_node(&loaded)?;
     match node.get("/v1/status") {
         Err(error) if error.is_unauthorized() => {
@@ -209,7 +209,7 @@ fn write_health(out: &mut dyn Write, health: &ShardHealth, all: bool) -> io::Res
     }
     match health.oldest_verification {
         Some(at) => {
-            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            let now = since_epoch().as_secs();
             writeln!(out, "  every file was verified within {} days", now.saturating_sub(at) / 86_400 + 1)
         }
         None => Ok(()),

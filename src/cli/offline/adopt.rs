@@ -38,7 +38,7 @@ struct Line {
 
 /// Adopts the root that the configuration names.
 pub(crate) fn run(args: &Adopt, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(&args.config)?;
     let node = loaded.node.node.0;
     if node != args.node {
         let why = format!("the configuration is of node {node}, not of node {}", args.node);

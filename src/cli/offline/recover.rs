@@ -95,7 +95,7 @@ struct Answered {
 
 /// Recovers the cluster on a node. Without confirmation, the command only prints what it would do.
 pub(crate) fn run(args: &Recover, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(&args.config)?;
     let access = credentials::read(&loaded)?.access()?;
     let mut request = RecoverRequest::new(loaded.node);
     request.roots.clone_from(&args.root);

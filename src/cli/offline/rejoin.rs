@@ -40,7 +40,7 @@ struct Line {
 
 /// Sets groups of a stopped node aside, or shards that a running node cannot open.
 pub(crate) fn run(args: &Rejoin, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(&args.config)?;
     let mut groups: Vec<GroupId> = args.shard.iter().map(|shard| ShardId(*shard).group()).collect();
     groups.extend(args.cluster.then_some(GroupId::CLUSTER));
     let done = rejoin(loaded.node, groups).map_err(failure)?;

@@ -37,7 +37,7 @@ struct Report {
 
 /// Seals the original root, so that no node starts on it.
 pub(crate) fn seal_original(args: &Seal, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(&args.config)?;
     let (node, root) = (loaded.node.node.0, loaded.node.root.clone());
     let incarnation = seal(loaded.node).map_err(failure)?.to_string();
     print(output, &Report { node, incarnation }, |out| {
@@ -51,7 +51,7 @@ pub(crate) fn seal_original(args: &Seal, output: Output) -> Result<(), Failure> 
 
 /// Makes the copy usable, or unseals the original if `undo` is set.
 pub(crate) fn take_copy(args: &Take, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let loaded = daemon::load(&args.config)?;
     let node = loaded.node.node.0;
     let incarnation = take(loaded.node, args.undo).map_err(failure)?.to_string();
     print(output, &Report { node, incarnation }, |out| {

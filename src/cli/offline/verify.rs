@@ -123,7 +123,7 @@ fn shards(root: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
 fn all_shards(root: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
     let config = root.join(CONFIG);
     if config.is_file() {
-        let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
+        let loaded = daemon::load(&config)?;
         let all = (0..loaded.node.shards).map(ShardId);
         return Ok(all.map(|shard| (shard.group().folder(), loaded.node.segments_dir(shard))).collect());
     }

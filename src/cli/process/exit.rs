@@ -6,6 +6,8 @@ use std::{fmt, io};
 
 use ringway::engine::{ChangeError, RootError};
 
+use crate::daemon::FileError;
+
 /// Exit codes, which are stable under semantic versioning. clap also ends with 2 for wrong usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
@@ -96,6 +98,12 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         let full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
         Self::new(if full { Exit::DiskFull } else { Exit::Failed }, error)
+    }
+}
+
+impl From<FileError> for Failure {
+    fn from(error: FileError) -> Self {
+        Self::new(Exit::Config, error)
     }
 }
 

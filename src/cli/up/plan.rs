@@ -53,7 +53,7 @@ impl Plan {
         let load = |node: u64| -> Result<_, Failure> {
             let dir = node_dir(root, node);
             let config = dir.join(CONFIG);
-            let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
+            let loaded = daemon::load(&config)?;
             let none =
                 || Failure::new(Exit::Config, format!("{}: there is no admin address", config.display()));
             let admin = loaded.admin.ok_or_else(none)?;

@@ -12,7 +12,7 @@ use super::copy::Placed;
 use super::import::Item;
 use super::plan::Plan;
 use crate::cli::access::secret::read_token;
-use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError};
+use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError, each_segment};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::ChangeBody;
 
@@ -113,15 +113,9 @@ impl Worker<'_> {
     /// Returns the paths in a shard's manifest.
     fn known(&self, endpoint: &Endpoint, shard: u32) -> Result<BTreeSet<String>, Failure> {
         let mut known = BTreeSet::new();
-        let mut after: Option<String> = None;
-        loop {
-            let page = self.retry(|| endpoint.segments(shard, after.as_deref(), PAGE))?;
-            known.extend(page.segments.into_iter().map(|row| row.segment.path));
-            after = page.next;
-            if after.is_none() {
-                return Ok(known);
-            }
-        }
+        let page = |after: Option<&str>| self.retry(|| endpoint.segments(shard, after, PAGE));
+        each_segment(page, |row| _ = known.insert(row.segment.path))?;
+        Ok(known)
     }
 
     /// Sends a batch. If the manifest refuses it, the files are sent one by one. A refused file is sent again as the
@@ -151,16 +145,8 @@ impl Worker<'_> {
         job: &Job,
         kind: &str,
     ) -> Result<Result<(), RequestError>, Failure> {
-        let body = ChangeBody {
-            shard: job.shard,
-            kind: kind.to_owned(),
-            paths: job.paths.clone(),
-            reason: String::new(),
-            durability: "committed".to_owned(),
-            timeout_millis: CHANGE_MILLIS + job.bytes / SLOW_BYTES_A_MILLI,
-            strict: false,
-            facts: Vec::new(),
-        };
+        let timeout_millis = CHANGE_MILLIS + job.bytes / SLOW_BYTES_A_MILLI;
+        let body = ChangeBody::new(job.shard, kind, job.paths.clone(), timeout_millis);
         self.retry(|| match endpoint.change(&body) {
             Ok(_) => Ok(Ok(())),
             Err(error) if error.is_conflict() => Ok(Err(error)),

@@ -2,12 +2,12 @@
 //! change while the node runs.
 
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{self, TokenError, TokenRight};
 use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 
+use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, Request};
 
 /// Result of reading the configuration again.
@@ -94,7 +94,7 @@ impl AdminAccess {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("Bearer") => token.trim_start(),
             _ => return refused("the header must have the form `Authorization: Bearer TOKEN`"),
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = since_epoch().as_secs();
         let mut found = Err(TokenError::Unknown);
         for token in &self.rules().tokens {
             found = found.or_else(|error| match engine::token_right(given, token, now) {

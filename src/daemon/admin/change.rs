@@ -42,6 +42,23 @@ pub(crate) struct FileFacts {
     pub(crate) labels: Vec<(String, String)>,
 }
 
+impl ChangeBody {
+    /// Returns a batch that counts as done when it is committed.
+    pub(crate) fn new(shard: u32, kind: &str, paths: Vec<String>, timeout_millis: u64) -> Self {
+        let (kind, durability) = (kind.to_owned(), "committed".to_owned());
+        Self {
+            shard,
+            kind,
+            paths,
+            reason: String::new(),
+            durability,
+            timeout_millis,
+            strict: false,
+            facts: Vec::new(),
+        }
+    }
+}
+
 impl FileFacts {
     fn file(self, path: &str) -> Result<NewSegment, Refusal> {
         let digest = self.sha256.as_deref().map(str::parse).transpose();

@@ -1,7 +1,5 @@
 //! Routes that report the state of this node: status, readiness, members and metrics.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use ringway::engine::{
     AccessStatus, ClusterLevel, Engine, HeardStatus, MemberStatus, NodeStatus, Problem, ShardHealth,
     ShardTails, TrashStatus, block_on,
@@ -9,6 +7,7 @@ use ringway::engine::{
 use serde::{Deserialize, Serialize};
 
 use super::{health, tails};
+use crate::daemon::clock::since_epoch;
 use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
 use crate::daemon::http::{Empty, Refusal, json, stopped};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
@@ -109,7 +108,7 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
     let level = engine.level().wait().map_err(stopped)?;
     let told = block_on(engine.access_status()).map_err(stopped)?;
     let (status, health) = (node_status(engine)?, health::all(engine)?);
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let clock = since_epoch().as_secs();
     let heard = engine.heard().wait().map_err(stopped)?;
     let trash = engine.trash_status().wait().map_err(stopped)?;
     let host =

@@ -10,13 +10,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use ringway::engine::{Engine, PathFilter};
 use ringway::ids::Nanos;
 use ringway::internal::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, Source, keep};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 
+use crate::daemon::clock::since_epoch;
 use crate::daemon::watch::Notifications;
 
 /// Interval of the walks that find the changes without a notification, such as writes through a mapping.
@@ -157,7 +158,7 @@ impl Host for LocalHost {
     }
 
     fn wall(&self) -> i128 {
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_nanos().cast_signed())
+        since_epoch().as_nanos().cast_signed()
     }
 
     fn random(&mut self) -> u64 {

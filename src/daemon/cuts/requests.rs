@@ -5,7 +5,7 @@ use std::path::{Component, Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use ringway::engine::{Engine, NodeStatus, Reply};
 use ringway::ids::ShardId;
@@ -13,6 +13,7 @@ use ringway::internal::cuts::{About, CutAnswer, CutRequest, CutSummary, KeptCut}
 use serde::{Deserialize, Serialize};
 
 use super::{Directory, all, run_keeper};
+use crate::daemon::clock::since_epoch;
 use crate::daemon::http::Refusal;
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
 
@@ -103,7 +104,7 @@ pub(crate) fn status() -> Vec<ShardCuts> {
 
 /// Returns the milliseconds since a time. Another node's clock may be ahead.
 fn age(time: i128) -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed();
+    let now = since_epoch().as_nanos().cast_signed();
     u64::try_from(now.saturating_sub(time) / 1_000_000).unwrap_or(0)
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use ringway::engine::{Engine, Problem, ProblemKind, Reply, RouteError};
@@ -16,6 +16,7 @@ use ringway::internal::replace_durably;
 
 use super::all;
 use super::runs::{EngineFigures, Now, Run, RunState, Runs};
+use crate::daemon::clock::since_epoch;
 
 /// File in the root with the records.
 const FILE: &str = "engines.json";
@@ -189,10 +190,7 @@ fn load(path: &Path) -> Vec<Run> {
 
 fn now() -> Now {
     static BEGAN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    Now {
-        steady: BEGAN.elapsed(),
-        wall: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
-    }
+    Now { steady: BEGAN.elapsed(), wall: since_epoch().as_secs() }
 }
 
 fn lock() -> MutexGuard<'static, State> {

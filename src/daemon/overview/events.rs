@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, Builder};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use ringway::engine::{ClusterEvent, Engine, NoAnswer, Problem, ProblemKind, ReplicaState};
 use serde::{Deserialize, Serialize};
 
 use super::findings::{description, in_shards};
+use crate::daemon::clock::since_epoch;
 
 /// Number of events kept.
 const EVENTS_MAX: usize = 30;
@@ -90,7 +91,7 @@ impl Events {
     }
 
     fn note(&self, shard: Option<u32>, text: String) {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let now = since_epoch().as_millis();
         let unix_millis = u64::try_from(now).unwrap_or(u64::MAX);
         let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(shard) = shard {

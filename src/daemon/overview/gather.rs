@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
 use ringway::engine::{ClusterMember, ClusterReport, Engine, NoAnswer, PlacementReport};
 use ringway::ids::{Nanos, NodeId};
@@ -14,6 +14,7 @@ use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
 use super::verdict::Verdict;
+use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, json};
 use crate::daemon::s3::figures::S3Status;
 
@@ -114,7 +115,7 @@ impl Overview {
         figures: &BTreeMap<u64, Figures>,
         failures: &BTreeMap<u64, String>,
     ) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let now = since_epoch().as_secs();
         let known = Known { cluster: &cluster, placement, figures, failures, now };
         let shards = known.shards();
         let verdict = Verdict::of(&known, &shards);

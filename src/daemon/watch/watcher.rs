@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
 use ringway::config::NodeConfig;
@@ -22,6 +22,7 @@ use super::plan::Plan;
 use super::problems::{EXCLUDE, change_failed, not_registered, nothing_registered};
 use super::records::{HeldRecord, Memory, memory_file};
 use super::scan::{Modes, Scan, Scanner};
+use crate::daemon::clock::since_epoch;
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -268,6 +269,5 @@ impl Watcher {
 
 /// Returns the nanoseconds since 1970.
 pub(super) fn wall_clock() -> i128 {
-    i128::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos())
-        .unwrap_or_default()
+    since_epoch().as_nanos().cast_signed()
 }
