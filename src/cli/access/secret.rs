@@ -156,13 +156,7 @@ mod tests {
     fn a_secret_in_utf_16_is_refused_with_what_to_do() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("wide");
-        OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)
-            .and_then(|mut file| file.write_all(b"\xff\xfe0\x000\x00"))
-            .expect("written");
+        create_flushed(&path, b"\xff\xfe0\x000\x00", 0o600).expect("written");
         assert!(read(&path).expect_err("UTF-16").message.contains("save it as UTF-8"));
     }
 
@@ -170,13 +164,7 @@ mod tests {
     fn a_secret_that_is_too_short_is_refused_with_the_name_of_its_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("brief");
-        OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path)
-            .and_then(|mut file| file.write_all(b"abc\n"))
-            .expect("written");
+        create_flushed(&path, b"abc\n", 0o600).expect("written");
         let failure = read(&path).expect_err("too short");
         assert_eq!(failure.exit, Exit::Config);
         assert!(failure.message.contains("brief") && failure.message.contains("characters"), "{failure:?}");
