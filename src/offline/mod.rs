@@ -8,5 +8,4 @@ pub(crate) mod growing;
 pub(crate) mod rejoin;
 pub(crate) mod seal;
 pub(crate) mod stopped_root;
-mod uncached;
 pub(crate) mod verify;

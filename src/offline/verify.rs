@@ -4,16 +4,23 @@
 //! deletes or replaces in between does not count as damaged.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::fs::{self, File};
+use std::io::{self, IoSliceMut, Read};
 use std::path::{Path, PathBuf};
-use std::{fmt, io};
 
-use super::uncached::Uncached;
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
 use crate::host::digests::{open_regular, tree_digest_of};
 use crate::ids::Digest;
 use crate::root::identity;
 use crate::root::layout::beside;
 use crate::segment::{INVENTORY, Ownership, PRIVATE_FOLDER, Record, SegmentVersion, records_in};
+
+/// RWF_DONTCACHE (Linux 6.14): pages that a read has to load are dropped after it.
+const DONT_CACHE: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
+/// Offset that stands for the file's own position.
+const OWN_POSITION: u64 = u64::MAX;
 
 /// Result for one shard's folder.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -182,7 +189,7 @@ fn look(segments: &Path, private: &Path, record: &Record) -> Option<Damage> {
         Ok(_) => {}
         Err(error) => return Some(unreadable(error)),
     }
-    match open_regular(&path).and_then(|file| tree_digest_of(Uncached::new(file))) {
+    match open_regular(&path).and_then(|file| tree_digest_of(Uncached { file, is_refused: false })) {
         Ok((root, _)) if root == record.root => None,
         Ok((root, _)) => Some(Damage::Content { expected: record.root, found: root }),
         Err(error) => Some(unreadable(error)),
@@ -223,5 +230,24 @@ impl fmt::Display for Damage {
             Self::Inventory { why, others } => write!(f, "{why}; files that were not compared: {others}"),
             Self::Unreadable { why } => f.write_str(why),
         }
+    }
+}
+
+/// File whose reads leave the page cache as it was, where the kernel and the file system can do that
+/// (kernel-notes/direct-io.md).
+struct Uncached {
+    file: File,
+    is_refused: bool,
+}
+
+impl Read for Uncached {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if !self.is_refused {
+            match preadv2(&self.file, &mut [IoSliceMut::new(buffer)], OWN_POSITION, DONT_CACHE) {
+                Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS | Errno::PERM) => self.is_refused = true,
+                done => return Ok(done?),
+            }
+        }
+        self.file.read(buffer)
     }
 }

@@ -2,13 +2,11 @@
 //!
 //! The meaning of a name never changes. A different count gets a new name.
 
-mod access;
 mod all;
 mod cuts;
 mod family;
 mod host;
 mod node;
-mod problems;
 mod s3;
 mod shards;
 mod tails;

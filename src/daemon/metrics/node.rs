@@ -1,8 +1,8 @@
-//! Metrics of the node: its cores, connections, limits and Raft groups.
+//! Metrics of the node: its cores, connections, limits, Raft groups and problems.
 
 use std::fmt::Display;
 
-use ringway::engine::{ConnectionStatus, CoreStatus, NodeStatus, RateStatus, WorkStatus};
+use ringway::engine::{ConnectionStatus, CoreStatus, NodeStatus, ProblemKind, RateStatus, WorkStatus};
 
 use super::family::{Family, Label, Read, Samples, counter, gauge};
 
@@ -215,6 +215,28 @@ pub(super) const FAMILIES: &[Family] = &[
         "ringway_group_foreign_calls_total",
         "Calls refused because a peer made them in another node's name.",
         Read::Group(|group| group.foreign_calls),
+    ),
+    // Its problems.
+    gauge(
+        "ringway_problems",
+        "Problems of the node, by kind. `ringway status` names them.",
+        Read::Problems(|problems, out| {
+            for kind in ProblemKind::ALL {
+                let of_kind = problems.iter().filter(|problem| problem.kind == *kind);
+                out.put(&[("kind", kind)], of_kind.map(|problem| problem.count).sum());
+            }
+        }),
+    ),
+    // Encryption of its connections.
+    gauge(
+        "ringway_certificate_end_timestamp_seconds",
+        "Time at which the node's certificate ends, in seconds since 1970. Missing if it has none.",
+        Read::Access(|access, out| access.certificate_ends.iter().for_each(|end| out.put(&[], *end))),
+    ),
+    gauge(
+        "ringway_plain_connections",
+        "Connections without TLS of a node that has a certificate.",
+        Read::Access(|access, out| out.put(&[], access.plain.len() as u64)),
     ),
 ];
 

@@ -2,12 +2,11 @@
 //!
 //! 1. `gather` asks the engine for the members and the placement, and each member for its `figures`.
 //! 2. `grid` derives the state of each copy of each shard, and `engines` that of each engine.
-//! 3. `verdict` judges the cluster by fields, never by texts. `clocks` compares the members' clocks for it.
+//! 3. `verdict` judges the cluster by fields, never by texts. It also compares the members' clocks.
 //! 4. `findings` merges the problems of all members into lines for people, and `causes` groups them by event.
 //! 5. `events` keeps the latest changes that this node has seen.
 
 mod causes;
-mod clocks;
 mod engines;
 mod events;
 mod figures;

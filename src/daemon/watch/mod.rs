@@ -4,7 +4,7 @@
 //! A file counts as sealed when it has not been written to for a while. The node registers sealed files, registers new
 //! content under the same path, and deletes paths whose files are gone. Paths of other nodes are left alone.
 //!
-//! - `scan` brings the listing of the cuts up to date when `notifications` says that the `source` may have changed, at
+//! - `scan` brings the listing of the cuts up to date when `notifications` says that the directory may have changed, at
 //!   most once a second. It leaves out the folders that `mounts` finds without their disks.
 //! - `watcher` is the loop, and `records` stores its state. The pure `plan` decides which files are sealed or deleted,
 //!   and `compare` commits these changes.
@@ -35,7 +35,6 @@ mod plan;
 mod problems;
 mod records;
 mod scan;
-mod source;
 mod watcher;
 
 use std::time::Duration;

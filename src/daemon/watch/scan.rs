@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, mem};
 
-use ringway::engine::{Facts, Problem, ProblemKind, Shard};
-use ringway::internal::cuts::{At, Kind, Listing, LocalDisk, Stat};
+use ringway::engine::{Facts, PathFilter, Problem, ProblemKind, Shard};
+use ringway::internal::cuts::{At, Changes, Kind, Listing, LocalDisk, Source, Stat};
 use ringway::internal::{Shape, entries_below, folders, is_log_file, with_folders};
 
 use super::BARRIER_TIMEOUT;
@@ -16,7 +16,6 @@ use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use super::source::WatchedSource;
 
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -288,4 +287,46 @@ impl Scanner {
 /// Returns the entry of a file in `Known`.
 pub(super) fn facts(of: Facts) -> (u64, u64, i128) {
     (of.bytes, of.inode, of.modified)
+}
+
+/// Watched directory with its notifications, as a listing reads it.
+struct WatchedSource {
+    shard: u32,
+    disk: LocalDisk,
+    notifications: Notifications,
+    /// Whether the next look has to read the whole directory, and whether one has done so.
+    must_walk: bool,
+    has_walked: bool,
+    /// Files that were written to since these were last taken, and those that have got their names.
+    written: BTreeSet<String>,
+    arrived: BTreeSet<String>,
+}
+
+impl Source for WatchedSource {
+    type Disk = LocalDisk;
+
+    fn disk(&mut self) -> &mut LocalDisk {
+        &mut self.disk
+    }
+
+    fn watch(&mut self, folder: &str) {
+        if folder.is_empty() {
+            tracing::debug!(shard = self.shard, "reads the directory");
+            self.notifications.begin_walk();
+            self.has_walked = true;
+        }
+        // The listing reports a folder that cannot be opened.
+        if let Ok(opened) = self.disk.open_folder(At::Directory(folder)) {
+            self.notifications.watch(folder, &opened);
+        }
+    }
+
+    fn take_changes(&mut self, filter: &PathFilter) -> Changes {
+        self.notifications.receive(filter);
+        let mut changes = self.notifications.take_changes();
+        changes.is_unknown |= mem::take(&mut self.must_walk);
+        self.written.extend(changes.written.iter().cloned());
+        self.arrived.extend(changes.arrived.iter().cloned());
+        changes
+    }
 }
