@@ -71,7 +71,7 @@ pub(crate) struct Certified {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct CertificateFiles {
     authority: String,
     made: Vec<String>,
     renewed: Vec<String>,
@@ -125,7 +125,7 @@ pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
     })
 }
 
-fn make(args: &Certs) -> Result<Report, Failure> {
+fn make(args: &Certs) -> Result<CertificateFiles, Failure> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&args.dir);
     made.map_err(at(&args.dir))?;
     let authority = authority(&args.dir)?;
@@ -135,7 +135,7 @@ fn make(args: &Certs) -> Result<Report, Failure> {
         let file = args.dir.join(AUTHORITY);
         tracing::warn!(?file, "the authority has {days} days left; make its successor in another directory");
     }
-    let mut report = Report {
+    let mut report = CertificateFiles {
         authority: args.dir.join(AUTHORITY).display().to_string(),
         made: Vec::new(),
         renewed: Vec::new(),

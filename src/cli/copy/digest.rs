@@ -27,12 +27,12 @@ pub(crate) struct Digest {
 }
 
 #[derive(Serialize)]
-struct Report {
-    digests: Vec<Line>,
+struct FileDigests {
+    digests: Vec<FileDigest>,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct FileDigest {
     path: String,
     digest: String,
     kind: &'static str,
@@ -55,12 +55,12 @@ pub(crate) fn run(args: &Digest, output: Output) -> Result<(), Failure> {
         let path = name.display().to_string();
         match read {
             Ok((digest, bytes)) => {
-                digests.push(Line { path, digest: digest.to_string(), kind, bytes, name });
+                digests.push(FileDigest { path, digest: digest.to_string(), kind, bytes, name });
             }
             Err(error) => failures.push(Failure::failed(error).at(path)),
         }
     }
-    let report = Report { digests };
+    let report = FileDigests { digests };
     output::print(output, &report, |out| {
         report
             .digests

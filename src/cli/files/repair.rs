@@ -56,12 +56,12 @@ pub(crate) struct Repair {
 }
 
 #[derive(Serialize)]
-struct Report {
-    shards: Vec<Line>,
+struct ScrubbedShards {
+    shards: Vec<ScrubbedShard>,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct ScrubbedShard {
     shard: u32,
     #[serde(flatten)]
     report: ScrubReport,
@@ -78,12 +78,12 @@ pub(crate) fn scrub(args: &Scrub, output: Output, quiet: bool) -> Result<(), Fai
         let (endpoint, timeout_millis) =
             (endpoint.within(args.within + ANSWER_TIME), limit::millis(args.within));
         let body = ScrubBody { shard, paths: args.paths.clone(), timeout_millis };
-        Ok(Line { shard, report: endpoint.post("/v1/scrub", &body)? })
+        Ok(ScrubbedShard { shard, report: endpoint.post("/v1/scrub", &body)? })
     };
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, &shards))?;
-    let report = Report { shards: lines };
+    let report = ScrubbedShards { shards: lines };
     print(output, &report, |out| {
-        for Line { shard, report } in &report.shards {
+        for ScrubbedShard { shard, report } in &report.shards {
             let read = count(report.segments - report.unread, "segment");
             writeln!(out, "shard {shard}: read {read}, {} damaged", report.damaged.len())?;
             for found in &report.damaged {

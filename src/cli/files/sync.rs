@@ -40,12 +40,12 @@ pub(crate) struct Sync {
 }
 
 #[derive(Serialize)]
-struct Report {
-    shards: Vec<Line>,
+struct SyncedShards {
+    shards: Vec<SyncedShard>,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct SyncedShard {
     shard: u32,
     attempts: u32,
     #[serde(flatten)]
@@ -61,7 +61,7 @@ pub(crate) fn run(args: &Sync, output: Output, quiet: bool) -> Result<(), Failur
     };
     let one = |shard| sync_shard(&endpoint.within(args.within + ANSWER_TIME), args, shard);
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, args.to, &shards))?;
-    let report = Report { shards: lines };
+    let report = SyncedShards { shards: lines };
     let told = print(output, &report, |out| {
         report.shards.iter().try_for_each(|line| match (&line.done, &line.error) {
             (Some(done), _) => {
@@ -92,17 +92,17 @@ pub(crate) fn run(args: &Sync, output: Output, quiet: bool) -> Result<(), Failur
 }
 
 /// Brings one shard up to date, with repeated attempts. Only temporary failures are tried again.
-fn sync_shard(endpoint: &Endpoint, args: &Sync, shard: u32) -> Result<Line, Failure> {
+fn sync_shard(endpoint: &Endpoint, args: &Sync, shard: u32) -> Result<SyncedShard, Failure> {
     let mut attempts = 0;
     loop {
         attempts += 1;
         let body = SyncBody { shard, to: args.to, timeout_millis: limit::millis(args.within) };
         match endpoint.post::<SyncReport>("/v1/sync", &body) {
-            Ok(done) => return Ok(Line { shard, attempts, done: Some(done), error: None }),
+            Ok(done) => return Ok(SyncedShard { shard, attempts, done: Some(done), error: None }),
             Err(error) if !error.is_passing() => return Err(error.into()),
             Err(error) if attempts >= args.attempts || error.is_given_up() || limit::is_over() => {
                 let Failure { message, .. } = error.into();
-                return Ok(Line { shard, attempts, done: None, error: Some(message) });
+                return Ok(SyncedShard { shard, attempts, done: None, error: Some(message) });
             }
             // The node may still be starting.
             Err(_) => thread::sleep(LOOK),

@@ -19,13 +19,13 @@ pub(crate) struct Doctor {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct HostChecks {
     checks: Vec<HostCheck>,
 }
 
 /// Prints the features of this host. The command fails if no node can run on the host.
 pub(crate) fn run(args: &Doctor, output: Output) -> Result<(), Failure> {
-    let report = Report { checks: doctor(&args.dir).map_err(Failure::failed)? };
+    let report = HostChecks { checks: doctor(&args.dir).map_err(Failure::failed)? };
     output::print(output, &report, |out| report.checks.iter().try_for_each(|check| write_check(out, check)))?;
     let bad: Vec<&str> = report.checks.iter().filter(is_bad).map(|check| check.name.as_str()).collect();
     if bad.is_empty() {

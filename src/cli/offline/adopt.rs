@@ -22,16 +22,16 @@ pub(crate) struct Adopt {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct AdoptedRoot {
     node: u64,
     from: u64,
     incarnation: String,
-    shards: Vec<Line>,
+    shards: Vec<AdoptedShard>,
     aside: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct AdoptedShard {
     shard: u32,
     applied: Option<u64>,
 }
@@ -45,9 +45,11 @@ pub(crate) fn run(args: &Adopt, output: Output) -> Result<(), Failure> {
         return Err(Failure::new(Exit::Config, why));
     }
     let done = adopt(loaded.node).map_err(failure)?;
-    let shards =
-        done.shards.iter().map(|(shard, applied)| Line { shard: shard.0, applied: applied.map(|at| at.0) });
-    let report = Report {
+    let shards = done
+        .shards
+        .iter()
+        .map(|(shard, applied)| AdoptedShard { shard: shard.0, applied: applied.map(|at| at.0) });
+    let report = AdoptedRoot {
         node,
         from: done.from.0,
         incarnation: done.incarnation.to_string(),
@@ -55,7 +57,7 @@ pub(crate) fn run(args: &Adopt, output: Output) -> Result<(), Failure> {
         aside: done.aside.iter().map(|path| path.display().to_string()).collect(),
     };
     print(output, &report, |out| {
-        for Line { shard, applied } in &report.shards {
+        for AdoptedShard { shard, applied } in &report.shards {
             match applied {
                 Some(applied) => writeln!(out, "shard {shard}: kept up to log entry {applied}")?,
                 None => writeln!(out, "shard {shard}: nothing kept; the other nodes send all of it")?,

@@ -36,7 +36,7 @@ pub(crate) struct Recover {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct RecoverySummary {
     generation: u32,
     node: u64,
     done: bool,
@@ -100,11 +100,11 @@ pub(crate) fn run(args: &Recover, output: Output) -> Result<(), Failure> {
     let mut request = RecoverRequest::new(loaded.node);
     request.roots.clone_from(&args.root);
     (request.confirmed, request.accept_loss) = (args.yes, args.accept_loss);
-    let report = Report::of(recover_secured(request, access).map_err(failure)?);
+    let report = RecoverySummary::of(recover_secured(request, access).map_err(failure)?);
     print(output, &report, |out| write_report(out, &report))
 }
 
-impl Report {
+impl RecoverySummary {
     fn of(recovery: Recovery) -> Self {
         let Recovery {
             generation, node, groups, waiting, only_here, growing, answered, silent, is_done, ..
@@ -156,7 +156,7 @@ fn growing_file(file: engine::RecoveryFile) -> Growing {
     Growing { shard, path: file.path, bytes: file.bytes, root, further: further.collect() }
 }
 
-fn write_growing(out: &mut dyn Write, report: &Report) -> io::Result<()> {
+fn write_growing(out: &mut dyn Write, report: &RecoverySummary) -> io::Result<()> {
     for Growing { shard, path, bytes, root, further } in &report.growing {
         write!(out, "shard {shard}: growing file {path:?}: ")?;
         match (bytes, root) {
@@ -176,7 +176,7 @@ fn write_growing(out: &mut dyn Write, report: &Report) -> io::Result<()> {
     Ok(())
 }
 
-fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
+fn write_report(out: &mut dyn Write, report: &RecoverySummary) -> io::Result<()> {
     if report.groups.is_empty() {
         return write_joined(out, report);
     }
@@ -226,7 +226,7 @@ fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
     }
 }
 
-fn write_joined(out: &mut dyn Write, report: &Report) -> io::Result<()> {
+fn write_joined(out: &mut dyn Write, report: &RecoverySummary) -> io::Result<()> {
     writeln!(out, "The cluster was recovered on node {} without this node.", report.node)?;
     for one in &report.only_here {
         let Some(paths) = &one.paths else {

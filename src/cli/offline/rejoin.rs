@@ -26,14 +26,14 @@ pub(crate) struct Rejoin {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct RejoinedRoot {
     before: String,
     incarnation: String,
-    aside: Vec<Line>,
+    aside: Vec<SetAsideGroup>,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct SetAsideGroup {
     group: String,
     path: String,
 }
@@ -47,9 +47,12 @@ pub(crate) fn run(args: &Rejoin, output: Output) -> Result<(), Failure> {
     let aside = done
         .aside
         .iter()
-        .map(|(group, path)| Line { group: group.folder(), path: path.display().to_string() });
-    let report =
-        Report { before: done.before.to_string(), incarnation: done.now.to_string(), aside: aside.collect() };
+        .map(|(group, path)| SetAsideGroup { group: group.folder(), path: path.display().to_string() });
+    let report = RejoinedRoot {
+        before: done.before.to_string(),
+        incarnation: done.now.to_string(),
+        aside: aside.collect(),
+    };
     print(output, &report, |out| {
         for line in &report.aside {
             writeln!(out, "{} is set aside as {}", line.group, line.path)?;

@@ -30,7 +30,7 @@ pub(crate) struct Take {
 }
 
 #[derive(Serialize)]
-struct Report {
+struct MovedRoot {
     node: u64,
     incarnation: String,
 }
@@ -40,7 +40,7 @@ pub(crate) fn seal_original(args: &Seal, output: Output) -> Result<(), Failure> 
     let loaded = daemon::load(&args.config)?;
     let (node, root) = (loaded.node.node.0, loaded.node.root.clone());
     let incarnation = seal(loaded.node).map_err(failure)?.to_string();
-    print(output, &Report { node, incarnation }, |out| {
+    print(output, &MovedRoot { node, incarnation }, |out| {
         writeln!(
             out,
             "sealed: {}; copy it, then run `ringway take` with the configuration of the copy",
@@ -54,7 +54,7 @@ pub(crate) fn take_copy(args: &Take, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(&args.config)?;
     let node = loaded.node.node.0;
     let incarnation = take(loaded.node, args.undo).map_err(failure)?.to_string();
-    print(output, &Report { node, incarnation }, |out| {
+    print(output, &MovedRoot { node, incarnation }, |out| {
         writeln!(out, "node {node} can be started on this root")
     })
 }

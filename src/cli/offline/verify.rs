@@ -16,16 +16,16 @@ use crate::cli::up::CONFIG;
 use crate::daemon;
 
 #[derive(Serialize)]
-struct Report {
+struct VerifiedRoots {
     nodes: usize,
     segments: u64,
     bytes: u64,
-    damaged: Vec<Line>,
+    damaged: Vec<DamagedFile>,
     seconds: f64,
 }
 
 #[derive(Serialize)]
-struct Line {
+struct DamagedFile {
     root: String,
     shard: String,
     path: String,
@@ -38,7 +38,8 @@ struct Line {
 pub(crate) fn run(root: &Path, output: Output, quiet: bool) -> Result<(), Failure> {
     let started = Instant::now();
     let roots = node_roots(root)?;
-    let mut report = Report { nodes: roots.len(), segments: 0, bytes: 0, damaged: Vec::new(), seconds: 0.0 };
+    let mut report =
+        VerifiedRoots { nodes: roots.len(), segments: 0, bytes: 0, damaged: Vec::new(), seconds: 0.0 };
     let bar = bar(quiet);
     bar.set_message("reading");
     for root in &roots {
@@ -54,7 +55,7 @@ pub(crate) fn run(root: &Path, output: Output, quiet: bool) -> Result<(), Failur
             if let Some(cut) = verified.inventory_cut {
                 tracing::warn!(root = %root.display(), shard, "{cut}");
             }
-            report.damaged.extend(verified.damaged.into_iter().map(|damaged| Line {
+            report.damaged.extend(verified.damaged.into_iter().map(|damaged| DamagedFile {
                 root: root.display().to_string(),
                 shard: shard.clone(),
                 file: file_of(&segments, &damaged.path).display().to_string(),
@@ -66,7 +67,7 @@ pub(crate) fn run(root: &Path, output: Output, quiet: bool) -> Result<(), Failur
     bar.finish_and_clear();
     report.seconds = started.elapsed().as_secs_f64();
     let told = print(output, &report, |out| {
-        for Line { file, why, .. } in &report.damaged {
+        for DamagedFile { file, why, .. } in &report.damaged {
             writeln!(out, "{file}: {why}")?;
         }
         let (nodes, segments) = (count(report.nodes as u64, "node"), count(report.segments, "segment"));

@@ -12,7 +12,7 @@ use crate::cli::client::args::WatchedShard;
 use crate::cli::client::endpoint::{ANSWER_TIME, write_client_within};
 use crate::cli::files::cuts;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::cuts::messages::{CutAnswer, Message, Permit, Report, RunBody, RunReport, receive};
+use crate::daemon::cuts::messages::{CutAnswer, Message, Permit, RunBody, RunReport, RunnerReport, receive};
 
 /// Time without an answer after which a node counts as frozen. Its lease has ended by then.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ impl Link {
     }
 
     /// Tells the node of an event. A node that misses the end of an engine sees the end of the connection.
-    pub(super) fn tell(&self, report: Report) {
+    pub(super) fn tell(&self, report: RunnerReport) {
         if self.told.takes_reports {
             let _seen_at_the_next_question = Message::Report(report).send(&self.node);
         }
@@ -86,7 +86,7 @@ impl Link {
         if std::mem::replace(&mut self.is_token_refused, refusal.is_some()) == refusal.is_some() {
             return None;
         }
-        self.tell(Report::Token { refused_file: refusal.as_ref().map(|_| token_file(&self.of)) });
+        self.tell(RunnerReport::Token { refused_file: refusal.as_ref().map(|_| token_file(&self.of)) });
         refusal
     }
 
@@ -98,7 +98,7 @@ impl Link {
         }
         let millis = self.of.within.millis();
         self.node.set_read_timeout(Some(Duration::from_millis(millis) + ANSWER_TIME))?;
-        Message::Report(Report::Wait { millis }).send(&self.node)?;
+        Message::Report(RunnerReport::Wait { millis }).send(&self.node)?;
         receive::<CutAnswer>(&self.node)?.0.cut.map_err(Failure::failed)
     }
 }

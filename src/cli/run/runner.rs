@@ -20,7 +20,7 @@ use crate::cli::client::args::WatchedShard;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::stop::pause;
-use crate::daemon::cuts::messages::{Report, STOP_TIME};
+use crate::daemon::cuts::messages::{RunnerReport, STOP_TIME};
 use crate::daemon::cuts::runs::RunState;
 use crate::daemon::units::Unit;
 
@@ -135,7 +135,7 @@ impl Runner {
             };
             let terminal = Foreground::of_input();
             let mut engine = self.start(link, &lock, terminal.as_ref()).inspect_err(|failure| {
-                link.tell(Report::Ended { state: RunState::Failed, why: failure.message.clone() });
+                link.tell(RunnerReport::Ended { state: RunState::Failed, why: failure.message.clone() });
             })?;
             let end = self.watch(&mut engine, link, of, permit);
             let why = match &end {
@@ -151,16 +151,16 @@ impl Runner {
             drop(terminal);
             let Some(why) = why.filter(|_| !self.signals.is_stopped()) else {
                 let state = if is_meant || status.success() { RunState::Finished } else { RunState::Failed };
-                link.tell(Report::Ended { state, why: status.to_string() });
+                link.tell(RunnerReport::Ended { state, why: status.to_string() });
                 // The lock is still held, so a stopping node and a hand-over wait for this cut too.
                 return self.last_cut(link, status).map(Some);
             };
-            link.tell(Report::Ended { state: RunState::Interrupted, why: why.to_owned() });
+            link.tell(RunnerReport::Ended { state: RunState::Interrupted, why: why.to_owned() });
             if matches!(end, End::Silent) {
                 return Ok(None);
             }
         }
-        link.tell(Report::Leaves);
+        link.tell(RunnerReport::Leaves);
         Ok(None)
     }
 

@@ -58,7 +58,7 @@ pub(crate) struct RunReport {
     pub(crate) stop_signal: Option<i32>,
     #[serde(default)]
     pub(crate) stop_millis: Option<u64>,
-    /// Whether the node knows `Report`. An older one would take each of its bytes for a question.
+    /// Whether the node knows `RunnerReport`. An older one would take each of its bytes for a question.
     #[serde(default)]
     pub(crate) takes_reports: bool,
 }
@@ -70,13 +70,13 @@ pub(crate) enum Message {
     Ask {
         takes_lock: bool,
     },
-    Report(Report),
+    Report(RunnerReport),
 }
 
 /// Message that has no answer, but for `Wait`.
 #[derive(Serialize, Deserialize, PartialEq, Debug)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Report {
+pub(crate) enum RunnerReport {
     /// The engine has ended.
     Ended { state: RunState, why: String },
     /// The runner was told to stop while it waited.
@@ -175,11 +175,11 @@ mod tests {
     #[test]
     fn messages_read_back_in_order_and_a_cut_off_one_is_an_error() {
         let reports = [
-            Report::Ended { state: RunState::Failed, why: "exit status: 1\n\u{2}".to_owned() },
-            Report::Leaves,
-            Report::Token { refused_file: None },
-            Report::Wait { millis: 7 },
-            Report::Unknown(serde_json::json!({"later": 1})),
+            RunnerReport::Ended { state: RunState::Failed, why: "exit status: 1\n\u{2}".to_owned() },
+            RunnerReport::Leaves,
+            RunnerReport::Token { refused_file: None },
+            RunnerReport::Wait { millis: 7 },
+            RunnerReport::Unknown(serde_json::json!({"later": 1})),
         ];
         let asks = [false, true].map(|takes_lock| Message::Ask { takes_lock });
         let (messages, mut bytes) =

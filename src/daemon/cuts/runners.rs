@@ -16,7 +16,7 @@ use ringway::ids::ShardId;
 use ringway::internal::cuts::CutRequest;
 
 use super::Directory;
-use super::messages::{CutAnswer, Message, Report, RunBody, RunReport, answer};
+use super::messages::{CutAnswer, Message, RunBody, RunReport, RunnerReport, answer};
 use super::presets::{self, Stop};
 use super::requests::{answer_within, with_section};
 use super::run_keeper::change;
@@ -138,7 +138,7 @@ impl Connection {
             true => self.end(RunState::Failed, "`ringway run` was killed"),
             false => self.end(RunState::Finished, "an older `ringway run` does not tell how"),
         }
-        self.note(Report::Token { refused_file: None });
+        self.note(RunnerReport::Token { refused_file: None });
         change(|runs, _| runs.on(shard).runners -= 1);
     }
 
@@ -166,19 +166,19 @@ impl Connection {
         }
     }
 
-    fn note(&mut self, report: Report) {
+    fn note(&mut self, report: RunnerReport) {
         let shard = self.shard.id().0;
         match report {
-            Report::Ended { state, why } => self.end(state, &why),
-            Report::Leaves => change(|runs, now| runs.leave(shard, now)),
-            Report::Token { refused_file } => change(|runs, _| {
+            RunnerReport::Ended { state, why } => self.end(state, &why),
+            RunnerReport::Leaves => change(|runs, now| runs.leave(shard, now)),
+            RunnerReport::Token { refused_file } => change(|runs, _| {
                 let files = &mut runs.on(shard).refused_files;
                 let former = files.iter().position(|file| Some(file) == self.refused_file.as_ref());
                 former.map(|at| files.remove(at));
                 files.extend(refused_file.clone());
                 self.refused_file = refused_file;
             }),
-            Report::Wait { millis } => {
+            RunnerReport::Wait { millis } => {
                 let cut = answer_within(
                     self.directory.control.ask(CutRequest::Wait),
                     Duration::from_millis(millis),
@@ -186,7 +186,7 @@ impl Connection {
                 let cut = cut.map(drop).map_err(|(_, why)| why);
                 let _has_gone = answer(&self.stream, &CutAnswer { cut }, None);
             }
-            Report::Unknown(_) => {}
+            RunnerReport::Unknown(_) => {}
         }
     }
 
