@@ -10,22 +10,28 @@ use super::report::{BackupCheck, BackupGap, BackupReport, RestoreReport};
 #[non_exhaustive]
 pub enum BackupError {
     /// The backup was made, and lacks the shards or files that the report names.
+    #[error("backup {} is incomplete: {}", .0.backup, first_of(texts(&.0.missing)))]
     Incomplete(Box<BackupReport>),
     /// The restore has brought every file but those that the report names.
+    #[error("the restore is incomplete: {}", first_of(gaps_of(.0)))]
     PartlyRestored(Box<RestoreReport>),
     /// The check has found damage.
+    #[error("the backups are damaged: {}", first_of(texts(&.0.affected).chain(texts(&.0.unreadable))))]
     Damaged(Box<BackupCheck>),
     /// No shard could be read, so no backup was made.
+    #[error("no backup was made: {}", first_of(texts(.0)))]
     NoShard(Vec<BackupGap>),
     /// The node failed a request.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The request does not fit the backups, the cluster or the directory to fill.
+    #[error("{why}")]
     Request {
         /// Reason, and what to do.
         why: String,
     },
     /// The directory or a document cannot be used, or the backup does not fit the cluster.
+    #[error("{path}: {why}")]
     Unusable {
         /// Path of the directory or the document.
         path: PathBuf,
@@ -33,6 +39,7 @@ pub enum BackupError {
         why: String,
     },
     /// Another backup to the directory runs.
+    #[error("{directory}: another backup to this directory runs{}", claim_remedy(.claim.as_deref()))]
     Busy {
         /// Path of the directory.
         directory: PathBuf,
@@ -40,6 +47,7 @@ pub enum BackupError {
         claim: Option<PathBuf>,
     },
     /// A file cannot be read or written. A repeated call continues with what is there.
+    #[error("{path}: {error}")]
     Disk {
         /// Path of the file.
         path: PathBuf,
@@ -87,48 +95,25 @@ impl NodeError {
     }
 }
 
-/// Writes the first of several things, and the number of the others.
-fn first_of(f: &mut fmt::Formatter<'_>, all: impl IntoIterator<Item = String>) -> fmt::Result {
-    let mut all = all.into_iter();
-    f.write_str(&all.next().unwrap_or_default())?;
+/// Returns the first of several things, and the number of the others.
+fn first_of(mut all: impl Iterator<Item = String>) -> String {
+    let first = all.next().unwrap_or_default();
     match all.count() {
-        0 => Ok(()),
-        others => write!(f, " (and {others} more)"),
+        0 => first,
+        others => format!("{first} (and {others} more)"),
     }
+}
+
+/// Returns all reasons why a restore is incomplete.
+fn gaps_of(report: &RestoreReport) -> impl Iterator<Item = String> {
+    let RestoreReport { failed, left, missing, maybe_newer, .. } = report;
+    texts(failed).chain(texts(left)).chain(texts(missing)).chain(texts(maybe_newer))
+}
+
+fn claim_remedy(claim: Option<&Path>) -> String {
+    claim.map(|claim| format!("; if it has ended, remove {}", claim.display())).unwrap_or_default()
 }
 
 fn texts<T: ToString>(all: &[T]) -> impl Iterator<Item = String> {
     all.iter().map(T::to_string)
-}
-
-impl fmt::Display for BackupError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Incomplete(report) => {
-                write!(f, "backup {} is incomplete: ", report.backup)?;
-                first_of(f, texts(&report.missing))
-            }
-            Self::PartlyRestored(report) => {
-                f.write_str("the restore is incomplete: ")?;
-                let gaps = texts(&report.failed).chain(texts(&report.left)).chain(texts(&report.missing));
-                first_of(f, gaps.chain(texts(&report.maybe_newer)))
-            }
-            Self::Damaged(check) => {
-                f.write_str("the backups are damaged: ")?;
-                first_of(f, texts(&check.affected).chain(texts(&check.unreadable)))
-            }
-            Self::NoShard(gaps) => {
-                f.write_str("no backup was made: ")?;
-                first_of(f, texts(gaps))
-            }
-            Self::Node(error) => error.fmt(f),
-            Self::Request { why } => f.write_str(why),
-            Self::Unusable { path, why } => write!(f, "{}: {why}", path.display()),
-            Self::Busy { directory, claim } => {
-                write!(f, "{}: another backup to this directory runs", directory.display())?;
-                claim.iter().try_for_each(|claim| write!(f, "; if it has ended, remove {}", claim.display()))
-            }
-            Self::Disk { path, error } => write!(f, "{}: {error}", path.display()),
-        }
-    }
 }
