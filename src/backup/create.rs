@@ -1,5 +1,5 @@
-//! Makes a backup: holds a version of each shard, and copies the content that the directory lacks. Every byte is
-//! of a segment is verified by its digest.
+//! Makes a backup: holds a version of each shard, and copies the content that the directory lacks. Every byte of a
+//! segment is verified by its digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -27,7 +27,7 @@ use crate::host::new_file::create_anew;
 use crate::ids::{Digest, ShardId};
 use crate::limits::CHUNK_BYTES;
 
-/// Number of versions of a shard that are tried while its growing files are cut or removed.
+/// Number of versions of a shard that are tried while its growing files are truncated or removed.
 const VERSIONS: u32 = 8;
 /// Number of attempts at a file whose content arrives damaged.
 const ATTEMPTS: u32 = 3;

@@ -130,7 +130,7 @@ impl Backups {
         }
     }
 
-    /// Reads the documents. A file that has neither the name nor the content of a document belongs to somebody else.
+    /// Reads the documents. A file that has neither the name nor the content of a document is another program's.
     pub(super) fn catalog(&self) -> Result<Catalog, BackupError> {
         let folder = self.dir.join(DOCUMENTS);
         let mut catalog = Catalog::default();

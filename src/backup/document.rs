@@ -79,7 +79,7 @@ pub(super) struct Entry {
     /// Time of the put in nanoseconds since 1970, if the file is an object. Older versions restore it as any file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) put_at: Option<u64>,
-    /// Makings of an entry of an unfolded document that is not one stored file.
+    /// Content of an entry of an unfolded document that is not one stored file.
     #[serde(skip)]
     pub(super) made: Option<Box<Made>>,
 }

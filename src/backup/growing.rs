@@ -1,8 +1,8 @@
 //! Reads the growing files of a held version for a backup.
 //!
 //! A growing file has no digest. Its reader's places prove instead that all pieces belong to the content that the node
-//! had when it held the version. If the file is cut or removed first, the version is useless: the lost bytes may be in
-//! a segment of a later version. The caller then holds the shard again.
+//! had when it held the version. If the file is truncated or removed first, the version is useless: the lost bytes may
+//! be in a segment of a later version. The caller then holds the shard again.
 
 use std::io::Write;
 use std::time::Instant;

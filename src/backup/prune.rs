@@ -39,7 +39,7 @@ pub(super) fn prune(writer: &Writer, keep: Keep, report: &mut BackupReport) -> R
     }
     flush_path(&dir.join(DOCUMENTS))?;
     if other_claim(dir, claims::RESTORE, None)?.is_some() {
-        // The restore may have begun before its document went. The journal keeps the files for a later run.
+        // The restore may have begun before its document went. The ledger keeps the files for a later run.
         return Ok(());
     }
     let needed = needed(&backups, &report.removed.iter().map(String::as_str).collect());
@@ -58,7 +58,7 @@ pub(super) fn prune(writer: &Writer, keep: Keep, report: &mut BackupReport) -> R
             Ok(()) | Err(_) => {}
         }
     }
-    writer.clear_journal()?;
+    writer.clear_ledger()?;
     writer.note(leftovers.into_values())
 }
 

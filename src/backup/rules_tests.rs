@@ -89,7 +89,7 @@ fn a_backup_goes_exactly_if_enough_newer_ones_that_stay_replace_each_of_its_shar
     assert!(gone > 5000, "only {gone} backups went");
 }
 
-/// One lost file makes every backup incomplete. A run that was cut short then replaced the one that lacked only that.
+/// One lost file makes every backup incomplete. An interrupted run then replaced the one that lacked only that.
 #[test]
 fn a_backup_that_lacks_many_files_replaces_none_that_lacks_one() {
     let lacking = |lacks| {

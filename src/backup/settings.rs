@@ -13,7 +13,7 @@ use crate::types::placement::PlacementReport;
 pub(super) struct Settings {
     /// Rules of the leases that are on.
     leases: Vec<Lease>,
-    pins: BTreeSet<Pin>,
+    pins: BTreeSet<FixedHolder>,
     /// Shards among which the hash of a bucket's name has chosen.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) bucket_shards: Vec<u32>,
@@ -32,8 +32,9 @@ struct Lease {
     hand_over_millis: u32,
 }
 
+/// Node that holds a shard because of `ringway cluster pin`.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Pin {
+struct FixedHolder {
     shard: u32,
     node: u64,
 }
@@ -43,7 +44,7 @@ impl Settings {
         let rules = cluster.leases.iter().chain(cluster.shard_leases.iter().filter(|one| one.has_own_rule));
         let pins = placement.shards.iter().flat_map(|placed| {
             let pins = placed.pins.iter().filter(|pin| pin.by == "operator");
-            pins.map(|pin| Pin { shard: placed.shard, node: pin.node })
+            pins.map(|pin| FixedHolder { shard: placed.shard, node: pin.node })
         });
         let members = cluster.members.iter().map(|member| member.node).collect();
         Self {
@@ -80,7 +81,7 @@ impl Settings {
             lines.push(format!("{name} {was}, and now is {mode}; to restore that, run `{command} off`"));
         }
         for pin in self.pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
-            let Pin { shard, node } = pin;
+            let FixedHolder { shard, node } = pin;
             if !present.members.contains(node) {
                 lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"));
                 continue;

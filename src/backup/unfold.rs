@@ -14,7 +14,7 @@ use crate::host::digests::{each_chunk_of, kernel, open_regular, tree_digest_of};
 use crate::host::outline::{Outline, Shape};
 use crate::segment::{ATTRIBUTES_LABEL, is_cut_file};
 
-/// Makings of an entry that is not one stored file.
+/// Content of an entry that is not one stored file.
 #[derive(Clone, Debug)]
 pub(super) enum Made {
     /// The content is that of these files, one after the other. The entry has no digests yet.

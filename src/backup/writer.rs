@@ -1,7 +1,7 @@
 //! Writes to a directory of backups, as its only writer.
 //!
-//! The journal lists the stored files that a backup has written and that no document may need: those of a run that
-//! failed, and those of removed backups. Only a file that was in the journal is ever removed.
+//! The ledger lists the stored files that a backup has written and that no document may need: those of a run that
+//! failed, and those of removed backups. Only a file that was in the ledger is ever removed.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -21,8 +21,8 @@ use crate::host::digests::open_regular;
 use crate::host::new_file::replace_flushed;
 use crate::host::placer::flush_folder;
 
-/// File of the journal. Its lock is that of the directory, also for versions without a mark.
-const JOURNAL: &str = "copied";
+/// File of the ledger. Its lock is that of the directory, also for versions without a mark.
+const LEDGER: &str = "copied";
 /// Number of files that are copied at the same time.
 pub(super) const COPIERS: usize = 4;
 /// Number of shards whose versions are asked for at the same time, and whose growing files are copied. A shard without
@@ -34,8 +34,8 @@ const FLUSHED_AS_A_WHOLE: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 /// Directory of backups that no other process changes.
 pub(super) struct Writer {
     pub(super) backups: Backups,
-    journal: Mutex<File>,
-    /// Entries that the journal had at the start, and those of growing files that this run has given up.
+    ledger: Mutex<File>,
+    /// Entries that the ledger had at the start, and those of growing files that this run has given up.
     pub(super) leftovers: Vec<Entry>,
     /// Claim in place of the lock, if the file system has no locks.
     pub(super) claim: Option<Claim>,
@@ -47,11 +47,11 @@ impl Writer {
     pub(super) fn open(dir: &Path) -> Result<Self, BackupError> {
         let backups = Backups { dir: dir.to_owned() };
         take(&backups)?;
-        let path = dir.join(JOURNAL);
+        let path = dir.join(LEDGER);
         let at = BackupError::disk(&path);
-        let mut journal = OpenOptions::new().create(true).read(true).append(true).open(&path).map_err(&at)?;
+        let mut ledger = OpenOptions::new().create(true).read(true).append(true).open(&path).map_err(&at)?;
         let busy = |claim| BackupError::Busy { directory: dir.to_owned(), claim };
-        let claim = match journal.try_lock() {
+        let claim = match ledger.try_lock() {
             Ok(()) => None,
             Err(TryLockError::WouldBlock) => return Err(busy(None)),
             Err(TryLockError::Error(_)) => {
@@ -62,16 +62,16 @@ impl Writer {
             return Err(busy(Some(other)));
         }
         let mut lines = Vec::new();
-        journal.read_to_end(&mut lines).map_err(&at)?;
+        ledger.read_to_end(&mut lines).map_err(&at)?;
         if lines.last().is_some_and(|last| *last != b'\n') {
-            journal.write_all(b"\n").map_err(&at)?;
+            ledger.write_all(b"\n").map_err(&at)?;
         }
         let lines = lines.split(|byte| *byte == b'\n');
         let leftovers = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
         #[allow(clippy::unnecessary_cast, reason = "the type differs between architectures")]
         let has_syncfs = crate::uring::syncfs_reports_errors()
-            && rustix::fs::fstatfs(&journal).is_ok_and(|of| FLUSHED_AS_A_WHOLE.contains(&(of.f_type as u32)));
-        let writer = Self { backups, journal: Mutex::new(journal), leftovers, claim, has_syncfs };
+            && rustix::fs::fstatfs(&ledger).is_ok_and(|of| FLUSHED_AS_A_WHOLE.contains(&(of.f_type as u32)));
+        let writer = Self { backups, ledger: Mutex::new(ledger), leftovers, claim, has_syncfs };
         (0..COPIERS.max(HOLDERS)).for_each(|copier| writer.discard(copier));
         Ok(writer)
     }
@@ -118,29 +118,29 @@ impl Writer {
         write_mark(&self.backups.dir, document.number.unwrap_or_default())
     }
 
-    /// Adds entries to the journal.
+    /// Adds entries to the ledger.
     pub(super) fn note<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> Result<(), BackupError> {
         let mut lines = Vec::new();
         for entry in entries {
             serde_json::to_writer(&mut lines, entry).expect("plain values are written to memory");
             lines.push(b'\n');
         }
-        self.with_journal(|journal| journal.write_all(&lines))
+        self.with_ledger(|ledger| ledger.write_all(&lines))
     }
 
-    /// Empties the journal.
-    pub(super) fn clear_journal(&self) -> Result<(), BackupError> {
-        self.with_journal(|journal| journal.set_len(0))
+    /// Empties the ledger.
+    pub(super) fn clear_ledger(&self) -> Result<(), BackupError> {
+        self.with_ledger(|ledger| ledger.set_len(0))
     }
 
-    fn with_journal(&self, call: impl FnOnce(&mut File) -> io::Result<()>) -> Result<(), BackupError> {
-        let done = call(&mut self.journal.lock().unwrap_or_else(PoisonError::into_inner));
-        done.map_err(BackupError::disk(&self.backups.dir.join(JOURNAL)))
+    fn with_ledger(&self, call: impl FnOnce(&mut File) -> io::Result<()>) -> Result<(), BackupError> {
+        let done = call(&mut self.ledger.lock().unwrap_or_else(PoisonError::into_inner));
+        done.map_err(BackupError::disk(&self.backups.dir.join(LEDGER)))
     }
 
     fn flush(&self, new: &[&Entry]) -> Result<(), BackupError> {
         if self.has_syncfs {
-            match rustix::fs::syncfs(&*self.journal.lock().unwrap_or_else(PoisonError::into_inner)) {
+            match rustix::fs::syncfs(&*self.ledger.lock().unwrap_or_else(PoisonError::into_inner)) {
                 Ok(()) => return Ok(()),
                 // The host refuses the call. Any other error may be that of a write, which is reported only once.
                 Err(Errno::NOSYS | Errno::PERM | Errno::INVAL) => {}
@@ -160,13 +160,13 @@ impl Writer {
     }
 }
 
-/// Marks a directory as one of backups, unless somebody else uses one of the names that backups need.
+/// Marks a directory as one of backups, unless another program uses one of the names that backups need.
 fn take(backups: &Backups) -> Result<(), BackupError> {
     let dir = &backups.dir;
     // A new directory is as private as the data root whose files it gets.
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(BackupError::disk(dir))?;
     // The names are looked at before the mark, which another first run writes before it uses them.
-    let used = [FILES, DOCUMENTS, JOURNAL].into_iter().find(|name| is_used(&dir.join(name)));
+    let used = [FILES, DOCUMENTS, LEDGER].into_iter().find(|name| is_used(&dir.join(name)));
     if !dir.join(MARK).exists() {
         if let Some(name) = used.filter(|_| !is_of_older_version(backups)) {
             let why =
@@ -192,8 +192,8 @@ fn is_used(path: &Path) -> bool {
 fn is_of_older_version(backups: &Backups) -> bool {
     let Ok(catalog) = backups.catalog() else { return false };
     let (expected, mut start) = (br#"{"path":"#, Vec::new());
-    let read = open_regular(&backups.dir.join(JOURNAL))
-        .and_then(|journal| journal.take(expected.len() as u64).read_to_end(&mut start));
+    let read = open_regular(&backups.dir.join(LEDGER))
+        .and_then(|ledger| ledger.take(expected.len() as u64).read_to_end(&mut start));
     !catalog.backups.is_empty() || (read.is_ok() && expected.starts_with(&start))
 }
 

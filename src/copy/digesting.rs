@@ -145,7 +145,7 @@ fn hash_sparse(mut reader: UntilOver<'_>, bytes: u64) -> io::Result<Tree> {
         seek(file, SeekFrom::Start(hasher.len()))?;
         each_chunk_of(&mut (&mut reader).take(end - hasher.len()), |bytes| hasher.update(bytes))?;
         if hasher.len() < end {
-            break; // the file was cut meanwhile
+            break; // the file was truncated meanwhile
         }
     }
     Ok(hasher.finish())

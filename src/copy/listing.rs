@@ -188,7 +188,7 @@ pub(crate) fn begin_rows(has_sticky: bool) -> Vec<u8> {
 pub(crate) fn failure(why: &str) -> Vec<u8> {
     let (mut page, mut path) = (begin_files(0), [FAILURE, why].concat().into_bytes());
     path.truncate(PATH_BYTES_MAX);
-    put_file(&path, 0, Digest::default(), &mut page).expect("the path was cut to the limit");
+    put_file(&path, 0, Digest::default(), &mut page).expect("the path was truncated to the limit");
     page
 }
 
@@ -367,15 +367,15 @@ mod tests {
     fn pages_read_back_and_hostile_paths_are_refused() {
         let page = files("a/b", 7);
         assert_eq!(decode(&page), Ok(Answer::Files(5, vec![Row::File(listed("a/b"))])));
-        for cut in (0..4).chain(5..page.len()) {
-            assert!(matches!(decode(&page[..cut]), Err(ListingError::Codec(_))), "{cut} bytes");
+        for length in (0..4).chain(5..page.len()) {
+            assert!(matches!(decode(&page[..length]), Err(ListingError::Codec(_))), "{length} bytes");
         }
         assert_eq!(decode(&page[..4]), Ok(Answer::Files(5, vec![])), "a page without files");
         let both = vec![Row::File(listed("x:1.sst")), Row::LeftOut(omitted(b"\xff\n"))];
         let page = rows(&both);
         assert_eq!(decode(&page), Ok(Answer::Rows(both, false)));
-        for cut in (0..16).chain(17..40) {
-            assert!(matches!(decode(&page[..cut]), Err(ListingError::Codec(_))), "{cut} bytes");
+        for length in (0..16).chain(17..40) {
+            assert!(matches!(decode(&page[..length]), Err(ListingError::Codec(_))), "{length} bytes");
         }
         for path in ["../x", "/etc/passwd", "a//b", ".ringway/inventory", "a\nb", "", "c:/../x", "c:a\nb"] {
             let pages = [files(path, 7), rows(&[Row::File(listed(path))])];

@@ -31,7 +31,7 @@ pub(super) fn fill(private: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Frees the blocks for so many bytes.
+/// Frees the blocks for this number of bytes.
 pub(super) fn release(private: &Path, bytes: usize) -> io::Result<()> {
     files(private).take(bytes.div_ceil(FILE_BYTES)).try_for_each(fs::remove_file)
 }

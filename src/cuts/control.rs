@@ -117,7 +117,7 @@ pub(super) struct Shared {
     pub(super) waker: Option<Waker>,
 }
 
-/// Sign that a process is ready to run the engine on this node. Such a node comes first for the lease.
+/// Registration of a process that is ready to run the engine on this node. Such a node comes first for the lease.
 pub struct Runner(CutControl);
 
 /// Work that a node has done for the cuts of a shard.

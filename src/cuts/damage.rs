@@ -1,6 +1,6 @@
 //! Finds files with other bytes than their cut, although their size and time are the same, and repairs them.
 //!
-//! Nobody has been seen to write such a file, so its bytes go to the quarantine and into no cut.
+//! No notification has shown a write to such a file, so its bytes go to the quarantine and into no cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

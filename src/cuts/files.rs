@@ -26,7 +26,7 @@ impl Stat {
         matches!(self.kind, Kind::Folder { .. })
     }
 
-    /// Returns whether both describe one file, which nobody has written to in between.
+    /// Returns whether both describe one file, which was not written to in between.
     pub(super) fn is_same_file(&self, other: &Self) -> bool {
         (self.inode, self.bytes, self.modified) == (other.inode, other.bytes, other.modified)
     }

@@ -73,7 +73,7 @@ pub(super) struct Record {
     pub(super) steps: Vec<Step>,
 }
 
-/// Segment whose registration commits a cut. Its name says everything, so nobody waits for its file.
+/// Segment whose registration commits a cut. Its name says everything, so no node waits for its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     pub(super) summary: CutSummary,

@@ -110,7 +110,7 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
-    /// Deletes the segments that nobody needs. A head and a record of an unfinished cut go before its pieces.
+    /// Deletes the segments that no cut needs. A head and a record of an unfinished cut go before its pieces.
     pub(super) async fn collect(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         self.read_kept().await?;
         tenure.useless.retain(|path| !self.kept.needs(path));

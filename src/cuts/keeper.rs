@@ -101,7 +101,7 @@ pub(super) struct Keeper<H: Host> {
     /// Whether the manifest may have another head, and whether it may have files under their own names.
     pub(super) has_news: bool,
     pub(super) has_plain: bool,
-    /// Whether somebody else has deleted a hidden segment.
+    /// Whether a hidden segment was deleted, and not by this keeper.
     pub(super) has_losses: bool,
     /// Whether the disk may have captured pieces. A power cut can bring removed ones back.
     pub(super) has_captures: bool,

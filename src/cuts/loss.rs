@@ -53,7 +53,7 @@ impl Loss {
         self.counts() && self.bytes > remaining
     }
 
-    /// Returns whether the loss is at least one of so many parts of the bytes.
+    /// Returns whether the loss has at least `of / parts` bytes.
     pub(super) fn is_part(self, parts: u128, of: u128) -> bool {
         self.counts() && self.bytes * parts >= of
     }

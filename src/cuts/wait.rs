@@ -13,7 +13,7 @@ use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::Trouble;
 
-/// Number of the latest markers that a wait looks at. An archive has many more, which nobody writes to.
+/// Number of the latest markers that a wait looks at. An archive has many more, which never change.
 const DOUBTED_MAX: usize = 1000;
 /// Number of the latest markers and logs whose content a wait compares with the cut, if they are small.
 const COMPARED_MAX: usize = 4;
@@ -32,7 +32,7 @@ impl<H: Host> Keeper<H> {
         self.listing.doubted.extend(paths);
     }
 
-    /// Returns so many of the markers and logs, those that were written last.
+    /// Returns this number of the markers and logs, those that were written last.
     fn latest_marked(&self, count: usize) -> Vec<&String> {
         let mut all = Vec::from_iter(
             self.listing.marked.keys().map(|path| (Reverse(self.listing.entries[path].modified), path)),

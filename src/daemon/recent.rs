@@ -17,7 +17,7 @@ use crate::daemon::clock::since_epoch;
 
 /// Number of events kept.
 const EVENTS_MAX: usize = 50;
-/// Maximum length of an event's text, in bytes. The rest is cut off.
+/// Maximum length of an event's text, in bytes. A longer text is truncated.
 const TEXT_BYTES_MAX: usize = 1000;
 
 static RECENT: Mutex<VecDeque<LogEvent>> = Mutex::new(VecDeque::new());

@@ -80,7 +80,7 @@ impl StoppedShard {
                 let (found, history) =
                     (file.stat().await.map_err(&failed)?.bytes, &mut copy.record.copy.history);
                 if copy.record.is_writer && found + carried < history.len() {
-                    *history = history.prefix(found); // The engine has cut its file.
+                    *history = history.prefix(found); // The engine has truncated its file.
                 }
                 copy.is_whole = found + carried >= history.len();
             }

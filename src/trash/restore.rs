@@ -102,7 +102,7 @@ impl EngineAdmin<'_> {
         if has_work && !done.watched_by.is_empty() {
             return Err(TrashError::Watched { nodes: done.watched_by });
         }
-        // Somebody may have removed the directory itself. The node then has to open the new one.
+        // The directory itself may have been removed. The node then has to open the new one.
         let _exists = DirBuilder::new().mode(0o700).create(shard.directory());
         shard.restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
         let mut placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;

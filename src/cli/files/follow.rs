@@ -1,7 +1,7 @@
 //! `ringway follow`: writes a growing file to a file or to standard output, as it grows.
 //!
-//! `follow` keeps its place in a file. Interrupted at any moment, it goes on there: the copy is first cut to the
-//! place, because the bytes are written before it.
+//! `follow` keeps its place in a file. Interrupted at any moment, it goes on there: the copy is first truncated to
+//! the place, because the bytes are written before it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -88,7 +88,7 @@ pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
         let place = head.place.parse().map_err(|_| Failure::failed("the answer has no place".to_owned()))?;
         if head.gap {
             log::say(&format!("ringway: the bytes after {place} were replaced; the copy goes on from there"));
-            copy.cut(place)?;
+            copy.truncate(place)?;
         } else {
             copy.append(bytes, place)?;
         }
@@ -123,18 +123,18 @@ impl Copy {
                     format!("it has {found} bytes, and its place is {place}; remove both to begin again");
                 return Err(Failure::new(Exit::Usage, why).at(path.display()));
             }
-            copy.cut(place)?;
+            copy.truncate(place)?;
         }
         Ok(copy)
     }
 
     /// Forgets the bytes after a place.
-    fn cut(&mut self, place: TailPlace) -> Result<(), Failure> {
-        // The place goes back first: a longer copy is cut at the next start.
+    fn truncate(&mut self, place: TailPlace) -> Result<(), Failure> {
+        // The place goes back first: a longer copy is truncated at the next start.
         self.keep(place)?;
         if let Some(file) = &mut self.file {
-            let cut = file.set_len(place.offset).and_then(|()| file.seek(SeekFrom::End(0)));
-            cut.map_err(|error| failed(&error, &self.name))?;
+            let truncated = file.set_len(place.offset).and_then(|()| file.seek(SeekFrom::End(0)));
+            truncated.map_err(|error| failed(&error, &self.name))?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! Messages to the service manager: the node is ready, its cores run, it stops. Without `NOTIFY_SOCKET` in the
-//! environment, nobody is told.
+//! environment, no message is sent.
 //!
 //! A process may close its node and open it again. systemd sees one start and one stop all the same.
 

@@ -52,8 +52,8 @@ pub(crate) fn run(root: &Path, output: Output, quiet: bool) -> Result<(), Failur
             let verified = verify_segments(&segments, |bytes| bar.inc(bytes))?;
             report.segments += verified.segments;
             report.bytes += verified.bytes;
-            if let Some(cut) = verified.inventory_cut {
-                tracing::warn!(root = %root.display(), shard, "{cut}");
+            if let Some(damage) = verified.inventory_cut {
+                tracing::warn!(root = %root.display(), shard, "{damage}");
             }
             report.damaged.extend(verified.damaged.into_iter().map(|damaged| DamagedFile {
                 root: root.display().to_string(),

@@ -1,4 +1,7 @@
-//! Lists of modules and levels, as `RUST_LOG` and the key `log` have them.
+//! Parses the filter of the log, which `RUST_LOG` or the key `log` gives.
+//!
+//! A filter is a list of directives with commas between them: `LEVEL`, `TARGET` or `TARGET=LEVEL`. The target of an
+//! event is the path of the module that logs it.
 
 use tracing_subscriber::filter::Targets;
 
@@ -28,16 +31,17 @@ const MOVED: &str = "
 const CRATES: [&str; 2] = ["openraft", "glommio"];
 const EXAMPLE: &str = "such as `info` or `warn,ringway::raft=debug`";
 
-/// Levels that a text selects.
+/// Parsed filter.
 pub(super) struct Levels {
-    /// Filter of the log. `None` if the text selects nothing.
+    /// Level of each target. `None` if no directive can select events.
     pub(super) targets: Option<Targets>,
-    /// Sentences about the words that were left out.
+    /// Warning for each directive that was left out.
     pub(super) warnings: Vec<String>,
 }
 
 impl Levels {
-    /// Parses a list. The library would take a word like `warning` for a module, and switch off all others.
+    /// Parses a filter, and leaves out the directives with unknown targets. `tracing-subscriber` would take a misspelt
+    /// level such as `warning` for a target, and switch off all other targets.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let parse = |part: &str| {
             let wrong = |error| format!("{text:?} is no list of modules and levels, {EXAMPLE}: {error}");
@@ -52,22 +56,23 @@ impl Levels {
             }
         }
         let known = known.join(",");
-        // The consensus library logs each of its steps, so it is off unless it is named.
+        // openraft logs each of its steps, so it is off unless a directive names it.
         let consensus = if known.contains("openraft") { "" } else { "openraft=off," };
         let targets = (!known.is_empty()).then(|| parse(&format!("{consensus}{known}"))).transpose()?;
         Ok(Self { targets: targets.map(with_moved), warnings })
     }
 }
 
-/// Adds the present names of the moved modules that a filter names.
+/// Gives the present path of each moved module the level that the filter has for its former path.
 fn with_moved(given: Targets) -> Targets {
     let mut entries: Vec<_> = given.iter().collect();
-    // A later entry replaces an earlier one of the same name, and the longest name has to count.
+    // The most specific directive has to win. It comes last, because a later entry replaces one of the same target.
     entries.sort_by_key(|(name, _)| name.len());
     let mut all = given.clone();
     for (name, level) in entries {
         for (former, present) in MOVED.split_whitespace().filter_map(|pair| pair.split_once('=')) {
             let (former, present) = (format!("ringway::{former}"), format!("ringway::{present}"));
+            // The directive covers the former path, and does not cover the present one.
             let is_above = former.starts_with(name) && !present.starts_with(name);
             all.extend(
                 name.strip_prefix(&former).or(is_above.then_some("")).map(|rest| (present + rest, level)),
@@ -77,7 +82,7 @@ fn with_moved(given: Targets) -> Targets {
     all.with_targets(&given)
 }
 
-/// Returns whether a name can select events. The filter compares the beginnings of names.
+/// Returns whether the target of a directive can select events. It selects those whose targets begin with it.
 fn exists(name: &str) -> bool {
     let mut own = MODULES.split(' ').map(|module| format!("ringway::{module}::"));
     own.any(|module| module.starts_with(name) || name.starts_with(&module))

@@ -1,4 +1,4 @@
-//! Routes about missing and damaged segments: catch-up, scrubs, and files that somebody has changed.
+//! Routes about missing and damaged segments: catch-up, scrubs, and files that have changed in place.
 
 use ringway::engine::{
     Engine, LocateError, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardError, ShardHealth, SyncError,

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_read_back_in_order_and_a_cut_off_one_is_an_error() {
+    fn messages_read_back_in_order_and_a_truncated_one_is_an_error() {
         let reports = [
             RunnerReport::Ended { state: RunState::Failed, why: "exit status: 1\n\u{2}".to_owned() },
             RunnerReport::Leaves,

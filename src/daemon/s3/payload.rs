@@ -196,7 +196,7 @@ impl Payload {
         Ok((places, self.finish()?))
     }
 
-    /// Returns at least so many bytes, or else all that are left.
+    /// Returns at least this number of bytes, or else all that are left.
     async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>> {
         let mut piece = Vec::new();
         while piece.len() < bytes {

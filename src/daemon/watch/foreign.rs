@@ -20,7 +20,7 @@ pub(super) struct ForeignFiles {
     pub(super) received: Known,
     /// Other files of the last scan that the watcher has not registered.
     undecided: BTreeSet<String>,
-    /// Files that somebody has written to in place, so that their metadata proves nothing.
+    /// Files that were written to in place, so that their metadata proves nothing.
     written: BTreeSet<String>,
     /// Files that had other content at their last comparison.
     differing: BTreeSet<String>,

@@ -121,7 +121,7 @@ impl Notifications {
         let (Some(inotify), Some(mount_table)) = (&self.inotify, &self.mount_table) else { return true };
         let changes = &mut self.changes;
         if changes.paths.len().max(changes.written.len()).max(changes.arrived.len()) > EVENTS_MAX {
-            // Nobody has taken these paths for a long time.
+            // No listing has taken these paths for a long time.
             *changes = Changes { is_unknown: true, ..Changes::default() };
         }
         self.open.retain(|_, written| written.elapsed() < OPEN_TIME);

@@ -24,7 +24,7 @@ pub(crate) const PIECE: u8 = 16;
 /// Reason for which a node has not told its generation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NoStanding {
-    /// Nobody answers at the address.
+    /// No node answers at the address.
     Silent,
     /// A node answers and does not tell: it runs an older version, or has another secret.
     Untold,
