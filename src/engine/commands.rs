@@ -16,7 +16,7 @@ use crate::copy::digest_directory::{DigestProgress, Scanner};
 use crate::copy::endpoint;
 use crate::copy::helper_cores::PullCores;
 use crate::copy::live_listing::scan_when_asked;
-use crate::copy::report::{PullError, PullOptions, PullOutcome, PullProgress, PullReport, PullRequest};
+use crate::copy::report::{PullError, PullOutcome, PullProgress, PullRequest};
 use crate::copy::run::run;
 use crate::copy::serve::{self, ServeError, Serving};
 use crate::host::capabilities;
@@ -31,7 +31,6 @@ use crate::offline::seal::{SealError, seal_root, take_seal};
 use crate::offline::stopped_root::RootError;
 use crate::root::boot_id::boot_id;
 use crate::types::access::Access;
-use crate::types::error::OpenError;
 use crate::uring::mailbox;
 
 /// Results of scans that wait for the serving core.
@@ -47,37 +46,6 @@ pub struct ServeOptions {
     /// File that keeps the digests between starts. It must be outside the directory, where no other user can write.
     /// Without it, no digests are kept.
     pub cache: Option<PathBuf>,
-}
-
-/// Serves a directory as [`serve_renewing`] does, with a secret that stays.
-///
-/// # Errors
-/// Reason why nothing is served.
-#[doc(hidden)]
-pub fn serve(
-    options: &ServeOptions,
-    secret: &str,
-    stop: &AtomicBool,
-    tell: &(dyn Fn(DigestProgress) + Sync),
-    ready: impl FnOnce(SocketAddr) + 'static,
-) -> Result<(), ServeError> {
-    let access = access(secret).map_err(|why| ServeError::Secret { why })?;
-    serve_secured(options, access, stop, tell, ready)
-}
-
-/// Serves a directory as [`serve`] does, with TLS if `access` has certificates.
-///
-/// # Errors
-/// Reason why nothing is served.
-#[doc(hidden)]
-pub fn serve_secured(
-    options: &ServeOptions,
-    access: Access,
-    stop: &AtomicBool,
-    tell: &(dyn Fn(DigestProgress) + Sync),
-    ready: impl FnOnce(SocketAddr) + 'static,
-) -> Result<(), ServeError> {
-    serve_renewing(options, access, mpsc::channel().1, stop, tell, ready)
 }
 
 /// Digests a directory, then serves it until `stop` is set, with TLS if `access` has certificates. `ready` is called
@@ -126,34 +94,6 @@ fn serve_boxed(
         over.store(true, Ordering::Relaxed);
         done.unwrap_or(Ok(()))
     })
-}
-
-/// Pulls a served directory.
-///
-/// # Errors
-/// Reason why the pull failed. The received chunks are kept for the next pull.
-#[doc(hidden)]
-pub fn pull(
-    options: PullOptions,
-    secret: &str,
-    stop: &AtomicBool,
-    tell: impl Fn(PullProgress) + 'static,
-) -> Result<PullReport, PullError> {
-    pull_with(PullRequest::new(options), secret, stop, tell).map(|outcome| outcome.report)
-}
-
-/// Pulls a served directory with all options, as [`pull`] does with some, and returns the whole outcome.
-///
-/// # Errors
-/// The reason why the pull failed. The next pull goes on from the chunks that this one verified.
-#[doc(hidden)]
-pub fn pull_with(
-    request: PullRequest,
-    secret: &str,
-    stop: &AtomicBool,
-    tell: impl Fn(PullProgress) + 'static,
-) -> Result<PullOutcome, PullError> {
-    pull_secured(request, access(secret).map_err(|why| PullError::Secret { why })?, stop, tell)
 }
 
 /// Pulls a served directory, with TLS if `access` has certificates.
@@ -231,12 +171,6 @@ pub fn take(config: NodeConfig, undo: bool) -> Result<Incarnation, SealError> {
     offline(async move { take_seal(&config, undo).await })
 }
 
-/// Recovers a cluster as [`recover_secured`] does, without TLS.
-#[doc(hidden)]
-pub fn recover(request: RecoverRequest, secret: &str) -> Result<Recovery, RecoverError> {
-    recover_secured(request, access(secret).map_err(|why| RecoverError::Secret { why })?)
-}
-
 /// Recovers a cluster that has lost a majority, on the root of a stopped node that has the cluster's logs. The cluster
 /// continues with this node alone. The other nodes join it with their segments when they start.
 ///
@@ -272,9 +206,4 @@ pub fn doctor(dir: &Path) -> Result<Vec<HostCheck>, DoctorError> {
     let dir = fs::canonicalize(dir).map_err(failed)?;
     let never = AtomicBool::new(false);
     drive(&core, examine(dir), &never).expect("nobody says stop, so it was driven to its end")
-}
-
-fn access(secret: &str) -> Result<Access, String> {
-    Access::new(secret, None)
-        .map_err(|error| if let OpenError::Secret { why } = error { why } else { error.to_string() })
 }

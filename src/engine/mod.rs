@@ -1,21 +1,19 @@
-//! Embedding API: the builder, guests, logs, checkpoints, the adapter, and the operations of the command line.
+//! Embedding API: the builder, guests, logs, checkpoints, and the operations of the command line. `legacy` has the
+//! released calls that the program does not use.
 //!
 //! The names that this module exports are fixed: programs import them with a glob, and a new one could collide with
 //! theirs. The documentation shows each at the crate root, in `admin` or in `status`, and new names go only there. A
 //! name with `doc(hidden)` here has no page: it is a second way to do a task.
 
-mod adapter;
 mod builder;
 mod checkpoint;
 mod commands;
-mod former;
 mod guest;
 mod hooks;
 mod join_token;
+mod legacy;
 mod log;
-mod replica_data;
 mod token;
-mod versioned;
 
 pub use crate::auth::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
 #[cfg(feature = "backup")]
@@ -40,6 +38,7 @@ pub use crate::handles::admin::{EngineAdmin, ShardAdmin};
 pub use crate::handles::checked_file::CheckedFile;
 pub use crate::handles::engine::Engine;
 pub use crate::handles::follower::Follower;
+pub use crate::handles::legacy::versioned::{VERSION_LABEL, VersionedUpdate};
 pub use crate::handles::listing::Listing;
 pub use crate::handles::object::Object;
 pub use crate::handles::router::{Route, RouteError, Router, RouterStats, Strategy};
@@ -120,20 +119,19 @@ pub use crate::types::trash::{
     NotRestored, TrashError, TrashListing, TrashRestored, TrashedFile, UnaskedNode,
 };
 pub use crate::uring::{Errno, block_on};
-pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
 pub use builder::Builder;
 pub use checkpoint::{ActiveFile, ActiveFiles, CaptureMode, Checkpointed, Checkpointing, Frozen};
 pub use commands::{
-    ServeOptions, adopt, doctor, pull, pull_secured, pull_with, recover, recover_secured, rejoin, seal,
-    serve, serve_renewing, serve_secured, take,
+    ServeOptions, adopt, doctor, pull_secured, recover_secured, rejoin, seal, serve_renewing, take,
 };
 pub use guest::{GuestCore, GuestError, GuestNode};
 pub use hooks::{HookRunner, HookStats};
 pub use join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};
+pub use legacy::adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
+pub use legacy::commands::{pull, pull_with, recover, serve, serve_secured};
+pub use legacy::replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
 pub use log::{Log, LogReader};
-pub use replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
 pub use token::{TokenError, TokenRight, admin_token, limited_token, same_token, token_right};
-pub use versioned::{VERSION_LABEL, VersionedUpdate};
 // Public in the first release without being meant for embedders.
 #[doc(hidden)]
 pub use crate::copy::walk::{Found, Walk, walk};
@@ -143,4 +141,4 @@ pub use crate::offline::verify::{
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "former names are exported as such")]
-pub use former::{Ask, Check, Cut, CutError, How, Locator, Lost, Sealed, Standing, What};
+pub use legacy::former::{Ask, Check, Cut, CutError, How, Locator, Lost, Sealed, Standing, What};

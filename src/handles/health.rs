@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::admin::ShardAdmin;
-use super::checked_file::CheckedFile;
 use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
 use crate::ids::{Nanos, SegmentId};
@@ -85,21 +84,6 @@ impl Shard {
                 left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
                 brought = shard.bring(which.clone(), left);
             }
-        })
-    }
-
-    /// Opens a segment like [`open_within`](Self::open_within), for reads that verify every chunk.
-    #[doc(hidden)]
-    pub fn open_checked(
-        &self,
-        which: impl Into<SegmentRef>,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<CheckedFile, LocateError> {
-        let (shard, opened) = (self.clone(), self.open_within(which, timeout));
-        Reply::of(async move {
-            let segment = opened.await?;
-            let chunks = shard.chunks(segment.id).await?;
-            Ok(CheckedFile::new(segment, chunks, shard))
         })
     }
 

@@ -4,7 +4,8 @@
 //! A call is one method, which sends a closure to a core: `Shard::ask` for a shard, `ask_control` for the control
 //! plane, and `ask_core` for the core itself.
 //!
-//! A call that operates the cluster is a method of a handle in `admin`. `former` keeps the earlier names of such calls.
+//! A call that operates the cluster is a method of a handle in `admin`. `legacy` keeps the earlier names of such calls,
+//! and other second ways to do a task.
 
 mod access;
 pub(crate) mod admin;
@@ -12,8 +13,8 @@ pub(crate) mod checked_file;
 pub(crate) mod duties;
 pub(crate) mod engine;
 pub(crate) mod follower;
-pub(crate) mod former;
 mod health;
+pub(crate) mod legacy;
 pub(crate) mod listing;
 pub(crate) mod object;
 mod open_verified;

@@ -12,15 +12,15 @@ use super::open_verified::open_verified;
 use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::OPEN_ATTEMPTS_MAX;
-use crate::node::calls::events::{answer_events, wait_installed};
+use crate::node::calls::events::answer_events;
 use crate::node::calls::find::{Located, are_registered, chunks, find, locate, segments};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
 use crate::shard::{self, BatchRequest, Event, EventCursor, Pin};
 use crate::types::batch::EMPTY_TOKEN;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
-use crate::types::error::{EventsError, LocateError, WaitError};
+use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition};
+use crate::types::error::{EventsError, LocateError};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
 use crate::types::presence::{ShardError, ShardFailure, ShardPresence};
 use crate::types::reply::{NoAnswer, Replier, Reply};
@@ -101,18 +101,6 @@ impl Shard {
         Self { timeout: timeout.into(), ..self.clone() }
     }
 
-    /// Registers a sealed file that is in the shard's directory on this node.
-    #[doc(hidden)]
-    pub fn register(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::Register(sealed)], options)
-    }
-
-    /// Replaces the content of a registered path by the sealed file that has this path now.
-    #[doc(hidden)]
-    pub fn update(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::Update(sealed)], options)
-    }
-
     /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
     #[doc(hidden)]
     pub fn delete(
@@ -149,14 +137,6 @@ impl Shard {
         self.change(options.batch(Vec::new(), changes), None)
     }
 
-    /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index
-    /// up to which all entries are installed.
-    #[doc(hidden)]
-    pub fn wait_installed(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<LogIndex, WaitError> {
-        let timeout = timeout.into();
-        self.ask(async move |shard| wait_installed(shard, index, timeout).await)
-    }
-
     /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
     /// by path.
     #[doc(hidden)]
@@ -180,15 +160,6 @@ impl Shard {
         self.ask_with(Need::Read, async move |shard, replier| {
             answer_events(shard, after, None, replier).await
         })
-    }
-
-    /// Pins a segment, as [`pin_file`](Self::pin_file) does.
-    ///
-    /// # Errors
-    /// The manifest does not have the segment, or its file is not on this node yet.
-    #[doc(hidden)]
-    pub async fn pin_segment(&self, which: SegmentRef) -> Result<PinnedSegment, LocateError> {
-        self.pin_file(which).await
     }
 
     /// Opens a segment's verified file, as [`open_file`](Self::open_file) does.
@@ -225,26 +196,6 @@ impl Shard {
                 }
             }
         })
-    }
-
-    /// Registers a sealed file that is in the shard's directory on this node.
-    #[doc(hidden)]
-    pub fn register_file(
-        &self,
-        file: impl Into<NewSegment>,
-        options: impl Into<ChangeOptions>,
-    ) -> Reply<Committed, ChangeError> {
-        self.register(file.into(), options.into())
-    }
-
-    /// Replaces the content of a registered path by the sealed file that has this path now.
-    #[doc(hidden)]
-    pub fn update_file(
-        &self,
-        file: impl Into<NewSegment>,
-        options: impl Into<ChangeOptions>,
-    ) -> Reply<Committed, ChangeError> {
-        self.update(file.into(), options.into())
     }
 
     /// Returns whether this node has reached its reserve, or no majority has room.
@@ -314,24 +265,6 @@ impl Shard {
     pub fn open_file(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
         let (shard, which) = (self.clone(), which.into());
         self.open_located(move || shard.locate(which.clone()))
-    }
-
-    /// Pins a segment whose verified file is stored on this node, by its path for the latest content or by its id. Pins
-    /// are for readers that open the file by its name, once or many times. A restart of the node releases them. So
-    /// does dropping the reply.
-    ///
-    /// # Errors
-    /// The manifest does not have the segment, or its file is not on this node yet.
-    #[doc(hidden)]
-    pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
-        let (which, directory) = (which.into(), self.directory().to_owned());
-        let pinned = self.ask_with(Need::Pin, async move |shard, replier| {
-            replier.answer(locate(shard, &which).map(|located| (shard.pin(located.id), located)));
-        });
-        Reply::of(async move {
-            let (pin, located) = pinned.await?;
-            Ok(PinnedSegment::new(located, &directory, pin))
-        })
     }
 
     /// Returns a page of the segments that a filter selects, as this node has applied the manifest. Pass the cursor of

@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use futures_util::stream::{self, Stream};
-
 use super::admin::ShardAdmin;
 use super::listing::Listing;
 use super::object::Object;
@@ -18,10 +16,6 @@ use crate::types::error::{LocateError, ViewError};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
 use crate::types::reply::Reply;
 
-/// Time-out of `Shard::view`, which waits only on a node that has just started.
-const VIEW_TIMEOUT: Nanos = Nanos::from_secs(5);
-/// Time for which a stream of views waits before it asks again.
-const NEXT_TIMEOUT: Nanos = Nanos::from_secs(60);
 /// Time in which a leader has to tell a backup what is committed. It covers an election.
 const LEADER_TIME: Nanos = Nanos::from_secs(5);
 /// Time in which the node gets the files that are on their way, for a backup.
@@ -40,13 +34,6 @@ pub struct View {
 }
 
 impl Shard {
-    /// Returns the newest version of the manifest of which this node has every file. On a replica that is fetching
-    /// segments, the manifest itself is ahead of it.
-    #[doc(hidden)]
-    pub fn view(&self) -> Reply<View, ViewError> {
-        self.view_from(LogIndex(0), VIEW_TIMEOUT)
-    }
-
     /// Returns a view with every change that any node acknowledged before the call, as soon as this node has the files.
     /// A [`stale`](Self::stale) handle returns the newest version of which this node has every file.
     pub fn current_view(&self) -> Reply<View, ViewError> {
@@ -81,30 +68,6 @@ impl Shard {
             let version = hold(shard, wanted, from_now(timeout)).await?;
             Ok(View { shard: handle, growing: shard.growing_since(version.index()).into(), version })
         })
-    }
-
-    /// Returns the present view, and each newer one as soon as its files are here. A reader that is slower than the
-    /// changes misses views, but gets the newest. The stream ends after the first error.
-    #[doc(hidden)]
-    pub fn views(&self) -> impl Stream<Item = Result<View, ViewError>> + Send + Unpin + 'static {
-        let shard = self.clone();
-        let next = stream::unfold(Some(LogIndex(0)), move |from| {
-            let shard = shard.clone();
-            async move {
-                let from = from?;
-                loop {
-                    match shard.view_from(from, NEXT_TIMEOUT).await {
-                        Ok(view) => {
-                            let next = LogIndex(view.index().0 + 1);
-                            return Some((Ok(view), Some(next)));
-                        }
-                        Err(ViewError::NotReadable { .. } | ViewError::Busy) => {}
-                        Err(error) => return Some((Err(error), None)),
-                    }
-                }
-            }
-        });
-        Box::pin(next)
     }
 }
 

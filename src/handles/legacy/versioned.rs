@@ -4,6 +4,7 @@
 //! The manifest keeps the version as a label of the segment. Each update has the condition that the segment is still
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
+use super::forwarded::forward_to_admin;
 use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::{Segment, Shard};
 use crate::limits::OPEN_ATTEMPTS_MAX;
@@ -127,6 +128,16 @@ impl ShardAdmin<'_> {
         }
         Ok(done)
     }
+}
+
+forward_to_admin! {
+    Shard:
+    async fn update_merged(
+        new: NewSegment,
+        version: &VersionVector,
+        options: ChangeOptions,
+        merge: impl FnMut(&VersionedUpdate) -> Option<NewSegment> + Send
+    ) -> Result<VersionedUpdate, ChangeError>;
 }
 
 fn update(

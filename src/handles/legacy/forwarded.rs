@@ -1,11 +1,11 @@
 //! Operations under their former names, as methods of `Engine` and `Shard`. A new operation needs no line here.
 
-use super::engine::Engine;
-use super::router::RouteError;
-use super::shard::Shard;
-use super::view::View;
 use crate::cluster::{LeaseKind, LeaseRule};
 use crate::config::{ConnectionTimeouts, Rates};
+use crate::handles::engine::Engine;
+use crate::handles::router::RouteError;
+use crate::handles::shard::Shard;
+use crate::handles::view::View;
 use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, ShardId};
 use crate::shard::{Event, EventCursor, MissingFiles, ShardTails, TailError};

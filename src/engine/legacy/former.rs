@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{
+use crate::engine::{
     ActiveFiles, CaptureMode, ChangeError, ChangeOptions, CheckStatus, Checkpointing, DirectoryDiff,
     DirectoryScanError, Engine, EventKind, FileFailure, HostCheck, JoinRefused, NewSegment, Reply,
-    SegmentRef, Shard, TrashError, TrashRestored, TrashSelection, TrashStatus, VersionVector,
-    VersionedUpdate,
+    SegmentRef, Shard, TrashError, TrashRestored, TrashSelection, TrashStatus,
 };
-use crate::handles::former::forward_to_admin;
+use crate::handles::legacy::forwarded::forward_to_admin;
 use crate::ids::{Nanos, ShardId};
 
 /// Former name of [`ChangeOptions`].
@@ -58,14 +57,4 @@ forward_to_admin! {
     Shard:
     fn checkpoint(hooks: Arc<dyn ActiveFiles>, lease: impl Into<Nanos>, options: ChangeOptions)
         -> Checkpointing;
-}
-
-forward_to_admin! {
-    Shard:
-    async fn update_merged(
-        new: NewSegment,
-        version: &VersionVector,
-        options: ChangeOptions,
-        merge: impl FnMut(&VersionedUpdate) -> Option<NewSegment> + Send
-    ) -> Result<VersionedUpdate, ChangeError>;
 }
