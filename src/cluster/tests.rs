@@ -303,8 +303,8 @@ fn a_node_directory_reads_back_and_a_truncated_or_oversized_one_is_refused() {
     let bytes = roll.encode();
     assert!(!roll.nodes.is_empty());
     assert_eq!(NodeDirectory::decode(&bytes), Ok(roll));
-    for cut in 0..bytes.len() {
-        assert!(NodeDirectory::decode(&bytes[..cut]).is_err(), "cut at {cut}");
+    for end in 0..bytes.len() {
+        assert!(NodeDirectory::decode(&bytes[..end]).is_err(), "truncated at {end}");
     }
     for at in 0..bytes.len() * 8 {
         let mut bad = bytes.to_vec();

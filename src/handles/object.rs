@@ -92,7 +92,7 @@ impl Object {
     /// # Errors
     /// `NotHere` if no node has served the next chunk within the shard's time-out. `Gone`, as the type describes.
     pub fn read(&self, range: impl RangeBounds<u64>) -> Reply<Vec<u8>, LocateError> {
-        self.read_within(cut(&range, self.info().bytes))
+        self.read_within(clamp(&range, self.info().bytes))
     }
 
     /// Returns a range as [`read`](Self::read) does, as a stream of pieces of up to 2 MiB. The stream reads ahead,
@@ -106,7 +106,7 @@ impl Object {
         &self,
         range: R,
     ) -> Reply<impl Stream<Item = Result<Vec<u8>, LocateError>> + Send + Unpin + use<R>, LocateError> {
-        let (range, object) = (cut(&range, self.info().bytes), self.clone());
+        let (range, object) = (clamp(&range, self.info().bytes), self.clone());
         // Pieces end with chunks, so that no chunk is verified twice.
         let piece = move |start: u64| start..range.end.min((start + 1).next_multiple_of(PIECE_BYTES));
         let ranges = successors(Some(piece(range.start)), move |last| Some(piece(last.end)));
@@ -217,7 +217,7 @@ impl Object {
 }
 
 /// Returns the part of a range that lies within a file.
-fn cut(range: &impl RangeBounds<u64>, bytes: u64) -> Range<u64> {
+fn clamp(range: &impl RangeBounds<u64>, bytes: u64) -> Range<u64> {
     let end = match range.end_bound() {
         Bound::Included(last) => last.saturating_add(1).min(bytes),
         Bound::Excluded(end) => bytes.min(*end),

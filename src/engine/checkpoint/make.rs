@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::active::ActiveFiles;
 use super::capture::Capture;
-use super::lease::{Lease, Over};
+use super::freeze::{Freeze, Over};
 use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
@@ -39,7 +39,7 @@ pub struct Checkpointed {
 #[must_use = "dropped, it gives the checkpoint up"]
 pub struct Checkpointing {
     reply: Option<Reply<Checkpointed, CheckpointError>>,
-    lease: Arc<Lease>,
+    freeze: Arc<Freeze>,
 }
 
 impl Checkpointing {
@@ -65,7 +65,7 @@ impl Future for Checkpointing {
 
 impl Drop for Checkpointing {
     fn drop(&mut self) {
-        self.lease.abandon();
+        self.freeze.abandon();
     }
 }
 
@@ -95,8 +95,8 @@ impl ShardAdmin<'_> {
         options: ChangeOptions,
     ) -> Checkpointing {
         let (replier, waiting) = reply();
-        let lease = Lease::new(hooks, Duration::from_nanos(lease.into().0), replier);
-        let (held, shard) = (Arc::clone(&lease), self.shard.clone());
+        let freeze = Freeze::new(hooks, Duration::from_nanos(lease.into().0), replier);
+        let (held, shard) = (Arc::clone(&freeze), self.shard.clone());
         let holder = thread::Builder::new().name("ringway-checkpoint".to_owned());
         let spawned = holder.spawn(move || {
             let holder = Holder(held);
@@ -105,9 +105,10 @@ impl ShardAdmin<'_> {
             }
         });
         if let Err(error) = spawned {
-            lease.answer(Err(CheckpointError::Freeze { why: format!("there is no thread for it: {error}") }));
+            freeze
+                .answer(Err(CheckpointError::Freeze { why: format!("there is no thread for it: {error}") }));
         }
-        Checkpointing { reply: Some(waiting), lease }
+        Checkpointing { reply: Some(waiting), freeze }
     }
 }
 
@@ -115,7 +116,7 @@ impl ShardAdmin<'_> {
 /// not registered are removed, and the shard is free for another checkpoint.
 fn work(
     shard: &Shard,
-    lease: &Arc<Lease>,
+    freeze: &Arc<Freeze>,
     options: ChangeOptions,
 ) -> Option<Result<Checkpointed, CheckpointError>> {
     let begun = shard.on_core(|node, id, replier| {
@@ -127,14 +128,14 @@ fn work(
         Ok(place) => place,
         Err(error) => return Some(Err(error)),
     };
-    let frozen = match lease.freeze(Arc::clone(&place.stats)) {
+    let frozen = match freeze.begin(Arc::clone(&place.stats)) {
         Ok(frozen) => frozen,
         Err(Over(error)) => return error.map(Err),
     };
     let mut capture = Capture::new(place.folder.clone().into());
-    let is_over = || lease.is_over();
+    let is_over = || freeze.is_over();
     let taken = frozen.check().and_then(|()| capture.take(&frozen, shard.directory(), &is_over));
-    if let Err(Over(error)) = lease.thaw() {
+    if let Err(Over(error)) = freeze.thaw() {
         return error.map(Err);
     }
     let files = match taken {
@@ -157,7 +158,7 @@ fn work(
 }
 
 /// Guard of the thread that makes a checkpoint. It thaws the engine if the thread panics.
-struct Holder(Arc<Lease>);
+struct Holder(Arc<Freeze>);
 
 impl Drop for Holder {
     fn drop(&mut self) {

@@ -1,5 +1,5 @@
 //! Adapter for engines that do not report their files. It scans the engine's directory repeatedly, and turns the
-//! difference between two scans, called a cut, into one batch: files added, updated and deleted.
+//! difference between two states of it, called cuts, into one batch: files added, updated and deleted.
 //!
 //! A cut is consistent if the engine does not change its sealed files while the cut is taken. The engine has to flush
 //! before that. The seal rule leaves out the files to which it will still write. The adapter accepts a cut only if two
@@ -162,15 +162,15 @@ impl DirectoryAdapter {
             self.generation = Some(generation);
         }
         self.growing = growing_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
-        let mut cut = self.cut().map_err(CommitError::Cut)?;
-        self.spare_awaited(shard, &mut cut, options.timeout).await.map_err(CommitError::Change)?;
-        if cut.changes.is_empty() {
-            self.committed(cut);
+        let mut diff = self.cut().map_err(CommitError::Cut)?;
+        self.spare_awaited(shard, &mut diff, options.timeout).await.map_err(CommitError::Change)?;
+        if diff.changes.is_empty() {
+            self.committed(diff);
             return Ok(None);
         }
-        let changes = std::mem::take(&mut cut.changes);
+        let changes = std::mem::take(&mut diff.changes);
         let committed = shard.batch(changes, options).await.map_err(CommitError::Change)?;
-        self.committed(cut);
+        self.committed(diff);
         Ok(Some(committed))
     }
 
@@ -184,22 +184,22 @@ impl DirectoryAdapter {
     pub async fn spare_awaited(
         &mut self,
         shard: &Shard,
-        cut: &mut DirectoryDiff,
+        diff: &mut DirectoryDiff,
         timeout: impl Into<Nanos>,
     ) -> Result<(), ChangeError> {
         let deleted = |change: &Change| match change {
             Change::Delete { path, .. } => Some(path.clone()),
             Change::Register(_) | Change::Update(_) => None,
         };
-        let paths: Vec<String> = cut.changes.iter().filter_map(deleted).collect();
+        let paths: Vec<String> = diff.changes.iter().filter_map(deleted).collect();
         // After this answer, the node also knows every growing file that another node has opened.
-        let registered = match cut.changes.is_empty() {
+        let registered = match diff.changes.is_empty() {
             true => Vec::new(),
             false => shard.are_registered(paths.clone(), timeout.into()).await?,
         };
         self.growing = growing_paths(shard).await?;
-        self.leave_growing(cut);
-        leave_objects(shard, cut).await?;
+        self.leave_growing(diff);
+        leave_objects(shard, diff).await?;
         if paths.is_empty() {
             self.spared.clear();
             return Ok(());
@@ -210,11 +210,11 @@ impl DirectoryAdapter {
             // A file may have landed since the cut was taken.
             let has_come = || fs::symlink_metadata(self.root.join(&path)).is_ok_and(|found| found.is_file());
             if is_registered && (verified.is_none() || has_come()) {
-                cut.after.extend(self.known.get(&path).map(|known| (path.clone(), *known)));
+                diff.after.extend(self.known.get(&path).map(|known| (path.clone(), *known)));
                 spared.insert(path);
             }
         }
-        cut.changes.retain(|change| deleted(change).is_none_or(|path| !spared.contains(&path)));
+        diff.changes.retain(|change| deleted(change).is_none_or(|path| !spared.contains(&path)));
         if let Some(path) = spared.difference(&self.spared).next() {
             let (shard, files) = (shard.id().0, spared.len());
             tracing::warn!(shard, files, ?path, "missing files are fetched again, and are not deleted");
@@ -224,16 +224,16 @@ impl DirectoryAdapter {
     }
 
     /// Notes that the changes of a cut are in the manifest. The next cut starts from that state.
-    pub fn committed(&mut self, cut: DirectoryDiff) {
-        self.known = cut.after;
+    pub fn committed(&mut self, diff: DirectoryDiff) {
+        self.known = diff.after;
     }
 
     /// Takes the changes of growing files out of a cut. The manifest has no segment under their paths.
-    fn leave_growing(&self, cut: &mut DirectoryDiff) {
-        for change in cut.changes.extract_if(.., |change| self.growing.contains(change.path())) {
-            cut.after.remove(change.path());
+    fn leave_growing(&self, diff: &mut DirectoryDiff) {
+        for change in diff.changes.extract_if(.., |change| self.growing.contains(change.path())) {
+            diff.after.remove(change.path());
             if let Change::Register(file) | Change::Update(file) = change {
-                cut.unsealed.push(file.path);
+                diff.unsealed.push(file.path);
             }
         }
     }
@@ -316,13 +316,13 @@ async fn growing_paths(shard: &Shard) -> Result<BTreeSet<String>, NoAnswer> {
 }
 
 /// Takes the paths of objects out of a cut. A scan may show an older version, which must not replace the object.
-async fn leave_objects(shard: &Shard, cut: &mut DirectoryDiff) -> Result<(), ChangeError> {
-    if cut.changes.is_empty() {
+async fn leave_objects(shard: &Shard, diff: &mut DirectoryDiff) -> Result<(), ChangeError> {
+    if diff.changes.is_empty() {
         return Ok(());
     }
-    let paths = cut.changes.iter().map(|change| change.path().to_owned()).collect();
+    let paths = diff.changes.iter().map(|change| change.path().to_owned()).collect();
     let objects = shard.objects_among(paths).or_elsewhere().await?;
-    cut.changes.retain(|change| !objects.contains(change.path()));
+    diff.changes.retain(|change| !objects.contains(change.path()));
     Ok(())
 }
 
@@ -348,13 +348,13 @@ mod tests {
     use super::*;
 
     /// Describes each change of a cut in a few words.
-    fn words(cut: &DirectoryDiff) -> Vec<String> {
+    fn words(diff: &DirectoryDiff) -> Vec<String> {
         let word = |change: &Change| match change {
             Change::Register(sealed) => format!("register {}", sealed.path),
             Change::Update(sealed) => format!("update {}", sealed.path),
             Change::Delete { path, .. } => format!("delete {path}"),
         };
-        cut.changes.iter().map(word).collect()
+        diff.changes.iter().map(word).collect()
     }
 
     #[test]
@@ -385,9 +385,9 @@ mod tests {
         fs::write(dir.path().join("log"), "growing").expect("written");
         let quiet = SealRule::Quiet(Duration::from_secs(3600));
         let adapter = DirectoryAdapter::new(dir.path(), quiet, ["log".to_owned()]);
-        let cut = adapter.cut().expect("still");
-        assert!(cut.changes.is_empty(), "{:?}", cut.changes);
-        assert_eq!(cut.unsealed, ["log"]);
+        let diff = adapter.cut().expect("still");
+        assert!(diff.changes.is_empty(), "{:?}", diff.changes);
+        assert_eq!(diff.unsealed, ["log"]);
     }
 
     /// Regression test: a node that had lost its disk deleted the files that it had not fetched again yet.
@@ -396,13 +396,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut adapter = DirectoryAdapter::new(dir.path(), SealRule::All, []);
         adapter.known.insert("a".to_owned(), Known::Expected);
-        let cut = adapter.cut().expect("still");
-        assert!(cut.changes.is_empty(), "{:?}", cut.changes);
-        adapter.committed(cut);
+        let diff = adapter.cut().expect("still");
+        assert!(diff.changes.is_empty(), "{:?}", diff.changes);
+        adapter.committed(diff);
         fs::write(dir.path().join("a"), "1").expect("written");
-        let cut = adapter.cut().expect("still");
-        assert_eq!(words(&cut), ["update a"], "the manifest finds that nothing has changed");
-        adapter.committed(cut);
+        let diff = adapter.cut().expect("still");
+        assert_eq!(words(&diff), ["update a"], "the manifest finds that nothing has changed");
+        adapter.committed(diff);
         fs::remove_file(dir.path().join("a")).expect("removed");
         assert_eq!(words(&adapter.cut().expect("still")), ["delete a"]);
     }

@@ -1,7 +1,7 @@
 //! State of one running core of a node: its connections and its shards. Core 0 also has the control plane and the
 //! listener. `node::open` creates it.
 //!
-//! A core runs as an ordinary task: on a pinned thread in production, and under the simulator in tests.
+//! A core runs as an ordinary task: on a thread of its own in production, and under the simulator in tests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! State of a shard for which this node has a section, and the guard that delays the hand-over of its writer lease.
+//! State of a shard for which this node can run an unchanged engine, because its configuration has a *section*
+//! `[register.N]`. A guard delays the hand-over of the shard's writer lease until that engine has made its last cut.
 
 use std::sync::Arc;
 

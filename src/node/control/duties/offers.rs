@@ -1,4 +1,8 @@
-//! Offers to write the shards with sections. The leader of the cluster group gathers them, and moves the writer leases.
+//! Choice of the node that runs an unchanged engine, as the leader of the cluster group makes it.
+//!
+//! A node can write such a shard if its configuration has a *section* for it: a table `[register.N]` with `engine` or
+//! `markers`. The leader asks each node for its *offer*: the state of its directory, and whether it is ready to run the
+//! engine. `cluster::WriterChoice` then decides, and the leader commits the change of the writer lease.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +21,29 @@ use crate::wire::decode_value;
 /// Interval between two looks at the offers.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(200);
 
-/// Observations of one leader about the writers.
+/// Observations of one leader about the holders of these writer leases.
 #[derive(Default)]
 pub(super) struct Writers {
+    /// Time at which the offers are asked for again.
     again: Nanos,
     seen: BTreeMap<ShardId, Seen>,
 }
 
-/// Epoch of a lease, and the times at which the leader first saw it, and last saw its holder ready and with a runner.
+/// Observations about the present holder of one writer lease.
 #[derive(Clone, Copy)]
 struct Seen {
     epoch: u64,
+    /// Time at which the leader first saw this epoch.
     first: Nanos,
+    /// Latest time at which the holder could use its directory.
     ready: Nanos,
+    /// Latest time at which the holder was ready to run the engine.
     running: Nanos,
 }
 
 impl Writers {
-    /// Notes the holder's offer, and completes the signs of a choice.
+    /// Adds the leader's measurements to a choice: which nodes are silent, and for how long the holder has had the
+    /// lease, has lacked its directory, and has been without an engine.
     fn observe(&mut self, choice: &mut WriterChoice<'_>, monitor: &HealthMonitor, own: NodeId, now: Nanos) {
         let WriterChoice { state, shard, offers, signs } = choice;
         let id = LeaseId::writer(*shard);

@@ -1,4 +1,5 @@
-//! Tells the cluster the sections of this node, and reports those that the cluster does not know.
+//! Tells the cluster for which shards this node can run an unchanged engine. Its configuration has a *section* for each
+//! of them: a table `[register.N]` with `engine` or `markers`. A section that the cluster does not know is a problem.
 
 use std::rc::Rc;
 

@@ -135,11 +135,11 @@ impl LeaderSpreader {
                 let is_sound = told.is_open && told.stall.is_none_or(|stall| stall > Stall::Blocked);
                 let is_avoided = *node != leader && self.avoided.iter().any(|(one, _)| one == node);
                 // A holder that others reach could not write under this node (D38).
-                let is_cut_off = |other: &NodeId| {
+                let is_reached_by_others = |other: &NodeId| {
                     replicas.is_none_or(|all| all.contains_key(other))
                         && answers.0.iter().any(|(_, third)| !third.lost.contains(other))
                 };
-                let is_apart = *node != leader && shards.lost.iter().any(is_cut_off);
+                let is_apart = *node != leader && shards.lost.iter().any(is_reached_by_others);
                 !stays && is_sound && !is_avoided && !is_apart && replicas.is_none_or(is_present)
             };
             let able: Vec<NodeId> = fit.iter().filter(may_lead).map(|(node, _)| *node).collect();

@@ -1,5 +1,8 @@
 //! Questions about the moves and the leaders of the shards, which members ask each other from level 11 on.
 //!
+//! The leader of the cluster group polls all members for the state of their replicas (`oversee`), and asks for the
+//! transfer of a shard's Raft leadership (`leaders`). The other members fetch the leader's findings.
+//!
 //! The archived types never change: an archived value is found from its end, by the size of its type.
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -18,7 +21,7 @@ use crate::types::reply::{NoAnswer, Reply};
 use crate::uring::{Core, MailSender, Priority, timeout};
 use crate::wire::{decode_value, encode_value};
 
-/// Problems that keep a new copy from becoming complete.
+/// Problems of a node that keep its new replica from becoming complete, each with the reason that the leader is told.
 const STALLS: [(ProblemKind, Stall); 8] = [
     (ProblemKind::DiskFull, Stall::DiskFull),
     (ProblemKind::LogFull, Stall::DiskFull),
@@ -33,11 +36,11 @@ const STALLS: [(ProblemKind, Stall); 8] = [
 /// Question to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
 pub(crate) enum PlacingQuestion {
-    /// Asks the member about its shards.
+    /// Asks the member for the state of its replicas.
     Shards,
-    /// Asks the cluster's leader for the conditions by which it plans.
+    /// Asks the cluster's leader which nodes are silent or full, and which replicas make no progress.
     Conditions,
-    /// Asks the leader of a shard's group to hand it to this node.
+    /// Asks the leader of a shard's group to transfer its Raft leadership to the named node.
     Offer(ShardId, NodeId),
     /// Tells the member that an operator has made it the leader of a shard's group.
     Chosen(ShardId),
@@ -49,12 +52,14 @@ pub(crate) enum PlacingAnswer {
     Shards(MemberShards),
     Conditions(Option<Conditions>),
     Offer(Offer),
+    /// Answer to `Chosen`.
     Noted,
 }
 
 /// Shards of one member.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
 pub(crate) struct MemberShards {
+    /// Whether a disk of the member is full.
     pub(super) is_full: bool,
     /// Members with which this one has no connection.
     pub(crate) lost: Vec<NodeId>,
@@ -66,6 +71,7 @@ pub(crate) struct MemberShards {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
 pub(crate) struct MemberShard {
     pub(crate) is_open: bool,
+    /// Whether the member is the leader of the shard's Raft group.
     pub(crate) leads: bool,
     /// Whether an operator has made the member the leader.
     pub(super) is_chosen: bool,
@@ -73,6 +79,7 @@ pub(crate) struct MemberShard {
     pub(super) fetches: bool,
     /// Number of bytes that the member has fetched since it opened the shard.
     pub(super) fetched: u64,
+    /// Gravest problem that keeps the member's replica from becoming complete.
     pub(super) stall: Option<Stall>,
 }
 
@@ -141,6 +148,7 @@ fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
     node.shards.values().map(state).collect()
 }
 
+/// Returns the state of this node's replicas, from all cores and from the node's problems.
 async fn own_shards(control: &Control) -> Result<MemberShards, NoAnswer> {
     let mut shards = vec![MemberShard::default(); control.parts.config.shards as usize];
     for core in &control.parts.cores {

@@ -1,6 +1,7 @@
-//! Lease of a freeze: limits how long a checkpoint keeps the engine frozen. The thread that makes the checkpoint holds
-//! the lease, and another thread watches it. The watcher thaws the engine when the lease ends or the caller has stopped
-//! waiting, whatever the holder does meanwhile.
+//! Freeze of an engine for one checkpoint, with its time limit. The API calls that limit the checkpoint's `lease`.
+//!
+//! The thread that makes the checkpoint holds the freeze, and another thread watches it. The watcher thaws the engine
+//! when the time ends or the caller has stopped waiting, whatever the holder does meanwhile.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -14,7 +15,7 @@ use crate::types::checkpoint::CheckpointError;
 use crate::types::reply::Replier;
 
 /// Freeze of one checkpoint, and the reply to its caller.
-pub(super) struct Lease {
+pub(super) struct Freeze {
     hooks: Arc<dyn ActiveFiles>,
     within: Duration,
     state: Mutex<State>,
@@ -23,7 +24,7 @@ pub(super) struct Lease {
 
 struct State {
     phase: Phase,
-    /// The checkpoint has failed: its lease has ended, or its caller has stopped waiting.
+    /// The checkpoint has failed: its time has ended, or its caller has stopped waiting.
     is_over: bool,
     replier: Option<Replier<Result<Checkpointed, CheckpointError>>>,
     stats: Option<Arc<CheckpointStats>>,
@@ -46,7 +47,7 @@ enum Phase {
 #[derive(Debug)]
 pub(super) struct Over(pub(super) Option<CheckpointError>);
 
-impl Lease {
+impl Freeze {
     pub(super) fn new(
         hooks: Arc<dyn ActiveFiles>,
         within: Duration,
@@ -60,8 +61,8 @@ impl Lease {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Freezes the engine. The lease begins with this call.
-    pub(super) fn freeze(self: &Arc<Self>, stats: Arc<CheckpointStats>) -> Result<Frozen, Over> {
+    /// Freezes the engine. The time limit begins with this call.
+    pub(super) fn begin(self: &Arc<Self>, stats: Arc<CheckpointStats>) -> Result<Frozen, Over> {
         let begun = Instant::now();
         {
             let mut state = self.lock();
@@ -147,14 +148,14 @@ impl Lease {
         replier.answer(answer);
     }
 
-    /// Ends the lease with the holder's thread. If the engine is still frozen or the caller has no answer, Ringway's
+    /// Ends the freeze with the holder's thread. If the engine is still frozen or the caller has no answer, Ringway's
     /// own code has panicked.
     pub(super) fn desert(&self) {
         let _thawed_already = self.thaw();
         self.answer(Err(freeze_error("the checkpoint's thread panicked".to_owned())));
     }
 
-    /// Waits until the engine is thawed. Thaws it when the lease ends or the caller has stopped waiting.
+    /// Waits until the engine is thawed. Thaws it when the time ends or the caller has stopped waiting.
     fn watch(&self, begun: Instant) {
         let mut state = self.lock();
         loop {
@@ -226,19 +227,19 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_is_thawed_once_if_the_lease_holder_never_returns() {
-        // On a busy machine a short lease may end before `freeze` returns. The next attempt has twice the time.
+    fn an_engine_is_thawed_once_if_the_holder_never_returns() {
+        // On a busy machine a short time limit may end before `freeze` returns. The next attempt has twice the time.
         let frozen = (0..10).find_map(|attempt| {
             let (replier, waiting) = reply();
             let (hooks, within) = (Arc::new(Counted::default()), Duration::from_millis(50 << attempt));
-            let lease = Lease::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, within, replier);
+            let freeze = Freeze::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, within, replier);
             let stats = Arc::new(CheckpointStats::default());
-            lease.freeze(Arc::clone(&stats)).is_ok().then_some((lease, within, hooks, stats, waiting))
+            freeze.begin(Arc::clone(&stats)).is_ok().then_some((freeze, within, hooks, stats, waiting))
         });
-        let (lease, within, hooks, stats, waiting) = frozen.expect("frozen");
+        let (freeze, within, hooks, stats, waiting) = frozen.expect("frozen");
         assert_eq!(waiting.wait(), Err(CheckpointError::LeaseExpired { after: within }));
-        assert!(lease.is_over() && lease.thaw().is_err(), "it finds that when it comes back");
-        lease.desert();
+        assert!(freeze.is_over() && freeze.thaw().is_err(), "it finds that when it comes back");
+        freeze.desert();
         assert_eq!(hooks.0.load(Ordering::Relaxed), 1);
         let [made, failed, expired, frozen_micros_max] = stats.get();
         assert_eq!([made, failed, expired], [0, 1, 1]);
@@ -251,11 +252,11 @@ mod tests {
             let (replier, waiting) = reply();
             let hooks = Arc::new(Counted::default());
             let hooked = Arc::clone(&hooks) as Arc<dyn ActiveFiles>;
-            let lease = Lease::new(hooked, Duration::from_secs(60), replier);
+            let freeze = Freeze::new(hooked, Duration::from_secs(60), replier);
             let stats = Arc::new(CheckpointStats::default());
-            lease.freeze(Arc::clone(&stats)).expect("frozen");
-            lease.abandon();
-            assert!(lease.thaw().is_err(), "a copy may have ended in its middle");
+            freeze.begin(Arc::clone(&stats)).expect("frozen");
+            freeze.abandon();
+            assert!(freeze.thaw().is_err(), "a copy may have ended in its middle");
             while hooks.0.load(Ordering::Relaxed) == 0 {
                 thread::yield_now();
             }
@@ -269,9 +270,10 @@ mod tests {
     fn a_holder_that_panics_thaws_and_answers() {
         let (replier, waiting) = reply();
         let hooks = Arc::new(Counted::default());
-        let lease = Lease::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, Duration::from_secs(60), replier);
-        lease.freeze(Arc::default()).expect("frozen");
-        lease.desert();
+        let freeze =
+            Freeze::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, Duration::from_secs(60), replier);
+        freeze.begin(Arc::default()).expect("frozen");
+        freeze.desert();
         assert!(matches!(waiting.wait(), Err(CheckpointError::Freeze { .. })));
         assert_eq!(hooks.0.load(Ordering::Relaxed), 1);
     }
