@@ -24,6 +24,7 @@ pub(super) fn prune(writer: &Writer, keep: Keep, report: &mut BackupReport) -> R
     let staying = needed(&backups, &outdated.iter().map(|backup| backup.name.as_str()).collect());
     let mut unneeded: BTreeMap<&str, &Entry> = BTreeMap::new();
     for backup in outdated {
+        assert_ne!(backup.name, report.backup, "the backup that was just made stays");
         let _lock = match lock_out_restores(writer, &backup.name)? {
             Ok(lock) => lock,
             Err(why) => {

@@ -208,6 +208,7 @@ impl<'a> Restore<'a> {
     }
 
     fn end(self) -> Result<RestoreReport, BackupError> {
+        debug_assert!(self.report.files_present <= self.report.files, "present files count as restored");
         let RestoreReport { left, failed, missing, maybe_newer, .. } = &self.report;
         match left.is_empty() && failed.is_empty() && missing.is_empty() && maybe_newer.is_empty() {
             true => Ok(self.report),

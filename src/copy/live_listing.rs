@@ -105,6 +105,10 @@ impl Live {
         // The scanner reports a change once. So its scan waits here while its directory cannot be opened.
         let mut waiting = None;
         while let Some((ticket, stage)) = scans.receive().await {
+            debug_assert!(
+                (self.done.get()..=self.asked.get()).contains(&ticket),
+                "scans answer requests in order"
+            );
             let failure = match stage {
                 Stage::LooksUnchanged => {
                     self.confirmed.set(ticket);

@@ -347,6 +347,8 @@ impl<H: Host> Keeper<H> {
 
     /// Makes a committed cut the tree.
     fn committed(&mut self, tenure: &mut Tenure, mut draft: Draft, head: Head, records: Vec<(Id, Record)>) {
+        let before = self.tree.head.map_or(0, |before| before.summary.number);
+        debug_assert_eq!(head.summary.number, before + 1, "the tree stays while a cut is on its way");
         let now = self.host.now();
         self.note_garbage(tenure, &draft, matches!(records[0].1.basis, Basis::Empty(_)));
         self.ended_logs.note(now, self.ended_steps(&draft).into_iter());

@@ -119,6 +119,7 @@ impl Memory {
     /// Writes the new notes.
     pub(super) fn store(&mut self, disk: &mut impl Disk) -> io::Result<()> {
         let new = std::mem::take(&mut self.unwritten);
+        debug_assert!(new.len().is_multiple_of(NOTE_BYTES), "only whole notes are appended");
         self.written = Some(match self.written.take() {
             Some(written) if new.is_empty() => written,
             Some(written) => {

@@ -73,6 +73,8 @@ impl Tree {
             }
             self.entries.insert(path, entry);
         }
+        debug_assert!(self.held.len() <= self.entries.len(), "only entries are held");
+        debug_assert!(self.bytes == 0 || !self.entries.is_empty(), "only entries have bytes");
     }
 
     /// Returns the records of the next cut. They begin a new chain if the present one has twice the needed length.

@@ -155,6 +155,7 @@ impl Plan {
         let quiet_since = self.quiet_since(wall);
         let mut gone: BTreeMap<&String, Weight> = BTreeMap::new();
         for (path, since) in &mut self.missing {
+            debug_assert!(!hold.files.contains_key(path), "a held file is not judged again");
             let Some(&(bytes, _, modified)) = self.known.get(path) else { continue };
             if !manifest.get(path).is_some_and(|one| one.is_own && one.is_here) {
                 // A node that has lost its disk fetches its own files again. Files on their way are not deleted.
