@@ -118,12 +118,18 @@ impl State {
     /// Performs a batch whose form is valid.
     fn perform(&mut self, index: LogIndex, batch: &ArchivedBatch, rules: Rules) -> Result<Changes, Refusal> {
         let proposed_at = batch.proposed_at.native();
+        let before = (self.len(), self.bytes_total);
         let mut changes = Changes(Vec::with_capacity(batch.operations.len()));
         for (ordinal, operation) in (0..).zip(batch.operations.iter()) {
             match self.operate(SegmentId { index, ordinal }, proposed_at, operation, rules) {
                 Ok(change) => changes.0.push(change),
                 Err(reason) => {
                     self.take_back(changes);
+                    debug_assert_eq!(
+                        (self.len(), self.bytes_total),
+                        before,
+                        "a refused batch changes nothing"
+                    );
                     return Err(Refusal::Operation { ordinal, reason });
                 }
             }

@@ -47,7 +47,7 @@ struct Inner {
 }
 
 impl OwnLog {
-    /// Reads logs and snapshots for somebody who is no member.
+    /// Stand-in for a caller that reads logs and snapshots, and is no member.
     pub(super) const NOBODY: Self = Self(None);
 
     /// Compares the log in `dir` with its mark in the data root. What is left of a lost log is moved aside.
@@ -132,7 +132,7 @@ impl OwnLog {
         self.0.as_ref().map_or(Challenge::default(), |inner| inner.challenge)
     }
 
-    /// Makes the mark cover all log files that exist. Nobody may hear of a batch in them before.
+    /// Makes the mark cover all log files that exist. No peer may hear of a batch in them before.
     pub(super) async fn cover(&self) -> Result<(), Errno> {
         let Some(inner) = &self.0 else { return Ok(()) };
         if inner.covered.get() >= inner.newest.get() {

@@ -58,7 +58,7 @@ pub(super) struct Inner<M: Machine> {
     stall: Stall,
     /// Answers `Call::Level`, in the cluster group.
     pub(super) promise_level: RefCell<Option<PromiseLevel>>,
-    /// Takes what `Call::Address` tells.
+    /// Takes the address of a `Call::Address`.
     pub(super) on_address: RefCell<Option<OnAddress>>,
     /// Answers `Call::Facts`.
     pub(super) tell_facts: RefCell<Option<TellFacts>>,
@@ -449,7 +449,7 @@ impl<M: Machine> Server<M> {
             | Call::Reverted
             | Call::Sleep => {}
         }
-        // What an earlier process wrote last may not be covered yet, and an answer may repeat it without a write.
+        // The mark may not cover the last batch of an earlier process yet, and an answer may repeat it without a write.
         inner.own.cover().await.map_err(|errno| format!("the mark of the log cannot be written: {errno}"))
     }
 
@@ -479,7 +479,7 @@ impl<M: Machine> Server<M> {
         inner.sleep.follow(vote.leader_id.voted_for.into(), challenge).map(Vec::from)
     }
 
-    /// Takes the word of the group's leader on this node's log.
+    /// Takes the verdict of the group's leader on this node's log.
     async fn take_verdict(&self, call: Call, verdict: LogVerdict) -> Result<(), String> {
         let (inner, LogVerdict { vote, position, challenge }) = (&self.0, verdict);
         if call == Call::Reverted {

@@ -8,12 +8,12 @@ use crate::uring::{Errno, Grant, Reach, Reserve, Room, sleep};
 
 use super::store::Store;
 
-/// Looks for room that the trash has made before a write is refused, and the pause before each.
+/// Number of checks for space that the trash has freed before a write is refused, and the pause before each.
 const TRASH_LOOKS: u32 = 10;
 const TRASH_PAUSE: Nanos = Nanos::from_millis(100);
 
 impl Store {
-    /// Lets the store keep the reserve from now on, and returns that.
+    /// Lets the store keep the reserve from now on, and returns the reserve.
     #[must_use]
     pub fn keep_reserve(&self) -> Rc<Reserve> {
         Rc::clone(self.0.reserve.get_or_init(|| Rc::new(Reserve::on(self.0.folders.staging.clone()))))

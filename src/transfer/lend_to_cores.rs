@@ -87,6 +87,7 @@ impl SharedFetch {
     }
 
     fn put_back(&self, held: &AssignmentState, count: u32) {
+        debug_assert!(held.out.get() <= self.out.get(), "the chunks of one core are among those of all");
         let count = count.min(held.out.get());
         held.out.set(held.out.get() - count);
         self.out.set(self.out.get() - count);

@@ -102,6 +102,7 @@ impl Inflow {
     /// Frees the charge of a frame that will not arrive whole, because its connection ended within it. A frame is
     /// charged when it begins to arrive.
     pub(super) fn lose(&self, charge: i64, budget: &Budget) {
+        debug_assert!(charge <= self.queued.get(), "a frame is freed once, after it was charged");
         self.queued.set(self.queued.get() - charge);
         budget.queue(-charge);
         budget.hold(-charge);
@@ -221,6 +222,7 @@ impl Budget {
             None if class == Class::Bulk => self.bulk_streams.set(self.bulk_streams.get() + change),
             None => {}
         }
+        debug_assert!(self.bulk_streams.get() >= 0, "a stream is released once");
     }
 
     /// Returns the bytes that a stream may hold. Bulk streams share half of the core's buffers, and each has at least

@@ -117,7 +117,7 @@ impl Ballast {
         false
     }
 
-    /// Frees so many bytes and an inode, if a file stays for the log then. Returns whether it has.
+    /// Frees this number of bytes and an inode, if a file remains for the log. Returns whether they were freed.
     pub async fn release(self: &Rc<Self>, bytes: u64) -> bool {
         let Ok(pool) = self.pool().await else { return false };
         let files = Size::Large.names_in(&pool).await.unwrap_or_default();

@@ -25,7 +25,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// Admits the log that a member begins in the place of a lost one. The leader commits the members once more, by a
-    /// quorum that the silent member is no part of. Whoever has this entry refuses every leader and candidate that may
+    /// quorum that the silent member is no part of. A node with this entry refuses every leader and candidate that may
     /// count a promise of the lost log.
     ///
     /// # Errors

@@ -146,6 +146,10 @@ pub(super) fn content_bytes(entry: &Entry) -> usize {
 
 impl Cache {
     pub(super) fn push(&mut self, entry: Entry) {
+        debug_assert!(
+            self.entries.back().is_none_or(|last| last.log_id.index + 1 == entry.log_id.index),
+            "cached entries have no gap, because `get` finds them by their position"
+        );
         self.bytes += content_bytes(&entry) + HEADER_BYTES;
         self.entries.push_back(entry);
     }
@@ -169,6 +173,7 @@ impl Cache {
 
     fn pop_front(&mut self) {
         self.entries.pop_front().inspect(|gone| self.bytes -= content_bytes(gone) + HEADER_BYTES);
+        debug_assert_eq!(self.entries.is_empty(), self.bytes == 0, "the bytes are those of the entries");
     }
 
     /// Drops the oldest entries that are in a file, until the cache is within its limit.

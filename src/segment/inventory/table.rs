@@ -91,6 +91,8 @@ impl Table {
                 self.index_other(version);
             }
         }
+        debug_assert_eq!(self.by_path.len(), self.by_id.len(), "each record has a path of its own");
+        debug_assert!(self.by_root.len() <= self.by_id.len(), "only records are found by their roots");
     }
 
     fn remove(&mut self, id: SegmentId) {
@@ -192,7 +194,7 @@ impl Table {
         self.intents = intents;
     }
 
-    /// Believes all records.
+    /// Marks all records as held.
     pub(in crate::segment) fn believe_all(&mut self) {
         self.by_id.values_mut().for_each(|row| row.standing = RecordState::Held);
     }
