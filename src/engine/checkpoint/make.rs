@@ -105,8 +105,8 @@ impl ShardAdmin<'_> {
             }
         });
         if let Err(error) = spawned {
-            freeze
-                .answer(Err(CheckpointError::Freeze { why: format!("there is no thread for it: {error}") }));
+            let why = format!("there is no thread for it: {error}");
+            freeze.answer(Err(CheckpointError::Freeze { why }));
         }
         Checkpointing { reply: Some(waiting), freeze }
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use crate::engine::{
-    ActiveFiles, CaptureMode, ChangeError, ChangeOptions, CheckStatus, Checkpointing, DirectoryDiff,
-    DirectoryScanError, Engine, EventKind, FileFailure, HostCheck, JoinRefused, NewSegment, Reply,
-    SegmentRef, Shard, TrashError, TrashRestored, TrashSelection, TrashStatus,
+    ActiveFiles, CaptureMode, ChangeOptions, CheckStatus, Checkpointing, DirectoryDiff, DirectoryScanError,
+    Engine, EventKind, FileFailure, HostCheck, JoinRefused, NewSegment, Reply, SegmentRef, Shard, TrashError,
+    TrashRestored, TrashSelection, TrashStatus,
 };
 use crate::handles::legacy::forwarded::forward_to_admin;
 use crate::ids::{Nanos, ShardId};
