@@ -20,8 +20,6 @@ pub struct Parted {
 pub struct Comparisons {
     waiting: BTreeMap<NodeId, Vec<ManifestMark>>,
     parted: BTreeMap<NodeId, LogIndex>,
-    /// Highest log index at which the manifests of all replicas that answered were the same.
-    agreed: BTreeMap<NodeId, LogIndex>,
 }
 
 impl Comparisons {
@@ -38,7 +36,6 @@ impl Comparisons {
             marks.retain(|mark| {
                 let Some(found) = own(mark.index) else { return true };
                 if found == mark.digest {
-                    self.agreed.insert(*node, mark.index);
                     self.parted.remove(node);
                 } else if self.parted.insert(*node, mark.index).is_none() {
                     news.push(Parted { node: *node, index: mark.index });
@@ -53,18 +50,11 @@ impl Comparisons {
     pub fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.waiting.retain(|node, _| is_member(*node));
         self.parted.retain(|node, _| is_member(*node));
-        self.agreed.retain(|node, _| is_member(*node));
     }
 
     /// Returns the nodes whose manifests differ from this node's.
     pub fn parted(&self) -> impl Iterator<Item = Parted> {
         self.parted.iter().map(|(node, index)| Parted { node: *node, index: *index })
-    }
-
-    /// Returns the log index at which this node's manifest was last the same as another node's.
-    #[must_use]
-    pub fn agreed_with(&self, node: NodeId) -> Option<LogIndex> {
-        self.agreed.get(&node).copied()
     }
 }
 
@@ -84,11 +74,11 @@ mod tests {
         let at = |to: u64, digest: u8| move |index: LogIndex| (index.0 == to).then_some(Digest([digest; 32]));
         let parted = Parted { node: NodeId(3), index: LogIndex(5) };
         assert_eq!(all.compare(at(5, 1)), [parted]);
-        assert_eq!((all.compare(at(5, 1)), all.agreed_with(NodeId(2))), (vec![], Some(LogIndex(5))));
+        assert_eq!(all.compare(at(5, 1)), []);
         all.take(NodeId(3), vec![mark(8, 3)]);
         assert_eq!(all.compare(at(8, 9)), [], "it is known already");
         assert_eq!(all.compare(at(9, 2)), []);
-        assert_eq!(all.agreed_with(NodeId(2)), Some(LogIndex(9)));
+        assert!(all.waiting[&NodeId(2)].is_empty(), "both digests were compared");
         assert!(all.parted().eq([parted].map(|one| Parted { index: LogIndex(8), ..one })));
         all.take(NodeId(3), vec![mark(12, 3)]);
         assert_eq!(all.compare(at(12, 3)), []);
