@@ -1,8 +1,7 @@
 //! Tests hosts that refuse io_uring through seccomp, or that allow too little locked memory.
 //! `tests/system/bad_input/hosts.rs` tests the binary on such hosts.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
@@ -15,6 +14,7 @@ use ringway::uring::{Core, Errno, KernelOptions, KernelRing, OpenOptions, REGIST
 
 use super::{drive, open, scratch, skip};
 use support::again::without_io_uring;
+use support::binary::chmod;
 use support::wait::PATIENCE;
 use support::without::{Forbidden, REGISTER_BUFFERS, give_up_rights, memlock};
 
@@ -190,11 +190,11 @@ fn a_segment_without_read_permission_is_reported_as_that_and_not_as_other_damage
         assert_eq!((verified.segments, verified.inventory_cut), (2, None));
         verified.damaged
     };
-    fs::set_permissions(segments.join("a"), Permissions::from_mode(0o000)).expect("ours");
+    chmod(segments.join("a"), 0o000);
     let damaged = verified(&segments);
     let [Damaged { path, why: Damage::Unreadable { why } }] = &damaged[..] else { panic!("{damaged:?}") };
     assert!(path == "a" && why.contains("denied"), "{damaged:?}");
-    fs::set_permissions(segments.join("a"), Permissions::from_mode(0o600)).expect("ours");
+    chmod(segments.join("a"), 0o600);
     assert!(verified(&segments).is_empty());
 }
 

@@ -16,8 +16,10 @@ use ringway::engine::{
 
 use crate::host::live;
 use crate::node::{Node, count, tell};
-use crate::notes::{Append, Chance, LOG, NODES, Note, SMALL_BYTES_MAX, Swap};
-use crate::notes::{file, file_bytes, now, parse_path, path, prefix, record};
+use crate::notes::{
+    Append, LOG, NODES, Note, SMALL_BYTES_MAX, Swap, file, file_bytes, now, parse_path, path, prefix, record,
+};
+use support::chance::Chance;
 
 pub const TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of attempts at a change whose outcome stays unknown.
@@ -102,16 +104,7 @@ impl Client<'_> {
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             written => written.expect("the disk takes a file"),
         }
-        let swap = Swap {
-            key,
-            from,
-            to,
-            began: now(),
-            ended: 0,
-            is_applied: None,
-            is_on_majority: false,
-            is_object: false,
-        };
+        let swap = Swap::begun(key, from, to);
         tell(&Note::Swap(swap));
         Some(swap)
     }

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
-use support::s3::{NoReply, Reply, Request};
+use support::s3::Request;
 
 use crate::history::{Evidence, Shared};
 use crate::network::{S3_PORT, address};
 use crate::notes::now;
+use support::http::{NoReply, Reply};
 
 pub const BUCKET: &str = "proof";
 /// Id and secret of the access key.

@@ -11,9 +11,10 @@ use support::wait::SetOnDrop;
 use crate::cluster::Cluster;
 use crate::endpoints::Endpoints;
 use crate::history::{Evidence, Shared};
-use crate::notes::{Chance, NODES, Note, Order, now};
+use crate::notes::{NODES, Note, Order, now};
 use crate::s3::{CLIENTS, Client};
 use crate::{Options, Part, copies};
+use support::chance::Chance;
 
 /// Number of faults between two backups.
 const BACKUP_FAULTS: u64 = 10;

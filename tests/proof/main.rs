@@ -28,7 +28,9 @@ use std::time::Instant;
 use std::{env, fs};
 
 use history::{Evidence, Shared};
-use notes::{Chance, now};
+use notes::now;
+
+use support::chance::Chance;
 
 const USAGE: &str =
     "usage: scripts/prove.sh [--calls 100000] [--faults 200] [--power-cuts 50] [--pulls 3] [--seed N]

@@ -1,9 +1,8 @@
 //! Values that the driver and the nodes share: their messages, the clock, and the content of files and records.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 use support::binary::content;
+use support::chance::Chance;
 
 /// Numbers of the nodes.
 pub const NODES: [usize; 3] = [1, 2, 3];
@@ -51,6 +50,14 @@ pub struct Swap {
     pub is_on_majority: bool,
     /// Whether the register is an object.
     pub is_object: bool,
+}
+
+impl Swap {
+    /// Returns the swap of a file that begins now, and has no answer yet.
+    pub fn begun(key: u64, from: u64, to: u64) -> Self {
+        let began = now();
+        Self { key, from, to, began, ended: 0, is_applied: None, is_on_majority: false, is_object: false }
+    }
 }
 
 /// Position after a record of the log: the number of its file, and the offset.
@@ -107,22 +114,6 @@ pub fn now() -> u64 {
     // SAFETY: the call writes one `timespec`, and `time` outlives it.
     assert_eq!(unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) }, 0);
     time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
-}
-
-/// Random numbers from a seed (SplitMix64).
-pub struct Chance(pub u64);
-
-impl Chance {
-    pub fn below(&mut self, end: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % end as u64) as usize
-    }
-
-    pub fn sleep(&mut self, millis_max: usize) {
-        std::thread::sleep(Duration::from_micros(self.below(1000 * millis_max) as u64));
-    }
 }
 
 /// Returns the node that has drawn a value or the id of a record.

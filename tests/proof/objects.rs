@@ -13,7 +13,8 @@ use ringway::{Batch, Content};
 
 use crate::clients::{ATTEMPTS, KEY_NANOS, TIMEOUT};
 use crate::node::{Node, count, tell};
-use crate::notes::{Chance, Note, Swap, now, object, object_path, spare_path};
+use crate::notes::{Note, Swap, now, object, object_path, spare_path};
+use support::chance::Chance;
 
 /// Number of registers that the clients share at a time.
 const KEYS: usize = 2;
@@ -67,7 +68,8 @@ fn saw(key: u64, began: u64, info: Option<&SegmentInfo>) -> Seen {
 
 // Each call returns the value that it has learned.
 impl Client<'_> {
-    fn swap(&mut self, key: u64, (from, id): Seen, to: u64) -> Option<Seen> {
+    fn swap(&mut self, key: u64, last: Seen, to: u64) -> Option<Seen> {
+        let (from, id) = last;
         let (path, spare, way) = (object_path(key), spare_path(to), self.chance.below(4));
         let (has_token, is_streamed) = (self.chance.below(2) == 0, self.chance.below(3) == 0);
         let put = |path: &str| {
@@ -76,16 +78,7 @@ impl Client<'_> {
         if way < 2 {
             self.commit(None, || put(&spare))?;
         }
-        let swap = Swap {
-            key,
-            from,
-            to,
-            began: now(),
-            ended: 0,
-            is_applied: None,
-            is_on_majority: false,
-            is_object: true,
-        };
+        let swap = Swap { is_object: true, ..Swap::begun(key, from, to) };
         tell(&Note::Swap(swap));
         let answer = self.commit(has_token.then_some(spare.as_str()), || {
             let batch = match way {

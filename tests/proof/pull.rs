@@ -12,7 +12,7 @@ use crate::Options;
 use crate::disk::{self, Disk, Format};
 use crate::history::{Evidence, Shared};
 use crate::host::{self, live, tool};
-use crate::notes::Chance;
+use support::chance::Chance;
 
 /// Number of power cuts before a pull may end.
 const CUTS: usize = 3;

@@ -13,8 +13,8 @@ use support::s3::hex;
 use crate::clients::KEY_NANOS;
 use crate::endpoints::{BUCKET, DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted};
 use crate::history::{Evidence, History};
-use crate::notes::{Chance, NODES, PART_BYTES, Swap, TWO_PARTS};
-use crate::notes::{file_bytes, now, object, object_path, parse_object};
+use crate::notes::{NODES, PART_BYTES, Swap, TWO_PARTS, file_bytes, now, object, object_path, parse_object};
+use support::chance::Chance;
 
 /// Number of clients. Some stay at healthy nodes while the others wait for a node with a fault.
 pub const CLIENTS: u64 = 9;

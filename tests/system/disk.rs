@@ -8,14 +8,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use support::binary::succeeds;
+
 /// Mounted file system that is removed with its test.
 pub struct Disk {
     at: PathBuf,
     _image: Option<tempfile::TempPath>,
-}
-
-fn succeeds(command: &mut Command) -> bool {
-    command.output().is_ok_and(|output| output.status.success())
 }
 
 impl Disk {
@@ -36,11 +34,8 @@ impl Disk {
         // Without a journal and a reserve, the test can use nearly the whole disk.
         let options = ["-q", "-F", "-m", "0", "-O", "^has_journal"];
         let made = succeeds(Command::new("mkfs.ext4").args(options).arg(&image));
-        if !made || !succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at)) {
-            support::skip("mkfs.ext4 and mount -o loop, for a small disk");
-            return None;
-        }
-        Some(Self { at: at.to_owned(), _image: Some(image) })
+        let is_mounted = made && succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at));
+        Self::or_skip(is_mounted, at, Some(image), "mkfs.ext4 and mount -o loop, for a small disk")
     }
 
     /// Mounts an empty XFS, whose folders can have projects, at `at`. Returns `None` as `mount` does.
@@ -50,11 +45,8 @@ impl Disk {
         image.as_file().set_len(300 << 20).expect("sparse");
         let image = image.into_temp_path();
         let made = succeeds(Command::new("mkfs.xfs").args(["-q", "-f"]).arg(&image));
-        if !made || !succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at)) {
-            support::skip("mkfs.xfs and mount -o loop, for a disk with projects");
-            return None;
-        }
-        Some(Self { at: at.to_owned(), _image: Some(image) })
+        let is_mounted = made && succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at));
+        Self::or_skip(is_mounted, at, Some(image), "mkfs.xfs and mount -o loop, for a disk with projects")
     }
 
     /// Mounts an empty disk in memory at `at`, with `kib` KiB and at most `names` files. Returns `None` as `mount`
@@ -62,22 +54,17 @@ impl Disk {
     pub fn in_memory(at: &Path, kib: u64, names: u64) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
         let options = format!("size={kib}k,nr_inodes={names}");
-        if !succeeds(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at)) {
-            support::skip("mount -t tmpfs, for a small disk");
-            return None;
-        }
-        Some(Self { at: at.to_owned(), _image: None })
+        let is_mounted =
+            succeeds(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at));
+        Self::or_skip(is_mounted, at, None, "mount -t tmpfs, for a small disk")
     }
 
     /// Mounts an empty disk in memory at `at` whose files cannot be opened with O_DIRECT. A tmpfs would accept it.
     /// Returns `None` as `mount` does.
     pub fn without_direct(at: &Path) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
-        if !succeeds(Command::new("mount").args(["-t", "ramfs", "ramfs"]).arg(at)) {
-            support::skip("mount -t ramfs, for a disk without O_DIRECT");
-            return None;
-        }
-        Some(Self { at: at.to_owned(), _image: None })
+        let is_mounted = succeeds(Command::new("mount").args(["-t", "ramfs", "ramfs"]).arg(at));
+        Self::or_skip(is_mounted, at, None, "mount -t ramfs, for a disk without O_DIRECT")
     }
 
     /// Mounts an overlayfs at `at`, whose layers are below `layers`. Returns `None` as `mount` does.
@@ -87,30 +74,30 @@ impl Disk {
             format!("{name}={}", layers.join(name).display())
         });
         let options = format!("{lower},{upper},{work}{more_options}");
-        if !succeeds(Command::new("mount").args(["-t", "overlay", "-o", &options, "overlay"]).arg(at)) {
-            support::skip("mount -t overlay");
-            return None;
-        }
-        Some(Self { at: at.to_owned(), _image: None })
+        let is_mounted =
+            succeeds(Command::new("mount").args(["-t", "overlay", "-o", &options, "overlay"]).arg(at));
+        Self::or_skip(is_mounted, at, None, "mount -t overlay")
     }
 
     /// Mounts the directory `from` at `at` through FUSE. Returns `None` as `mount` does.
     pub fn through_fuse(at: &Path, from: &Path) -> Option<Self> {
         fs::create_dir_all(from).expect("made");
-        if !succeeds(Command::new("bindfs").args([from, at])) {
-            support::skip("bindfs, for a FUSE file system");
-            return None;
-        }
-        Some(Self { at: at.to_owned(), _image: None })
+        let is_mounted = succeeds(Command::new("bindfs").args([from, at]));
+        Self::or_skip(is_mounted, at, None, "bindfs, for a FUSE file system")
     }
 
     /// Mounts the directory `from` at `at` too. Returns `None` as `mount` does.
     pub fn bind(at: &Path, from: &Path) -> Option<Self> {
-        if !succeeds(Command::new("mount").arg("--bind").args([from, at])) {
-            support::skip("mount --bind");
-            return None;
+        let is_mounted = succeeds(Command::new("mount").arg("--bind").args([from, at]));
+        Self::or_skip(is_mounted, at, None, "mount --bind")
+    }
+
+    /// Returns the disk at `at` if it is mounted, and otherwise names what the machine lacks.
+    fn or_skip(is_mounted: bool, at: &Path, image: Option<tempfile::TempPath>, lacks: &str) -> Option<Self> {
+        if !is_mounted {
+            support::skip(lacks);
         }
-        Some(Self { at: at.to_owned(), _image: None })
+        is_mounted.then(|| Self { at: at.to_owned(), _image: image })
     }
 
     /// Uses all space except `mib` MiB.

@@ -3,14 +3,14 @@
 use std::fs;
 use std::process::Command;
 
-use support::binary::{errors, json, ringway};
+use support::binary::{errors, json, ringway, succeeded, succeeds};
 
 #[test]
 fn a_host_is_checked_and_nothing_is_left_in_the_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let done =
         ringway().arg("doctor").arg(dir.path()).args(["-o", "json"]).output().expect("the binary runs");
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&done);
     let report = json(&done);
     assert_eq!(report["version"], 1);
     let checks = report["checks"].as_array().expect("a list");
@@ -75,7 +75,6 @@ fn check_on(name: &str, make: &[&str], options: &str) -> Option<serde_json::Valu
     let (image, mount) = (dir.path().join("image"), dir.path().join("mount"));
     fs::create_dir(&mount).expect("made");
     fs::File::create(&image).and_then(|file| file.set_len(512 << 20)).expect("made");
-    let succeeds = |command: &mut Command| command.output().is_ok_and(|done| done.status.success());
     let is_mounted = succeeds(Command::new(make[0]).args(&make[1..]).arg("-q").arg(&image))
         && succeeds(Command::new("mount").args(["-o", options]).arg(&image).arg(&mount));
     is_mounted.then(|| {

@@ -79,3 +79,19 @@ pub fn register(shard: &Shard, path: &str, content: &[u8]) -> Committed {
 pub fn patient(durability: Durability) -> ChangeOptions {
     ChangeOptions::durable(durability).within(PATIENCE)
 }
+
+/// Returns the number of bytes that a node has fetched for its first shard.
+pub fn fetched(nodes: &TestCluster, node: usize) -> u64 {
+    nodes.engine(node).status().wait().expect("it runs").shards[0].bytes_fetched
+}
+
+/// Asks the leader whether the manifest has a path.
+pub fn is_registered(shard: &Shard, path: &str) -> bool {
+    shard.are_registered(vec![path.to_owned()], PATIENCE).wait().expect("a leader answers")[0]
+}
+
+/// Returns the first thousand paths of a node's manifest.
+pub fn paths(shard: &Shard) -> Vec<String> {
+    let page = shard.segments(None, 1000).wait().expect("a page");
+    page.segments.into_iter().map(|segment| segment.path).collect()
+}

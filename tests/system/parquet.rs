@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::processes::{start, up};
+use crate::processes::{add_config, import_one_shard, start};
 use support::binary::{content, write};
 use support::wait::{PATIENCE, until_or_tell};
 
@@ -50,12 +50,8 @@ fn long_a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, source) = (dir.path().join("root"), dir.path().join("source"));
     write(&source, "imported", &content(1, 1000));
-    let made = up(&root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]);
-    assert!(made.status.success(), "{made:?}");
-    let config = root.join("node-1/node.toml");
-    let text = fs::read_to_string(&config).expect("there");
-    let rule = "\n[register.0]\nquiet_seconds = 1\nexclude = [\"*.tmp\"]\n";
-    fs::write(&config, text + rule).expect("written");
+    import_one_shard(&root, &source);
+    add_config(&root, 1, "\n[register.0]\nquiet_seconds = 1\nexclude = [\"*.tmp\"]\n");
     let _nodes = [1, 2, 3].map(|node| start(&root, node));
 
     let tree = |node: u64| root.join(format!("node-{node}/shard-0000/segments/telemetry/cpu"));

@@ -9,7 +9,7 @@ use std::process::{Command, ExitStatus, Output, Stdio};
 
 use tempfile::TempDir;
 
-use support::binary::{Running, errors, files, json, ringway, run};
+use support::binary::{Running, errors, files, json, ringway, run, succeeded, utf8};
 use support::ports;
 use support::wait::until_or_tell;
 
@@ -45,6 +45,12 @@ pub fn up(root: &Path, more: &[&str]) -> Output {
     up_command(root, more).args(["--exit-when-synced", "-q"]).output().expect("the binary runs")
 }
 
+/// Creates a stopped cluster with one shard, which has the files of `source`.
+#[track_caller]
+pub fn import_one_shard(root: &Path, source: &Path) {
+    succeeded(&up(root, &["--shards", "1", "--import", utf8(source)]));
+}
+
 /// Cluster that keeps running.
 pub struct Cluster(Running);
 
@@ -63,20 +69,12 @@ impl Cluster {
 
     /// Stops the cluster with Ctrl-C.
     pub fn stop(&mut self) -> ExitStatus {
-        self.0.signal(2);
-        self.0.wait()
+        self.0.end(libc::SIGINT)
     }
 
     /// Kills `ringway up` with SIGKILL.
     pub fn kill(&mut self) {
         self.0.kill();
-    }
-
-    /// Returns the number of payload bytes that a node has received, if it answers.
-    pub fn fetched_by(&self, root: &Path, node: u64) -> Option<u64> {
-        let output = run(&["status", "--endpoint", &admin(root, node), "-o", "json"]);
-        let status = output.status.success().then(|| json(&output))?;
-        status["shards"].as_array()?.iter().map(|shard| shard["bytes_fetched"].as_u64()).sum()
     }
 }
 
@@ -85,12 +83,37 @@ pub fn config(root: &Path, node: u64) -> PathBuf {
     root.join(format!("node-{node}/node.toml"))
 }
 
+/// Changes the text of a node's configuration file, in one step.
+pub fn reconfigure(root: &Path, node: u64, change: impl FnOnce(String) -> String) {
+    let file = config(root, node);
+    let (new, text) = (file.with_extension("new"), change(fs::read_to_string(&file).expect("there")));
+    fs::write(&new, text).and_then(|()| fs::rename(new, file)).expect("written");
+}
+
+/// Adds lines to the end of a node's configuration.
+pub fn add_config(root: &Path, node: u64, lines: &str) {
+    reconfigure(root, node, |text| text + lines);
+}
+
+/// Replaces a text that a node's configuration has.
+pub fn edit_config(root: &Path, node: u64, from: &str, to: &str) {
+    reconfigure(root, node, |text| {
+        assert!(text.contains(from), "{from}: {text}");
+        text.replace(from, to)
+    });
+}
+
+/// Returns a `ringway node` command.
+pub fn node_command(config: &Path) -> Command {
+    let mut command = ringway();
+    command.arg("node").arg("--config").arg(config);
+    command
+}
+
 /// Starts a node of a root that `up` has created, and waits until it listens.
 pub fn start(root: &Path, node: u64) -> Running {
     ports::until_free(setting(root, node, "listen").parse().expect("an address"));
-    let mut command = ringway();
-    command.args(["node", "-q", "--config"]).arg(config(root, node));
-    let mut running = Running::start(command);
+    let mut running = Running::spawn(node_command(&config(root, node)).arg("-q").stdout(Stdio::piped()));
     running.first_line();
     running
 }
@@ -98,6 +121,23 @@ pub fn start(root: &Path, node: u64) -> Running {
 /// Whether a node answers and is ready.
 pub fn is_ready(root: &Path, node: u64) -> bool {
     run(&["status", "--check", "--endpoint", &admin(root, node)]).status.success()
+}
+
+/// Returns the status of a node, which has to answer.
+#[track_caller]
+pub fn status_of(root: &Path, node: u64) -> serde_json::Value {
+    ask(&["status", "--endpoint", &admin(root, node)])
+}
+
+/// Returns the status of a node, or null if it does not answer.
+pub fn status_or_null(root: &Path, node: u64) -> serde_json::Value {
+    let output = run(&["status", "--endpoint", &admin(root, node), "-o", "json"]);
+    if output.status.success() { json(&output) } else { serde_json::Value::Null }
+}
+
+/// Runs a command that asks a node or changes it, with the cluster's secret.
+pub fn run_at(root: &Path, node: u64, args: &[&str]) -> Output {
+    run(&[args, &["--endpoint", &admin(root, node), "--secret-file", utf8(&root.join("secret"))]].concat())
 }
 
 /// Returns a value of a node's configuration file.
@@ -123,7 +163,7 @@ pub fn ask(args: &[&str]) -> serde_json::Value {
 /// Runs `ringway node` with a configuration with which it has to end on its own.
 #[track_caller]
 pub fn node(config: &Path) -> Output {
-    finish(ringway().arg("node").arg("--config").arg(config).stdin(Stdio::null()))
+    finish(node_command(config).stdin(Stdio::null()))
 }
 
 /// Runs a command until it ends, and returns both of its outputs.
@@ -131,7 +171,7 @@ pub fn node(config: &Path) -> Output {
 pub fn finish(command: &mut Command) -> Output {
     let stdout = tempfile::tempfile().expect("a file");
     let output = finish_unread(command.stdout(stdout.try_clone().expect("a second handle")));
-    Output { stdout: printed(&stdout), ..output }
+    Output { stdout: content_of(&stdout), ..output }
 }
 
 /// Runs a command until it ends, and leaves its standard output as it is. Kills a command that hangs.
@@ -144,13 +184,13 @@ pub fn finish_unread(command: &mut Command) -> Output {
     let has_ended = || child.borrow_mut().try_wait().expect("a child").is_some();
     until_or_tell(&format!("{command:?} ends"), has_ended, || {
         let _ended_meanwhile = child.borrow_mut().kill();
-        String::from_utf8_lossy(&printed(&stderr)).into_owned()
+        String::from_utf8_lossy(&content_of(&stderr)).into_owned()
     });
     let status = child.into_inner().wait().expect("it has ended");
-    Output { status, stdout: Vec::new(), stderr: printed(&stderr) }
+    Output { status, stdout: Vec::new(), stderr: content_of(&stderr) }
 }
 
-fn printed(mut file: &fs::File) -> Vec<u8> {
+fn content_of(mut file: &fs::File) -> Vec<u8> {
     let mut bytes = Vec::new();
     file.rewind().and_then(|()| file.read_to_end(&mut bytes)).expect("the file is ours");
     bytes
@@ -166,6 +206,22 @@ pub fn pids_of(path: &Path) -> Vec<u32> {
         String::from_utf8_lossy(&line).contains(path)
     })
     .collect()
+}
+
+/// Returns the folder of a node's segments in shard 0.
+pub fn segments(root: &Path, node: u64) -> PathBuf {
+    root.join(format!("node-{node}/shard-0000/segments"))
+}
+
+/// Whether a node has a file of shard 0 with this content.
+pub fn has_segment(root: &Path, node: u64, path: &str, bytes: &[u8]) -> bool {
+    fs::read(segments(root, node).join(path)).is_ok_and(|found| found == bytes)
+}
+
+/// Whether the record of the files that a node's watcher has registered in shard 0 contains a text.
+pub fn watcher_knows(root: &Path, node: u64, text: &str) -> bool {
+    let record = root.join(format!("node-{node}/registered-0000.json"));
+    fs::read_to_string(record).is_ok_and(|all| all.contains(text))
 }
 
 /// Returns all segments of a node, from all of its shards.

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use support::binary::{Running, copy_tree, errors, json, pull, ringway, run, secret, serve, write};
+use support::binary::{
+    Running, copy_tree, errors, exited, json, pull, ringway, run, secret, serve, utf8, write,
+};
 use support::page::{fields, table};
 use support::wait::until_some;
 
@@ -41,24 +43,20 @@ fn told(args: &[&str]) -> Value {
     json(&output)
 }
 
-fn text(path: &Path) -> &str {
-    path.to_str().expect("utf-8")
-}
-
 #[test]
 fn commands_without_a_node_print_what_the_page_says() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     write(&source, "file", b"content");
-    as_told("Command output", "digest", told(&["digest", text(&source)]));
-    as_told("Command output", "doctor", told(&["doctor", text(dir.path())]));
+    as_told("Command output", "digest", told(&["digest", utf8(&source)]));
+    as_told("Command output", "doctor", told(&["doctor", utf8(dir.path())]));
     let made = dir.path().join("init");
-    let init = ["config", "init", text(&made), "--member", "127.0.0.1:7400"];
+    let init = ["config", "init", utf8(&made), "--member", "127.0.0.1:7400"];
     as_told("Command output", "config init", told(&init));
-    as_told("Command output", "secret new", told(&["secret", "new", text(&dir.path().join("made"))]));
+    as_told("Command output", "secret new", told(&["secret", "new", utf8(&dir.path().join("made"))]));
     let secret = secret(dir.path(), "secret");
-    as_told("Command output", "token", told(&["token", "--secret-file", text(&secret)]));
-    as_told("Command output", "certs", told(&["certs", text(&dir.path().join("certs")), "--node", "1"]));
+    as_told("Command output", "token", told(&["token", "--secret-file", utf8(&secret)]));
+    as_told("Command output", "certs", told(&["certs", utf8(&dir.path().join("certs")), "--node", "1"]));
     let (server, address) = serve(&source, &secret, &dir.path().join("cache"));
     let pulled = |more: &[&str]| json(&pull(address, &dest, &secret, more).output().expect("it runs"));
     let mut plan = pulled(&["-q", "--dry-run", "--delete", "--archive"])["plan"].take();
@@ -68,7 +66,7 @@ fn commands_without_a_node_print_what_the_page_says() {
     as_told("Command output", "pull", done);
     drop(server);
     let mut command = ringway();
-    command.args(["serve", text(&source), "--listen", "127.0.0.1:0", "-o", "json", "-q", "--secret-file"]);
+    command.args(["serve", utf8(&source), "--listen", "127.0.0.1:0", "-o", "json", "-q", "--secret-file"]);
     let line = Running::start(command_with(command, &secret)).first_line();
     as_told("Command output", "serve", serde_json::from_str(&line).expect("a document"));
 }
@@ -84,20 +82,20 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, import) = (dir.path().join("root"), dir.path().join("import"));
     write(&import, "a", b"content");
-    let up = ["up", "--nodes", "1", "--shards", "1", "--exit-when-synced", "--root", text(&root), "--import"];
-    as_told("Command output", "up", told(&[&up[..], &[text(&import)]].concat()));
+    let up = ["up", "--nodes", "1", "--shards", "1", "--exit-when-synced", "--root", utf8(&root), "--import"];
+    as_told("Command output", "up", told(&[&up[..], &[utf8(&import)]].concat()));
     let (node, secret) = (root.join("node-1"), root.join("secret"));
     let config = node.join("node.toml");
-    as_told("Command output", "config check", told(&["config", "check", "--config", text(&config)]));
+    as_told("Command output", "config check", told(&["config", "check", "--config", utf8(&config)]));
 
     let mut command = ringway();
-    command.args(["node", "-o", "json", "-q", "--config", text(&config)]);
+    command.args(["node", "-o", "json", "-q", "--config", utf8(&config)]);
     let mut running = Running::start(command);
     let ready: Value = serde_json::from_str(&running.first_line()).expect("a document");
     as_told("Command output", "node", ready.clone());
     let admin = ready["admin"].as_str().expect("an address");
     let ask = |command: &[&str], more: &[&str]| told(&[command, &["--endpoint", admin], more].concat());
-    let change = ["--secret-file", text(&secret)];
+    let change = ["--secret-file", utf8(&secret)];
     as_told("Answers", "GET /v1/segments", page_of(ask(&["segments"], &[])));
     write(&node.join("shard-0000/segments"), "b", b"new");
     as_told("Answers", "POST /v1/change", ask(&["register", "b"], &change));
@@ -109,13 +107,13 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
     as_told("Command output", "scrub", ask(&["scrub"], &change));
     let backups = dir.path().join("backups");
     let support = dir.path().join("support");
-    as_told("Command output", "support", ask(&["support", text(&support)], &change));
+    as_told("Command output", "support", ask(&["support", utf8(&support)], &change));
     as_told("Command output", "drain", ask(&["drain", "--undo"], &change));
-    as_told("Command output", "backup create", ask(&["backup", "create", text(&backups)], &change));
-    as_told("Command output", "backup list", told(&["backup", "list", text(&backups)]));
-    as_told("Command output", "backup check", told(&["backup", "check", text(&backups)]));
+    as_told("Command output", "backup create", ask(&["backup", "create", utf8(&backups)], &change));
+    as_told("Command output", "backup list", told(&["backup", "list", utf8(&backups)]));
+    as_told("Command output", "backup check", told(&["backup", "check", utf8(&backups)]));
     let restored = dir.path().join("restored");
-    let restore = ["backup", "restore", text(&backups), "--to", text(&restored)];
+    let restore = ["backup", "restore", utf8(&backups), "--to", utf8(&restored)];
     as_told("Command output", "backup restore", told(&restore));
     as_told("Command output", "reload", ask(&["reload"], &change));
     // Only a leader knows how a member catches up, and the cluster's group may still have no leader.
@@ -126,19 +124,18 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
     let status = until_some("the node leads", || Some(ask(&["status"], &[])).filter(leads));
     let members = ask(&["members"], &[]);
     assert_eq!(fields(&members["members"]), fields(&status["members"]));
-    running.signal(15);
-    assert!(running.wait().success());
+    assert!(running.end(libc::SIGTERM).success());
 
     let copy = dir.path().join("copy");
     copy_tree(&node, &copy);
-    let moved = fs::read_to_string(&config).expect("readable").replace(text(&node), text(&copy));
+    let moved = fs::read_to_string(&config).expect("readable").replace(utf8(&node), utf8(&copy));
     fs::write(copy.join("node.toml"), moved).expect("written");
     let copy = copy.join("node.toml");
-    as_told("Command output", "adopt", told(&["adopt", "--node", "1", "--config", text(&copy)]));
-    as_told("Command output", "rejoin", told(&["rejoin", "--shard", "0", "--config", text(&config)]));
+    as_told("Command output", "adopt", told(&["adopt", "--node", "1", "--config", utf8(&copy)]));
+    as_told("Command output", "rejoin", told(&["rejoin", "--shard", "0", "--config", utf8(&config)]));
     write(&node.join("shard-0000/segments"), "a", b"damaged");
-    let output = run(&["verify", "--root", text(&root), "-o", "json", "-q"]);
-    assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
+    let output = run(&["verify", "--root", utf8(&root), "-o", "json", "-q"]);
+    exited(&output, 1);
     as_told("Command output", "verify", json(&output));
 }
 

@@ -4,10 +4,11 @@
 //! the copies, as a program that is independent of Ringway.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Command;
 
 use crate::processes::up;
-use support::binary::{awkward_tree, content, errors, json, ringway, secret, serve, write};
+use crate::pull::rig::Rig;
+use support::binary::{awkward_tree, content, json, reported, succeeded, write};
 
 const SMALL_FILES: usize = 10_000;
 /// Size of the large file. It exceeds the 32 buffers of 1 MiB of a pull and the fewer ones of a node together. It is
@@ -46,7 +47,7 @@ fn tree(dir: &Path) -> (u64, u64) {
 fn sha256sum(dir: &Path) -> Vec<String> {
     let list = "find . -name .ringway -prune -o -type f -print0 | sort -z | xargs -0 sha256sum --";
     let output = Command::new("sh").args(["-c", list]).current_dir(dir).output().expect("a shell");
-    assert!(output.status.success(), "{}", errors(&output));
+    succeeded(&output);
     String::from_utf8(output.stdout).expect("names are UTF-8").lines().map(str::to_owned).collect()
 }
 
@@ -58,29 +59,19 @@ fn same_sums(source: &Path, found: &[String]) {
     assert_eq!(expected.len(), found.len());
 }
 
-fn pull(address: &str, dest: &Path, secret: &Path) -> Output {
-    let mut command = ringway();
-    command.args(["pull", address]).arg(dest).arg("--secret-file").arg(secret).args(["-o", "json", "-q"]);
-    command.output().expect("the binary runs")
-}
-
 #[test]
 #[ignore = "CI tier"]
 fn slow_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let (segments, bytes) = tree(&source);
+    let rig = Rig::new();
+    let (segments, bytes) = tree(&rig.source);
     assert_eq!(segments, (9 + 2 + SMALL_FILES + NAMES.len() + 2) as u64);
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let first = pull(&address.to_string(), &dest, &secret);
-    assert!(first.status.success(), "{}", errors(&first));
-    let report = json(&first);
+    let (_serve, address) = rig.serve();
+    let report = reported(&rig.pull(address, &[]));
     println!("pulled: {report}");
     assert_eq!((&report["segments"], &report["bytes"]), (&segments.into(), &bytes.into()));
     assert_eq!((&report["bytes_fetched"], &report["skipped"]), (&bytes.into(), &0.into()));
-    same_sums(&source, &sha256sum(&dest));
-    let again = json(&pull(&address.to_string(), &dest, &secret));
+    same_sums(&rig.source, &sha256sum(&rig.dest));
+    let again = json(&rig.pull(address, &[]));
     println!("again: {again}");
     assert_eq!((&again["bytes_fetched"], &again["bytes_reused"]), (&0.into(), &bytes.into()));
 }
@@ -92,9 +83,7 @@ fn long_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_a
     let (source, root) = (dir.path().join("source"), dir.path().join("root"));
     let (segments, bytes) = tree(&source);
     let import = ["--import", source.to_str().expect("utf-8")];
-    let first = up(&root, &import);
-    assert!(first.status.success(), "{}", errors(&first));
-    let report = json(&first);
+    let report = reported(&up(&root, &import));
     println!("imported: {report}");
     assert_eq!((&report["segments"], &report["bytes"]), (&segments.into(), &bytes.into()));
     assert_eq!((&report["bytes_fetched"], &report["synced"]), (&(2 * bytes).into(), &true.into()));

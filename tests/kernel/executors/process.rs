@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use support::binary::{Running, errors, json, ringway, run};
+use support::binary::{Running, errors, exited, json, ringway, run, succeeded};
 use support::wait::until;
 
 /// Returns a value of a node's configuration file.
@@ -26,8 +26,7 @@ fn each_host_runs_a_whole_node_that_status_reports_and_a_signal_stops() {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
     let text = root.to_str().expect("utf-8");
-    let made = run(&["up", "--root", text, "--exit-when-synced", "-q"]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&run(&["up", "--root", text, "--exit-when-synced", "-q"]));
     let mut hosts = vec!["pinned"];
     hosts.extend(cfg!(feature = "tokio-uring").then_some("tokio-uring"));
     hosts.extend(cfg!(feature = "glommio").then_some("glommio"));
@@ -52,23 +51,20 @@ fn each_host_runs_a_whole_node_that_status_reports_and_a_signal_stops() {
         assert_eq!(status["cores"][0]["host"], *host);
     }
     for running in &mut nodes {
-        running.signal(15);
-        assert_eq!(running.wait().code(), Some(0), "a clean end");
+        assert_eq!(running.end(libc::SIGTERM).code(), Some(0), "a clean end");
     }
-    let clean = run(&["verify", "--root", text]);
-    assert!(clean.status.success(), "{}", errors(&clean));
+    succeeded(&run(&["verify", "--root", text]));
 }
 
 #[test]
 fn a_host_that_is_not_built_in_and_an_unknown_one_are_refused_with_their_names() {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
-    let made = run(&["up", "--root", root.to_str().expect("utf-8"), "--exit-when-synced", "-q"]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&run(&["up", "--root", root.to_str().expect("utf-8"), "--exit-when-synced", "-q"]));
     let file = root.join("node-1/node.toml");
     let refused = |args: &[&str], code| {
         let output = node(&root, 1).args(args).output().expect("the binary runs");
-        assert_eq!(output.status.code(), Some(code), "{}", errors(&output));
+        exited(&output, code);
         errors(&output)
     };
     assert!(refused(&["--host", "smol"], 2).contains("tokio-uring"), "clap lists what there is");

@@ -162,21 +162,21 @@ mod tests {
         Call { began, ended, op: Op::Read(value) }
     }
 
-    fn swap(began: u64, ended: u64, (from, to): (u64, u64), is_applied: Option<bool>) -> Call {
+    fn swap(began: u64, ended: u64, from: u64, to: u64, is_applied: Option<bool>) -> Call {
         Call { began, ended, op: Op::Swap { from, to, is_applied } }
     }
 
     #[test]
     fn histories_that_are_known_to_be_bad_are_refused() {
-        let (won, lost) = (swap(1, 2, (0, 1), Some(true)), swap(1, 2, (0, 1), Some(false)));
+        let (won, lost) = (swap(1, 2, 0, 1, Some(true)), swap(1, 2, 0, 1, Some(false)));
         let bad = [
             ("a stale read", vec![won, read(3, 4, 0)]),
             ("a lost write", vec![won, read(3, 4, 1), read(5, 6, 0)]),
-            ("two winners", vec![won, swap(1, 2, (0, 2), Some(true)), read(3, 4, 2)]),
+            ("two winners", vec![won, swap(1, 2, 0, 2, Some(true)), read(3, 4, 2)]),
             ("a failure that took effect", vec![lost, read(3, 4, 1)]),
             ("a failure without a rival", vec![lost, read(3, 4, 0)]),
-            ("a value before its swap", vec![read(1, 2, 1), swap(3, 4, (0, 1), None)]),
-            ("a value that comes and goes", vec![swap(1, 2, (0, 1), None), read(3, 4, 1), read(5, 6, 0)]),
+            ("a value before its swap", vec![read(1, 2, 1), swap(3, 4, 0, 1, None)]),
+            ("a value that comes and goes", vec![swap(1, 2, 0, 1, None), read(3, 4, 1), read(5, 6, 0)]),
         ];
         for (name, calls) in bad {
             assert!(check(&calls).is_err_and(|why| why.starts_with("no order")), "{name}");
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_swap_without_an_answer_may_take_effect_late_or_never() {
-        let unknown = swap(1, 2, (0, 1), None);
+        let unknown = swap(1, 2, 0, 1, None);
         assert_eq!(check(&[unknown, read(3, 4, 0), read(5, 6, 1)]), Ok(()));
         assert_eq!(check(&[unknown, read(3, 4, 0)]), Ok(()));
     }
@@ -195,18 +195,15 @@ mod tests {
         let write =
             |began, to, is_certain| Call { began, ended: began + 1, op: Op::Write { to, is_certain } };
         let delete = |began, from| Call { began, ended: began + 1, op: Op::Delete { from } };
-        let (first, refused) = (write(1, 1, true), swap(5, 6, (1, 3), Some(false)));
+        let (first, refused) = (write(1, 1, true), swap(5, 6, 1, 3, Some(false)));
         let good = [
             ("an unseen rival", vec![first, write(3, 2, false), refused, write(7, 0, true), read(9, 10, 0)]),
             (
                 "a deletion that never happens",
-                vec![first, swap(3, 4, (1, 0), None), write(5, 2, true), read(7, 8, 2)],
+                vec![first, swap(3, 4, 1, 0, None), write(5, 2, true), read(7, 8, 2)],
             ),
             ("a late deletion", vec![first, write(3, 0, false), write(5, 2, true), read(7, 8, 0)]),
-            (
-                "a deletion of nothing",
-                vec![first, delete(3, 1), delete(5, 1), swap(7, 8, (0, 2), Some(true))],
-            ),
+            ("a deletion of nothing", vec![first, delete(3, 1), delete(5, 1), swap(7, 8, 0, 2, Some(true))]),
         ];
         for (name, calls) in good {
             assert_eq!(check(&calls), Ok(()), "{name}");
@@ -244,7 +241,7 @@ mod tests {
                     continue;
                 }
                 values.extend((from == value).then_some(number));
-                calls.push(swap(began, ended, (from, number), (below(8) > 0).then_some(from == value)));
+                calls.push(swap(began, ended, from, number, (below(8) > 0).then_some(from == value)));
             }
             assert_eq!(check(&calls), Ok(()));
             calls.push(read(1500, 1501, 0));

@@ -3,8 +3,11 @@
 #![allow(missing_docs, reason = "only tests read these items")]
 
 pub mod again;
+pub mod background;
 pub mod binary;
+pub mod chance;
 pub mod history;
+pub mod http;
 pub mod page;
 pub mod ports;
 pub mod s3;

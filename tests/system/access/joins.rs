@@ -3,26 +3,20 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::Command;
 
 use ringway::engine::admin_token;
 
-use crate::access::fleet::{Fleet, certs};
-use support::binary::{Running, json, ringway, secret};
+use crate::access::fleet::{certs, make_token, replicate, start, tls};
+use crate::cluster::fleet::Fleet;
+use crate::processes::edit_config;
+use support::binary::{Running, ringway, secret};
 use support::ports;
 use support::wait::until_or_tell;
 
-fn make_token(fleet: &Fleet, secret: &Path) {
-    let mut made = ringway();
-    made.args(["cluster", "token", "-o", "json", "--secret-file"]).arg(secret);
-    let made = json(&made.output().expect("the binary runs"));
-    fs::write(fleet.dir.path().join("token"), made["token"].as_str().expect("a text")).expect("written");
-}
-
 fn join(fleet: &Fleet, seed: usize, listen: SocketAddr) -> Command {
-    let (dir, mut command) = (fleet.dir.path(), ringway());
-    command.args(["join", "--seed", &fleet.admins[seed].to_string(), "--listen", &listen.to_string()]);
+    let (dir, mut command) = (&fleet.root, ringway());
+    command.args(["join", "--seed", &fleet.admin[seed].to_string(), "--listen", &listen.to_string()]);
     command.arg("--token-file").arg(dir.join("token")).arg("--root").arg(dir.join(listen.port().to_string()));
     command
 }
@@ -43,28 +37,27 @@ fn wait_for_voters(fleet: &Fleet, listens: &[SocketAddr]) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting_token() {
-    let tls = "tls = \"require\"\nauthority_file = \"certs/authority.pem\"\ncertificate_file = \"certs/node-NODE.pem\"";
-    let fleet = Fleet::start(tls);
-    fleet.register("before", b"content", &[]);
-    certs(fleet.dir.path(), &["--node", "4", "--node", "5", "--node", "6", "--node", "7", "--node", "8"]);
+    let (fleet, recording) = start(&tls("require"));
+    replicate(&fleet, "before", b"content", &[]);
+    certs(&fleet.root, &["--node", "4", "--node", "5", "--node", "6", "--node", "7", "--node", "8"]);
     make_token(&fleet, &fleet.secret);
     let lasting = admin_token(&fs::read_to_string(&fleet.secret).expect("there")).expect("a secret");
-    let sent = || fleet.recording.count(lasting.as_bytes()).0;
+    let sent = || recording.count(lasting.as_bytes()).0;
     let before = sent();
     let listens: Vec<_> = (0..5).map(|_| ports::address()).collect();
-    let start = |place: usize| {
+    let start_joining = |place: usize| {
         let mut command = join(&fleet, place % 3, listens[place]);
-        command.arg("--certs").arg(fleet.dir.path().join("certs"));
+        command.arg("--certs").arg(fleet.root.join("certs"));
         Running::start(command)
     };
-    let mut running: Vec<_> = (0..5).map(start).collect();
+    let mut running: Vec<_> = (0..5).map(start_joining).collect();
     running[4].first_line();
     running[4].kill();
     ports::until_free(listens[4]);
-    running[4] = start(4);
+    running[4] = start_joining(4);
     // The test's own commands send that token, so the roots tell when the nodes have been added.
     let is_added = |listen: &SocketAddr| {
-        let root = fleet.dir.path().join(listen.port().to_string());
+        let root = fleet.root.join(listen.port().to_string());
         root.join("node.toml").exists() && !root.join("joining").exists()
     };
     until_or_tell("the nodes are added", || listens.iter().all(is_added), || fleet.log(1));
@@ -75,12 +68,11 @@ fn slow_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting
 /// A token of the previous secret was refused as "from another cluster's secret" after the first step of the change.
 #[test]
 fn tokens_of_both_secrets_let_nodes_join_and_the_previous_one_never_yields_the_new_secret() {
-    let fleet = Fleet::start("");
-    fleet.register("before", b"content", &[]);
-    let other = secret(fleet.dir.path(), "other");
-    let text = fs::read_to_string(fleet.config(1)).expect("there");
-    let both = "secret_file = \"other\"\nprevious_secret_file = \"secret\"";
-    fs::write(fleet.config(1), text.replace("secret_file = \"secret\"", both)).expect("written");
+    let (fleet, _) = start("");
+    replicate(&fleet, "before", b"content", &[]);
+    let other = secret(&fleet.root, "other");
+    let both = "secret_file = \"../other\"\nprevious_secret_file = \"../secret\"";
+    edit_config(&fleet.root, 1, "secret_file = \"../secret\"", both);
     fleet.told(1, &["reload"]);
     let new = fs::read_to_string(&other).expect("there");
     let mut running = Vec::new();
@@ -90,7 +82,7 @@ fn tokens_of_both_secrets_let_nodes_join_and_the_previous_one_never_yields_the_n
         let listen = ports::address();
         running.push(Running::start(join(&fleet, 0, listen)));
         wait_for_voters(&fleet, &[listen]);
-        let root = fleet.dir.path().join(listen.port().to_string());
+        let root = fleet.root.join(listen.port().to_string());
         let read = |name| fs::read_to_string(root.join(name)).expect("written");
         assert_eq!(read("secret").trim() == new.trim(), is_new);
         assert_eq!(read("node.toml").contains("previous_secret_file"), is_new);

@@ -2,17 +2,19 @@
 
 use std::fs;
 
-use crate::access::fleet::{Fleet, certs};
+use crate::access::fleet::{certs, replicate, start, tls};
 use crate::access::relay::{Recording, relay};
 use crate::nodes::back_up_growing;
-use support::binary::{Running, content, errors, json, ringway, run, secret};
+use support::binary::{Running, content, errors, json, refused, ringway, run, secret, succeeded};
 use support::wait::until;
 
 /// Text of 32 bytes that occurs in no message of Ringway's own.
 const MARKER: &str = "marker-7c1f-of-32-bytes-b9e2-end";
 
-const TLS: &str = "tls = \"require\"\nadmin_tls = true\nauthority_file = \"certs/authority.pem\"\n\
-                   certificate_file = \"certs/node-NODE.pem\"";
+/// Returns the head of a node whose admin address has TLS too.
+fn all_tls() -> String {
+    tls("require") + "\nadmin_tls = true"
+}
 
 /// Returns content with markers in its first chunk, in its last one and across two of them.
 fn marked() -> Vec<u8> {
@@ -27,19 +29,19 @@ fn marked() -> Vec<u8> {
 #[ignore = "CI tier"]
 fn slow_between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without_tls() {
     assert_eq!(MARKER.len(), 32);
-    for (head, is_plain) in [("", true), (TLS, false)] {
-        let fleet = Fleet::start(head);
-        let authority = fleet.dir.path().join("certs/authority.pem");
+    for (head, is_plain) in [("", true), (&all_tls(), false)] {
+        let (fleet, recording) = start(head);
+        let authority = fleet.root.join("certs/authority.pem");
         let secured = ["--authority-file", authority.to_str().expect("utf-8")];
         let more = if is_plain { &[][..] } else { &secured[..] };
         let (small, large) = (format!("{MARKER}/small"), format!("{MARKER}/large"));
-        fleet.register(&small, MARKER.as_bytes(), more);
-        fleet.register(&large, &marked(), more);
+        replicate(&fleet, &small, MARKER.as_bytes(), more);
+        replicate(&fleet, &large, &marked(), more);
         let listed = fleet.told(2, &[&["segments"], more].concat());
         assert_eq!(listed["segments"].as_array().map(Vec::len), Some(2), "{listed}");
-        let fetched = fleet.ask(3, &[&["fetch"], more, &[&large]].concat());
+        let fetched = fleet.run_json(3, &[&["fetch"], more, &[&large]].concat());
         assert!(fetched.stdout == marked(), "{}", errors(&fetched));
-        let (found, bytes) = fleet.recording.count(MARKER.as_bytes());
+        let (found, bytes) = recording.count(MARKER.as_bytes());
         assert!(bytes > 9 << 20, "{bytes} bytes were recorded");
         println!("cluster, plain {is_plain}: {found} markers in {bytes} bytes");
         // Both files came to two nodes, and one of them to this test.
@@ -50,15 +52,15 @@ fn slow_between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_is_restored_and_backed_up_over_tls() {
-    let fleet = Fleet::start(TLS);
-    let path = |name: &str| fleet.dir.path().join(name).to_str().expect("utf-8").to_owned();
+    let (fleet, recording) = start(&all_tls());
+    let path = |name: &str| fleet.root.join(name).to_str().expect("utf-8").to_owned();
     let (old, new, plain, authority) = (path("old"), path("new"), path("plain"), path("certs/authority.pem"));
     back_up_growing(old.as_ref(), &marked());
     let level = || fleet.told(1, &["status", "--authority-file", &authority])["level"].clone();
     until("the level has risen", || Some(level()).is_some_and(|of| of["level"] == of["supported"]));
-    let (admin, secret) = (fleet.admins[2].to_string(), path("secret"));
+    let (admin, secret) = (fleet.admin[2].to_string(), path("secret"));
     for args in [
-        &["restore", &old, "--config", &path("node-1.toml")][..],
+        &["restore", &old, "--config", &path("node-1/node.toml")][..],
         &["create", &new, "--endpoint", &admin, "--secret-file", &secret, "--authority-file", &authority],
         &["restore", &new, "--to", &plain],
     ] {
@@ -67,7 +69,7 @@ fn slow_a_growing_file_is_restored_and_backed_up_over_tls() {
         assert_eq!(json(&done)["growing_included"], serde_json::json!([{ "shard": 0, "path": "wal" }]));
     }
     assert!(fs::read(path("plain/shard-0000/wal")).expect("restored") == marked());
-    assert_eq!(fleet.recording.count(MARKER.as_bytes()).0, 0);
+    assert_eq!(recording.count(MARKER.as_bytes()).0, 0);
 }
 
 #[test]
@@ -94,18 +96,15 @@ fn slow_between_serve_and_pull_a_marker_can_be_read_only_without_tls() {
         let address = relay(ready["listening"].as_str().expect("one").parse().expect("one"), &recording);
         let mut pull = support::binary::pull(address, &dir.path().join("dest"), &secret, &["--archive"]);
         secured("target", &mut pull);
-        let pulled = pull.output().expect("the binary runs");
-        assert!(pulled.status.success(), "{}", errors(&pulled));
+        succeeded(&pull.output().expect("the binary runs"));
         assert!(fs::read(dir.path().join("dest").join(MARKER)).expect("pulled") == marked());
         let (found, bytes) = recording.count(MARKER.as_bytes());
         println!("pull, plain {is_plain}: {found} markers in {bytes} bytes");
         assert!(bytes > 3 << 20, "{bytes} bytes were recorded");
         assert!(if is_plain { found >= 3 } else { found == 0 }, "{found} markers, plain: {is_plain}");
         if !is_plain {
-            let refused = support::binary::pull(address, &dir.path().join("other"), &secret, &[]).output();
-            let refused = refused.expect("the binary runs");
-            assert_eq!(refused.status.code(), Some(4), "{}", errors(&refused));
-            assert!(errors(&refused).contains("TLS is required"), "{}", errors(&refused));
+            let plain = support::binary::pull(address, &dir.path().join("other"), &secret, &[]).output();
+            refused(&plain.expect("the binary runs"), 4, "TLS is required");
         }
     }
 }

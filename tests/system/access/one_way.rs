@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::access::fleet::{Fleet, NODES};
+use crate::access::fleet::{NODES, replicate, start, tls};
 use support::binary::content;
 use support::wait::until;
 
@@ -10,9 +10,8 @@ use support::wait::until;
 #[test]
 #[ignore = "CI tier"]
 fn slow_all_nodes_write_over_tls_while_the_relay_of_their_leader_is_stopped() {
-    let tls = "tls = \"require\"\nauthority_file = \"certs/authority.pem\"\ncertificate_file = \"certs/node-NODE.pem\"";
-    let fleet = Fleet::start(tls);
-    fleet.register("before", &content(0, 200_000), &[]);
+    let (fleet, recording) = start(&tls("require"));
+    replicate(&fleet, "before", &content(0, 200_000), &[]);
     let status = |node| fleet.told(node, &["status"]);
     until("the level has risen", || {
         (1..=NODES).map(status).all(|status| status["level"]["level"] == status["level"]["supported"])
@@ -20,10 +19,10 @@ fn slow_all_nodes_write_over_tls_while_the_relay_of_their_leader_is_stopped() {
     let groups = status(1)["groups"].as_array().expect("a list").clone();
     let leader = groups.iter().find(|group| group["group"] == 1).and_then(|group| group["leader"].as_u64());
     let leader = leader.expect("the shard has a leader");
-    fleet.recording.stop(Some(fleet.listens[usize::try_from(leader).expect("few") - 1]));
+    recording.stop(Some(fleet.listen[usize::try_from(leader).expect("few") - 1]));
     for node in 1..=NODES {
         let path = format!("from-{node}");
-        fs::write(fleet.segment(node, &path), content(node, 200_000)).expect("written");
+        fs::write(fleet.segments(node).join(&path), content(node, 200_000)).expect("written");
         let report = fleet.told(node, &["register", "--durability", "all", "--timeout", "60", &path]);
         assert_eq!(report["reached"], true, "node {node}: {report}");
     }
@@ -31,6 +30,6 @@ fn slow_all_nodes_write_over_tls_while_the_relay_of_their_leader_is_stopped() {
     let is_told =
         || status(other).to_string().contains(&format!("node {other} cannot dial node {leader} at 127."));
     until("the direction is a problem", is_told);
-    fleet.recording.stop(None);
+    recording.stop(None);
     until("the problem has ended", || !is_told());
 }

@@ -1,7 +1,6 @@
 //! Tests what the RFCs of TLS and HTTP allow to other programs, although Ringway's own clients never do it.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::sync::Arc;
 
 use ringway::auth::{Certificates, RECORD_BYTES_MAX, RecordOpener, Tls, TlsHandshake, TlsProgress};
@@ -70,10 +69,8 @@ fn requests_are_understood_in_each_allowed_form_and_a_path_cannot_reorder_a_list
     let Some(issued) = Issued::new() else { return };
     let _node = issued.start("node --config node.toml --bootstrap");
     let ask = |head: &str| {
-        let (mut stream, mut answer) = (TcpStream::connect(issued.admin).expect("it listens"), String::new());
-        write!(stream, "{head}\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{{}}").expect("sent");
-        stream.read_to_string(&mut answer).expect("it answers");
-        answer
+        let request = format!("{head}\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{{}}");
+        support::http::exchange(issued.admin, request.as_bytes())
     };
     let reload = |scheme| {
         format!("POST /v1/reload HTTP/1.1\r\nAuthorization: {scheme} {}", issued.told("token").trim())
@@ -82,11 +79,14 @@ fn requests_are_understood_in_each_allowed_form_and_a_path_cannot_reorder_a_list
         ["GET HTTPS://localhost/livez HTTP/1.1", "GET http://localhost?a=b HTTP/1.1", &reload("bearer ")]
     {
         let answer = ask(head);
-        assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains("\r\nDate: "), "{head}: {answer}");
+        assert!(
+            answer.head.starts_with("HTTP/1.1 200 ") && answer.header("Date").is_some(),
+            "{head}: {answer:?}"
+        );
     }
-    assert!(ask(&reload("Basic")).contains("Bearer TOKEN"));
+    assert!(ask(&reload("Basic")).text().contains("Bearer TOKEN"));
     let refusal = ask("HEAD https://other.example/livez HTTP/1.1");
-    assert!(refusal.starts_with("HTTP/1.1 403 ") && refusal.ends_with("\r\n\r\n"), "{refusal}");
+    assert!(refusal.head.starts_with("HTTP/1.1 403 ") && refusal.body.is_empty(), "{refusal:?}");
 
     until("the node is ready", || issued.run("status --check").status.success());
     write(issued.dir.path(), "root/shard-0000/segments/ä\u{202e}b", b"content");

@@ -49,16 +49,16 @@ pub fn relay(to: SocketAddr, recording: &Recording) -> SocketAddr {
             let Ok(far) = TcpStream::connect(to) else { continue };
             let (near_too, far_too) =
                 (near.try_clone().expect("a handle"), far.try_clone().expect("a handle"));
-            for ends in [(near, far), (far_too, near_too)] {
+            for (one, other) in [(near, far), (far_too, near_too)] {
                 let recording = recording.clone();
-                thread::spawn(move || copy(ends, to, &recording));
+                thread::spawn(move || copy(one, other, to, &recording));
             }
         }
     });
     address
 }
 
-fn copy((mut from, mut to): (TcpStream, TcpStream), before: SocketAddr, recording: &Recording) {
+fn copy(mut from: TcpStream, mut to: TcpStream, before: SocketAddr, recording: &Recording) {
     let (stream, mut buffer) = (recording.begin(), vec![0; 64 << 10]);
     while let Ok(count @ 1..) = from.read(&mut buffer) {
         recording.wait_while_stopped(before);

@@ -7,12 +7,10 @@ use ringway::engine::{Access, Certificates, ProblemKind, block_on};
 use ringway::testing::TestCluster;
 use serde_json::Value;
 
-use crate::access::fleet::{Fleet, NODES, certs};
+use crate::access::fleet::{FILES, NODES, certs, replicate, set_head, start, tls};
 use crate::nodes::SECRET;
 use support::binary::{json, run};
 use support::wait::until;
-
-const FILES: &str = "authority_file = \"certs/authority.pem\"\ncertificate_file = \"certs/node-NODE.pem\"";
 
 /// Returns the other node of each problem `tls_unused` in a report.
 fn unused(report: &Value) -> Vec<Option<u64>> {
@@ -27,8 +25,8 @@ fn unused(report: &Value) -> Vec<Option<u64>> {
 #[test]
 #[ignore = "CI tier"]
 fn slow_certificates_without_a_tls_line_are_a_problem_until_all_traffic_is_encrypted() {
-    let fleet = Fleet::start(FILES);
-    fleet.register("file", b"the nodes still talk", &[]);
+    let (fleet, _) = start(FILES);
+    replicate(&fleet, "file", b"the nodes still talk", &[]);
     let config = fleet.config(1);
     let check = |output| run(&["config", "check", "-o", output, "--config", config.to_str().expect("utf-8")]);
     assert!(check("text").status.success());
@@ -37,14 +35,14 @@ fn slow_certificates_without_a_tls_line_are_a_problem_until_all_traffic_is_encry
     assert_eq!((unused(&json(&check("json"))), of(1)), (vec![None], vec![None]));
     until("the log names it", || fleet.log(1).contains("traffic is not encrypted"));
     let reload = |node, head: &str| {
-        fleet.set_head(node, head);
+        set_head(&fleet, node, head);
         fleet.told(node, &["reload"]);
     };
     reload(1, "");
     assert_eq!(of(1), []);
     reload(1, FILES);
     assert_eq!(of(1), [None]);
-    let accept = format!("tls = \"accept\"\n{FILES}");
+    let accept = tls("accept");
     reload(1, &accept);
     assert_eq!(unused(&json(&check("json"))), []);
     until("node 1 names its plain peers", || of(1) == [Some(2), Some(3)]);

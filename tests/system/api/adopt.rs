@@ -1,7 +1,6 @@
 //! Tests copied data roots: a node refuses one until `adopt` has been run on it, and then reuses its data.
 
-use std::fs::{self, File, FileTimes};
-use std::path::Path;
+use std::fs;
 
 use ringway::config::NodeConfig;
 use ringway::engine::{
@@ -11,21 +10,11 @@ use ringway::ids::{ClusterId, LogIndex, NodeId, ShardId};
 use ringway::testing::TestCluster;
 
 use super::members::{add, holds, votes_everywhere};
-use crate::nodes::register;
-use support::binary::copy_tree;
+use crate::nodes::{fetched, register};
+use support::binary::{copy_tree, flip_bit};
 use support::wait::{PATIENCE, until};
 
 const BYTES: usize = 100_000;
-
-/// Changes one byte of a file, but none of its metadata, as bit rot does.
-fn rot(path: &Path) {
-    let before = fs::metadata(path).expect("it is there");
-    let mut bytes = fs::read(path).expect("read");
-    bytes[BYTES / 2] ^= 1;
-    fs::write(path, bytes).expect("written");
-    let times = FileTimes::new().set_modified(before.modified().expect("it has one"));
-    File::options().write(true).open(path).expect("opened").set_times(times).expect("set");
-}
 
 /// Runs three nodes and reserves an address for a fourth. They have twenty segments of the first node, and one whose
 /// file its engine has removed again.
@@ -39,10 +28,6 @@ fn written() -> TestCluster {
     nodes
 }
 
-fn fetched(nodes: &TestCluster, node: usize) -> u64 {
-    nodes.engine(node).status().wait().expect("it runs").shards[0].bytes_fetched
-}
-
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
@@ -52,7 +37,7 @@ fn slow_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_
     nodes.open(1);
     let refused = nodes.builder(4).open().expect_err("it is another's").to_string();
     assert!(refused.contains("node 1") && refused.contains("ringway adopt"), "{refused}");
-    rot(&nodes.root(4).join("shard-0000/segments/before/3"));
+    flip_bit(&nodes.root(4).join("shard-0000/segments/before/3"), BYTES as u64 / 2);
     let later = register(&nodes.shard(2), "later", &[50; BYTES]);
     let config = nodes.config(4);
     let done = adopt(config.clone()).expect("it is a copy");
@@ -94,7 +79,7 @@ fn slow_a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_i
     until("it is deleted", || holds(&nodes.shard(2), 20));
     nodes.stop(1);
     fs::rename(nodes.root(1), nodes.root(4)).expect("moved");
-    rot(&nodes.root(4).join("shard-0000/segments/before/7"));
+    flip_bit(&nodes.root(4).join("shard-0000/segments/before/7"), BYTES as u64 / 2);
     let refused = nodes.builder(4).open().expect_err("it is another's").to_string();
     assert!(refused.contains("ringway adopt"), "{refused}");
 

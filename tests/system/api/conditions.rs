@@ -4,7 +4,7 @@ use ringway::engine::{Change, ChangeError, Condition, Durability, NewSegment, Sh
 use ringway::ids::LogIndex;
 use ringway::testing::TestCluster;
 
-use crate::nodes::{patient, register, seal};
+use crate::nodes::{is_registered, patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 #[test]
@@ -51,10 +51,6 @@ fn a_batch_can_require_that_nothing_has_changed_and_a_deletion_that_its_file_is_
     assert!(!stale.is_retryable());
     assert!(apply(Condition::unchanged_since(second.index), "b").is_ok());
     assert!(strict().is_err(), "it is gone");
-}
-
-fn is_registered(shard: &Shard, path: &str) -> bool {
-    shard.are_registered(vec![path.to_owned()], PATIENCE).wait().expect("it runs")[0]
 }
 
 #[test]

@@ -1,10 +1,9 @@
 //! Damaged files on running nodes: scrubs find them, and each replica repairs its own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, FileTimes};
+use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::{FileExt, MetadataExt};
-use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
@@ -15,27 +14,14 @@ use ringway::engine::{Change, Durability, LocateError, NewSegment, OwnData, Segm
 use ringway::ids::{NodeId, ShardId};
 use ringway::testing::TestCluster;
 
-use crate::nodes::{patient, register, seal};
+use crate::nodes::{fetched, patient, register, seal};
+use support::binary::flip_bit;
 use support::wait::{PATIENCE, SetOnDrop, until};
 
 const CHUNK: usize = SegmentChunks::CHUNK_BYTES;
 
-/// Flips one bit and puts the file's time back, as a failing disk does.
-fn flip(path: &Path, at: u64) {
-    let file = File::options().read(true).write(true).open(path).expect("there");
-    let modified = file.metadata().expect("there").modified().expect("known");
-    let mut byte = [0];
-    file.read_exact_at(&mut byte, at).expect("long enough");
-    file.write_all_at(&[byte[0] ^ 1], at).expect("writable");
-    file.set_times(FileTimes::new().set_modified(modified)).expect("it is ours");
-}
-
 fn content(seed: usize, len: usize) -> Vec<u8> {
     (0..len).map(|at| (at / 7 + at % 251 * seed + seed) as u8).collect()
-}
-
-fn fetched(nodes: &TestCluster, node: usize) -> u64 {
-    nodes.engine(node).status().wait().expect("it runs").shards[0].bytes_fetched
 }
 
 fn inodes(shard: &Shard) -> BTreeMap<String, u64> {
@@ -63,11 +49,11 @@ fn slow_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
     let before = shards.each_ref().map(inodes);
     let [small, one, odd, large] = [0, 1, 2, 3].map(|file: usize| files[file].0.as_str());
     let at = |chunk: usize| (chunk * CHUNK + 77) as u64;
-    flip(&shards[0].directory().join(odd), at(1));
-    flip(&shards[1].directory().join(small), 7);
-    flip(&shards[1].directory().join(large), at(2));
-    flip(&shards[2].directory().join(large), at(4));
-    flip(&shards[2].directory().join(one), 0);
+    flip_bit(&shards[0].directory().join(odd), at(1));
+    flip_bit(&shards[1].directory().join(small), 7);
+    flip_bit(&shards[1].directory().join(large), at(2));
+    flip_bit(&shards[2].directory().join(large), at(4));
+    flip_bit(&shards[2].directory().join(one), 0);
 
     for (shard, (node, expected)) in
         shards.iter().zip([(1, vec![odd]), (2, vec![small, large]), (3, vec![one, large])])
@@ -113,7 +99,7 @@ fn a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() 
     opened.file.read_to_end(&mut found).expect("readable");
     assert!(found == whole);
 
-    flip(&replica.directory().join("a"), 5 + CHUNK as u64);
+    flip_bit(&replica.directory().join("a"), 5 + CHUNK as u64);
     let mut checked = replica.open_checked("a", PATIENCE).wait().expect("it opens");
     let error = checked.read_to_end(&mut Vec::new()).expect_err("a bit is flipped");
     assert_eq!(error.to_string(), "a: chunk 1 is damaged: its digest differs");
@@ -220,7 +206,7 @@ fn flip_thousand(shards: &[Shard; 3], files: &[(String, Vec<u8>)]) -> ([BTreeMap
                     continue;
                 }
                 let at = chunk * CHUNK + (number * 7919 + node) % 2900;
-                flip(&shards[node].directory().join(path), at as u64);
+                flip_bit(&shards[node].directory().join(path), at as u64);
                 *damage[node].entry(path.clone()).or_insert(0_u32) += 1;
                 (flips, bytes) = (flips + 1, bytes + CHUNK.min(content.len()) as u64);
             }
@@ -304,7 +290,7 @@ fn slow_nodes_with_different_damage_repair_each_other() {
     seal(&shards[0], "a", &whole);
     shards[0].apply([Change::register("a")], patient(Durability::Landed(3))).wait().expect("committed");
     for (chunk, shard) in shards.iter().enumerate() {
-        flip(&shard.directory().join("a"), (chunk * CHUNK) as u64);
+        flip_bit(&shard.directory().join("a"), (chunk * CHUNK) as u64);
     }
     let scrubs = shards.each_ref().map(|shard| shard.scrub(PATIENCE));
     for (scrub, shard) in scrubs.into_iter().zip(&shards) {

@@ -1,7 +1,5 @@
 //! Tests changes of the membership and of roles during writes.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use ringway::engine::{Durability, Engine, MemberError, MemberRole, MemberStatus, NewSegment, Shard};
@@ -9,6 +7,7 @@ use ringway::ids::{GroupId, NodeId};
 use ringway::testing::TestCluster;
 
 use crate::nodes::{patient, register, seal};
+use support::background::Background;
 use support::wait::{PATIENCE, until};
 
 /// Returns a member as a node sees it.
@@ -33,30 +32,15 @@ pub fn add(nodes: &TestCluster, by: usize, node: usize, role: MemberRole) -> Res
 }
 
 /// Thread that registers files until it is stopped. Every registration has to be committed. It returns their number.
-struct Writer {
-    stop: Arc<AtomicBool>,
-    thread: thread::JoinHandle<usize>,
-}
-
-impl Writer {
-    fn start(shard: Shard) -> Self {
-        let stop = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&stop);
-        let body = move || {
-            let mut count = 0;
-            while !told.load(Ordering::Relaxed) {
-                register(&shard, &format!("written/{count}"), &[7; 10_000]);
-                count += 1;
-            }
-            count
-        };
-        Self { stop, thread: thread::spawn(body) }
-    }
-
-    fn end(self) -> usize {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().expect("no registration was refused")
-    }
+fn keep_registering(shard: Shard) -> Background<usize> {
+    Background::start(move |goes_on| {
+        let mut count = 0;
+        while goes_on() {
+            register(&shard, &format!("written/{count}"), &[7; 10_000]);
+            count += 1;
+        }
+        count
+    })
 }
 
 #[test]
@@ -66,7 +50,7 @@ fn slow_a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_ha
     for index in 0..20 {
         register(&nodes.shard(1), &format!("before/{index}"), &vec![index; 200_000]);
     }
-    let writer = Writer::start(nodes.shard(2));
+    let writer = keep_registering(nodes.shard(2));
     nodes.open(4);
     assert_eq!(add(&nodes, 3, 4, MemberRole::Voter), Ok(()));
     assert_eq!(add(&nodes, 2, 4, MemberRole::Voter), Ok(()), "it is one already, or comes");
@@ -89,7 +73,7 @@ fn slow_a_leader_that_is_removed_hands_over_and_may_come_again() {
     let leader = nodes.leader();
     let other = leader % 4 + 1;
     register(&nodes.shard(leader), "before", b"before");
-    let writer = Writer::start(nodes.shard(other));
+    let writer = keep_registering(nodes.shard(other));
     let gone = nodes.engine(leader).remove_member(NodeId(leader as u64), PATIENCE).wait();
     assert_eq!(gone, Ok(()), "asked of itself");
     until("it is no member", || member(nodes.engine(other), leader as u64).is_none());

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::StreamExt;
@@ -14,6 +13,7 @@ use ringway::testing::TestCluster;
 use ringway::{Batch, Listing, Object};
 
 use crate::nodes::{FETCHED_BYTES, patient, register, seal};
+use support::binary::overwrite;
 use support::wait::{PATIENCE, SetOnDrop, until};
 
 const MIB: usize = 1 << 20;
@@ -224,10 +224,7 @@ fn a_read_of_a_whole_object_returns_no_rot_and_has_the_file_repaired() {
         register(&cluster.shard(1), path, &sound);
         let object = get(&cluster.shard(2), path);
         let name = object.pin().wait().expect("it lands").file;
-        let file = fs::File::options().write(true).open(&name).expect("there");
-        let modified = file.metadata().and_then(|facts| facts.modified()).expect("a time");
-        file.write_all_at(b"rot", sound.len() as u64 - 3).expect("written");
-        file.set_modified(modified).expect("set");
+        overwrite(&name, sound.len() as u64 - 3, b"rot");
         assert!(object.read(..).wait().expect("a peer has it") == sound, "{path}");
         until("the file is repaired", || fs::read(&name).is_ok_and(|found| found == sound));
     }

@@ -14,7 +14,7 @@ use ringway::engine::{
 use ringway::ids::Digest;
 use ringway::testing::TestCluster;
 
-use crate::nodes::{patient, register, seal};
+use crate::nodes::{paths, patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 fn enqueue(shard: &Shard, change: Change) -> Ticket {
@@ -37,10 +37,6 @@ fn drained(shard: &Shard) {
 
 fn segments(shard: &Shard) -> Vec<SegmentStatus> {
     shard.segments(None, 1000).wait().expect("a page").segments
-}
-
-fn paths(shard: &Shard) -> Vec<String> {
-    segments(shard).into_iter().map(|segment| segment.path).collect()
 }
 
 fn refused(shard: &Shard) -> Vec<RefusedChange> {

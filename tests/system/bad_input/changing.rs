@@ -9,8 +9,9 @@ use std::thread;
 use std::time::Duration;
 
 use crate::bad_input::tools::cluster;
-use crate::processes::{Place, admin, finish};
-use support::binary::{content, errors, json, pull, refused, run, secret, serve, write};
+use crate::processes::{Place, finish, run_at};
+use crate::pull::rig::Rig;
+use support::binary::{both_outputs, content, errors, refused, reported, run, succeeded, write};
 use support::wait::{SetOnDrop, until};
 
 const BYTES: usize = 24 << 20;
@@ -52,36 +53,31 @@ fn was_once(found: &[u8], rounds: u64) -> bool {
 
 #[test]
 fn a_file_that_changed_or_went_away_since_it_was_digested_arrives_as_it_is_now() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    let rig = Rig::new();
     for name in ["changed", "gone", "kept", "shorter"] {
-        write(&source, name, &content(1, 3_000_000));
-        write(&source, &format!("{name}-2"), &content(name.len() as u64, 5000));
+        write(&rig.source, name, &content(1, 3_000_000));
+        write(&rig.source, &format!("{name}-2"), &content(name.len() as u64, 5000));
     }
-    let secret = secret(dir.path(), "secret");
-    let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    write(&source, "changed", &content(2, 3_000_000));
-    write(&source, "shorter", &content(2, 10));
-    fs::remove_file(source.join("gone")).expect("removed");
-    let output = finish(&mut pull(address, &dest, &secret, &[]));
-    assert!(output.status.success(), "{}", errors(&output));
-    support::binary::same(&source, &dest);
+    let (_server, address) = rig.serve();
+    write(&rig.source, "changed", &content(2, 3_000_000));
+    write(&rig.source, "shorter", &content(2, 10));
+    fs::remove_file(rig.source.join("gone")).expect("removed");
+    succeeded(&finish(&mut rig.command(address, &[])));
+    support::binary::same(&rig.source, &rig.dest);
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    write(&source, "large", &content(1, BYTES));
-    let secret = secret(dir.path(), "secret");
-    let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let asked = || finish(&mut pull(address, &dest, &secret, &[]));
-    let (output, rounds) = while_written(&source.join("large"), asked);
-    match fs::read(dest.join("large")) {
+    let rig = Rig::new();
+    write(&rig.source, "large", &content(1, BYTES));
+    let (_server, address) = rig.serve();
+    let asked = || finish(&mut rig.command(address, &[]));
+    let (output, rounds) = while_written(&rig.source.join("large"), asked);
+    match fs::read(rig.dest.join("large")) {
         Ok(bytes) => assert!(was_once(&bytes, rounds), "it is a mixture"),
         Err(_) => {
-            let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), errors(&output));
+            let said = both_outputs(&output);
             assert!(said.contains("large"), "a file that is missing is named: {said}");
         }
     }
@@ -96,12 +92,7 @@ fn slow_a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that
     cluster.running.first_line();
     let segments = root.join("node-1/shard-0000/segments");
     write(&segments, "busy", &content(5, BYTES));
-    let secret = root.join("secret");
-    let register = |path: &str| {
-        let endpoint = admin(root, 1);
-        let place = ["register", "--endpoint", &endpoint, "--secret-file", secret.to_str().expect("utf-8")];
-        run(&[&place[..], &["--durability", "all", "-o", "json", path]].concat())
-    };
+    let register = |path: &str| run_at(root, 1, &["register", "--durability", "all", "-o", "json", path]);
     refused(&register("not/there"), 1, "not/there");
     refused(&register("../identity"), 1, "../identity");
     refused(&register("/etc/passwd"), 1, "/etc/passwd");
@@ -110,9 +101,7 @@ fn slow_a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that
 
     // Without further writes the file is registered with its present content. When it changes later, its replica keeps
     // the registered content.
-    let quiet = register("busy");
-    assert!(quiet.status.success(), "{}", errors(&quiet));
-    assert_eq!(json(&quiet)["landed"], 2);
+    assert_eq!(reported(&register("busy"))["landed"], 2);
     let agreed = fs::read(segments.join("busy")).expect("there");
     let mut file = File::options().write(true).open(segments.join("busy")).expect("there");
     file.write_all(b"something else").expect("written");

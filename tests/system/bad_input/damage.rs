@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use crate::bad_input::tools::{Logged, node};
-use crate::processes::{Place, finish, same_on_every_node, up};
-use support::binary::{Running, content, errors, files, json, pull, secret, serve, write};
+use crate::bad_input::tools::Logged;
+use crate::processes::{Place, edit_config, finish, node_command, same_on_every_node, up};
+use crate::pull::rig::Rig;
+use support::binary::{Running, content, errors, files, flip_bit, reported, succeeded, write};
 use support::wait::until;
 
 const SEGMENTS: u64 = 12;
@@ -24,21 +25,17 @@ pub fn stopped() -> Place {
         write(source, &format!("segment {index}"), &content(index, 100_000 + index as usize));
     }
     let import = ["--shards", "1", "--import", source.to_str().expect("utf-8")];
-    let first = up(root, &import);
-    assert!(first.status.success(), "{}", errors(&first));
+    succeeded(&up(root, &import));
     // With this setting a few entries lead to a snapshot, so that the test has one to damage.
     for number in 1..=3 {
-        let config = root.join(format!("node-{number}/node.toml"));
-        let text = fs::read_to_string(&config).expect("there");
-        fs::write(&config, text.replace("[raft]\n", "[raft]\nsnapshot_entries = 16\n")).expect("written");
+        edit_config(root, number, "[raft]\n", "[raft]\nsnapshot_entries = 16\n");
     }
     for round in 0..20 {
         if files(&root.join("node-3/shard-0000/raft")).keys().any(|name| name.starts_with("snapshot-")) {
             break;
         }
         write(source, "changes", &content(500 + round, 3000));
-        let again = up(root, &import);
-        assert!(again.status.success(), "{}", errors(&again));
+        succeeded(&up(root, &import));
     }
     place
 }
@@ -105,14 +102,13 @@ impl End {
 
 /// Starts the node alone. The node runs until it gets a signal, or ends on its own.
 fn start(config: &Path, log: &Path) -> End {
-    let mut logged = Logged::start(node(config), log);
+    let mut logged = Logged::start(node_command(config), log);
 
     let line = logged.running.first_line();
     if line.contains("listens") {
         // This leaves time for the rest of its start and its first tasks.
         thread::sleep(Duration::from_millis(30));
-        logged.running.signal(15);
-        let status = logged.running.wait();
+        let status = logged.running.end(libc::SIGTERM);
         assert_eq!(status.code(), Some(0), "{}", logged.log());
         return End::Ran(logged.log());
     }
@@ -187,8 +183,7 @@ fn long_every_file_of_a_node_may_be_damaged_and_it_recovers_or_says_what_is_wron
         assert!(tally.contains_key(kind), "{kind} was not there to damage: {tally:?}");
     }
     assert_eq!(tally["inventory"].1, 0, "an index is no authority");
-    let again = up(root, &[]);
-    assert!(again.status.success(), "{}", errors(&again));
+    succeeded(&up(root, &[]));
     same_on_every_node(root, 3, 1, source);
 }
 
@@ -208,9 +203,7 @@ fn slow_a_damaged_inventory_is_rebuilt_by_hashing_without_a_fetch() {
         for name in files(&private.join("digests")).keys() {
             write(&private.join("digests"), name, b"rubbish");
         }
-        let again = up(root, &[]);
-        assert!(again.status.success(), "{}", errors(&again));
-        assert_eq!(json(&again)["bytes_fetched"], 0, "hashed where they stand");
+        assert_eq!(reported(&up(root, &[]))["bytes_fetched"], 0, "hashed where they stand");
         same_on_every_node(root, 3, 1, source);
     }
 }
@@ -254,41 +247,38 @@ fn slow_a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
     fs::write(&path, &torn).expect("written");
     let End::Ran(said) = start(&config, &log) else { panic!("a crash leaves this") };
     assert!(!said.contains("panicked"), "{said}");
-    let again = up(root, &[]);
-    assert!(again.status.success(), "{}", errors(&again));
+    succeeded(&up(root, &[]));
     same_on_every_node(root, 3, 1, source);
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_brings_the_right_bytes_although_the_staged_data_of_a_killed_one_is_damaged() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    let rig = Rig::new();
     for index in 0..3 {
-        write(&source, &format!("large {index}"), &content(7 + index, 48 << 20));
+        write(&rig.source, &format!("large {index}"), &content(7 + index, 48 << 20));
     }
-    let secret = secret(dir.path(), "secret");
-    let cache = dir.path().join("cache");
-    let (mut server, mut address) = serve(&source, &secret, &cache);
-    let staging = dest.join(".ringway/staging");
+    let cache = rig.dir.path().join("cache");
+    let (mut server, mut address) = rig.serve();
+    let staging = rig.dest.join(".ringway/staging");
     let mut maps_damaged = 0;
     for round in 0..60_usize {
         // Sometimes a pull is complete before its source stops, and leaves no map to damage.
         if round >= 6 && maps_damaged > 0 {
             break;
         }
-        let _none = fs::remove_dir_all(&dest);
-        let mut command = pull(address, &dest, &secret, &["-q"]);
+        let _none = fs::remove_dir_all(&rig.dest);
+        let mut command = rig.command(address, &["-q"]);
         command.stderr(std::process::Stdio::null());
         let mut running = Running::start(command);
         let has_begun = || fs::read_dir(&staging).is_ok_and(|mut entries| entries.next().is_some());
-        until("it has begun", || has_begun() || dest.join("large 0").exists());
+        until("it has begun", || has_begun() || rig.dest.join("large 0").exists());
         // A pull saves its progress when its source disappears, but not when it is killed.
         if round % 3 == 0 {
             server.kill();
             let code = running.wait().code();
             assert!(matches!(code, Some(0 | 6)), "{code:?}");
-            (server, address) = serve(&source, &secret, &cache);
+            (server, address) = rig.serve();
         } else {
             thread::sleep(Duration::from_millis(5 * (round % 6) as u64));
             running.kill();
@@ -305,7 +295,7 @@ fn slow_a_pull_brings_the_right_bytes_although_the_staged_data_of_a_killed_one_i
             fs::write(staging.join(&name), bytes).expect("written");
         }
         for name in ["inventory", "digests"] {
-            let path = dest.join(".ringway").join(name);
+            let path = rig.dest.join(".ringway").join(name);
             if path.is_file() {
                 fs::write(path, vec![round as u8; 33]).expect("written");
             }
@@ -314,15 +304,13 @@ fn slow_a_pull_brings_the_right_bytes_although_the_staged_data_of_a_killed_one_i
             // This damages the server's cache, which it keeps between starts.
             server.kill();
             let kept = files(&cache).into_keys().next().expect("a cache");
-            let mut bytes = fs::read(cache.join(&kept)).expect("there");
-            let middle = bytes.len() / 2;
-            bytes[middle] ^= 1;
-            fs::write(cache.join(&kept), bytes).expect("written");
-            (server, address) = serve(&source, &secret, &cache);
+            let middle = fs::metadata(cache.join(&kept)).expect("there").len() / 2;
+            flip_bit(&cache.join(&kept), middle);
+            (server, address) = rig.serve();
         }
-        let output = finish(&mut pull(address, &dest, &secret, &[]));
+        let output = finish(&mut rig.command(address, &[]));
         assert!(output.status.success(), "round {round}: {}", errors(&output));
-        support::binary::same(&source, &dest);
+        support::binary::same(&rig.source, &rig.dest);
     }
     println!("{maps_damaged} maps of verified chunks were damaged");
     assert!(maps_damaged > 0);

@@ -9,10 +9,9 @@ use serde_json::Value;
 
 use crate::bad_input::tools::{Logged, cluster, pulled};
 use crate::disk::Disk;
-use crate::processes::{Place, admin, finish, same_on_every_node, up};
-use support::binary::{
-    content, errors, files, json, pull, refused, ringway, run, same, secret, serve, write,
-};
+use crate::processes::{Place, admin, finish, run_at, same_on_every_node, status_or_null, up};
+use crate::pull::rig::Rig;
+use support::binary::{content, errors, files, pull, refused, reported, ringway, same, succeeded, write};
 use support::wait::until_or_tell;
 
 const MIB: usize = 1 << 20;
@@ -37,61 +36,48 @@ fn only_whole(source: &Path, dest: &Path) -> usize {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_space() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let Some(disk) = Disk::mount(&dest, 96) else { return };
-    fill(&source, 20);
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let again = |more: &[&str]| finish(&mut pull(address, &dest, &secret, more));
+    let rig = Rig::new();
+    let Some(disk) = Disk::mount(&rig.dest, 96) else { return };
+    fill(&rig.source, 20);
+    let (_serve, address) = rig.serve();
+    let again = |more: &[&str]| finish(&mut rig.command(address, more));
     disk.fill_but(16);
 
     refused(&again(&[]), 5, "the disk is full");
-    assert_eq!(pulled(address, &dest, &secret), Err(PullError::DiskFull));
+    assert_eq!(pulled(address, &rig.dest, &rig.secret), Err(PullError::DiskFull));
 
-    let whole = only_whole(&source, &dest);
+    let whole = only_whole(&rig.source, &rig.dest);
     assert!(whole < 20, "it did not fit");
     disk.make_room();
-    let full = again(&[]);
-    assert!(full.status.success(), "{}", errors(&full));
-    let report = json(&full);
+    let report = reported(&again(&[]));
     assert!(report["bytes_reused"].as_u64() >= Some((whole * 2 * MIB) as u64), "{report}");
-    fs::remove_dir(dest.join("lost+found")).expect("ext4's own");
-    same(&source, &dest);
+    fs::remove_dir(rig.dest.join("lost+found")).expect("ext4's own");
+    same(&rig.source, &rig.dest);
 
     // On this disk there is not even space for Ringway's own state.
-    let empty = dir.path().join("empty");
+    let empty = rig.dir.path().join("empty");
     let Some(disk) = Disk::mount(&empty, 8) else { return };
     disk.fill_to_the_last_block();
-    let none = finish(&mut pull(address, &empty, &secret, &[]));
-    refused(&none, 5, "full");
-    assert_eq!(pulled(address, &empty, &secret), Err(PullError::DiskFull));
+    refused(&finish(&mut pull(address, &empty, &rig.secret, &[])), 5, "full");
+    assert_eq!(pulled(address, &empty, &rig.secret), Err(PullError::DiskFull));
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_that_waits_for_space_says_so_and_ends_when_there_is_space() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let Some(disk) = Disk::mount(&dest, 96) else { return };
-    fill(&source, 20);
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
+    let rig = Rig::new();
+    let Some(disk) = Disk::mount(&rig.dest, 96) else { return };
+    fill(&rig.source, 20);
+    let (_serve, address) = rig.serve();
     disk.fill_but(16);
-    let command = pull(address, &dest, &secret, &["--wait-for-space"]);
-    let mut waiting = Logged::start(command, &dir.path().join("log"));
+    let command = rig.command(address, &["--wait-for-space"]);
+    let mut waiting = Logged::start(command, &rig.dir.path().join("log"));
     waiting.says("the disk is full; waiting for room");
-    only_whole(&source, &dest);
+    only_whole(&rig.source, &rig.dest);
     disk.make_room();
     assert_eq!(waiting.running.wait().code(), Some(0), "{}", waiting.log());
-    fs::remove_dir(dest.join("lost+found")).expect("ext4's own");
-    same(&source, &dest);
-}
-
-/// Returns the status of a node, or null if it does not answer.
-fn status(root: &Path, node: u64) -> Value {
-    let output = run(&["status", "--endpoint", &admin(root, node), "-o", "json"]);
-    if output.status.success() { json(&output) } else { Value::Null }
+    fs::remove_dir(rig.dest.join("lost+found")).expect("ext4's own");
+    same(&rig.source, &rig.dest);
 }
 
 #[track_caller]
@@ -110,7 +96,7 @@ fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_spac
     disk.fill_but(60);
     let mut cluster = cluster(root, source, &[]);
     cluster.says("the disk is full; fetching resumes when there is room");
-    let status = || status(root, 3);
+    let status = || status_or_null(root, 3);
     let paused = || status()["shards"][0]["paused"].as_str().is_some_and(|why| why.contains("full"));
     until_or_tell("status names the pause", paused, || status().to_string());
     assert_eq!(status()["ready"], false);
@@ -133,7 +119,7 @@ fn a_node_without_space_for_a_whole_file_of_its_log_takes_part_and_fetches_when_
     let mut cluster = cluster(root, source, &[]);
     let config = root.join("node-3/node.toml");
     until_or_tell("it is configured", || config.is_file(), || cluster.log());
-    let status = || status(root, 3);
+    let status = || status_or_null(root, 3);
     let seen = || format!("{} {}", status(), cluster.log());
     until_or_tell("status names the pause", || status()["shards"][0]["paused"].is_string(), seen);
     assert!(!waits_for_room(&status()) && disk.free_mib() >= 2, "{}", seen());
@@ -170,32 +156,28 @@ fn slow_a_log_that_has_used_up_the_ballast_says_so_at_once_and_goes_on_when_ther
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &[]);
     synced(&mut cluster);
-    let group = |node: u64| status(root, node)["groups"][1].clone();
+    let group = |node: u64| status_or_null(root, node)["groups"][1].clone();
     if group(1)["leader"] == 3 {
-        let (endpoint, secret) = (admin(root, 3), root.join("secret"));
-        let to = ["transfer-leader", "--endpoint", &endpoint, "--group", "1", "--to", "1", "--secret-file"];
-        let moved = run(&[&to[..], &[secret.to_str().expect("utf-8")]].concat());
-        assert!(moved.status.success(), "{}", errors(&moved));
+        succeeded(&run_at(root, 3, &["transfer-leader", "--group", "1", "--to", "1"]));
     }
-    let seen = || format!("{} {}", status(root, 3), cluster.log());
+    let seen = || format!("{} {}", status_or_null(root, 3), cluster.log());
     disk.while_full(|| {
         for number in 0..LARGE_ENTRIES {
             let done = large_entry(root, number);
             assert!(done.status.success(), "two of three are enough: {}", errors(&done));
         }
-        until_or_tell("status names the log", || waits_for_room(&status(root, 3)), seen);
+        until_or_tell("status names the log", || waits_for_room(&status_or_null(root, 3)), seen);
         assert!(cluster.log().contains("the disk is full; the log waits for room"), "{}", cluster.log());
         assert!(large_entry(root, LARGE_ENTRIES).status.success(), "the others go on");
-        assert!(waits_for_room(&status(root, 3)), "{}", status(root, 3));
+        assert!(waits_for_room(&status_or_null(root, 3)), "{}", status_or_null(root, 3));
     });
     disk.make_room();
     let applied = |node: u64| group(node)["applied"].as_u64();
-    let whole = || status(root, 3)["ready"] == true && applied(3) == applied(1);
+    let whole = || status_or_null(root, 3)["ready"] == true && applied(3) == applied(1);
     until_or_tell("it has all", whole, seen);
     assert!(cluster.log().contains("there is room again; the log goes on"), "{}", cluster.log());
     cluster.stop();
-    let again = up(root, &[]);
-    assert!(again.status.success(), "{}", errors(&again));
+    succeeded(&up(root, &[]));
     same_on_every_node(root, 3, 1, source);
 }
 
@@ -208,19 +190,19 @@ fn slow_a_node_alone_with_a_full_disk_keeps_callers_waiting_and_answers_when_the
     let mut cluster = cluster(root, source, &["--nodes", "1"]);
     synced(&mut cluster);
     thread::scope(|scope| {
-        let seen = || format!("{} {}", status(root, 1), cluster.log());
+        let seen = || format!("{} {}", status_or_null(root, 1), cluster.log());
         let asking = disk.while_full(|| {
             let asking = scope.spawn(|| (0..LARGE_ENTRIES).map(|number| large_entry(root, number)).collect());
-            until_or_tell("status names the log", || waits_for_room(&status(root, 1)), seen);
+            until_or_tell("status names the log", || waits_for_room(&status_or_null(root, 1)), seen);
             asking
         });
         disk.make_room();
         let answered: Vec<_> = asking.join().expect("it has asked");
         for done in answered {
-            assert!(done.status.success(), "{}", errors(&done));
+            succeeded(&done);
         }
     });
-    assert!(!waits_for_room(&status(root, 1)), "{}", status(root, 1));
+    assert!(!waits_for_room(&status_or_null(root, 1)), "{}", status_or_null(root, 1));
     cluster.stop();
     same_on_every_node(root, 1, 1, source);
 }

@@ -4,9 +4,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::{lchown, symlink};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
-use std::thread::{self, JoinHandle};
+use std::sync::mpsc;
 use std::time::Instant;
 
 use ringway::auth::{Secret, SecretSet};
@@ -20,7 +18,9 @@ use ringway::wire::{Body, Class, Cursor, FetchRefused, ListReply, Purpose, Refus
 use crate::bad_input::tools::pulled;
 use crate::disk::Disk;
 use crate::processes::finish;
-use support::binary::{content, errors, files, pull, refused, secret, serve, write};
+use crate::pull::rig::Rig;
+use support::background::Background;
+use support::binary::{content, errors, files, pull, refused, secret, write};
 use support::wait::PATIENCE;
 
 /// Answer to each list request, counted from 1: a page and the cursor of the next one, which is empty after the last.
@@ -42,8 +42,7 @@ fn page(files: &[(&[u8], u64)]) -> Vec<u8> {
 /// Source with the right secret that sends any page, valid or not.
 struct Liar {
     address: SocketAddr,
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
+    _thread: Background<()>,
 }
 
 impl Liar {
@@ -55,14 +54,12 @@ impl Liar {
 
     fn answering(secret: &Path, answers: Answers) -> Self {
         let text = fs::read(secret).expect("ours");
-        let stop = Arc::new(AtomicBool::new(false));
         let (tell, told) = mpsc::channel();
-        let theirs = Arc::clone(&stop);
-        let thread = thread::spawn(move || {
+        let thread = Background::start(move |goes_on| {
             let ring = KernelRing::open(KernelOptions::default()).expect("io_uring");
             let core = Core::new(Box::new(ring), 8, CHUNK_BYTES);
             drop(core.spawn(Priority::Urgent, lie(text, answers, tell)));
-            while !theirs.load(Ordering::Relaxed) {
+            while goes_on() {
                 if let Turn::Park(_) = core.turn() {
                     core.park(Some(core.now().plus(Nanos::from_millis(10))));
                 }
@@ -70,14 +67,7 @@ impl Liar {
             core.shut_down();
         });
         let address = told.recv_timeout(PATIENCE).expect("it listens");
-        Self { address, stop, thread: Some(thread) }
-    }
-}
-
-impl Drop for Liar {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.take().map(JoinHandle::join);
+        Self { address, _thread: thread }
     }
 }
 
@@ -130,14 +120,12 @@ fn a_listed_path_that_leads_out_of_the_destination_is_refused_and_nothing_is_wri
     for (number, path) in paths.into_iter().enumerate() {
         let dest = dir.path().join(format!("below/dest-{number}"));
         let liar = Liar::start(&secret, path, 5);
-        let output = finish(&mut pull(liar.address, &dest, &secret, &[]));
-        refused(&output, 1, "the source lists the path");
+        refused(&finish(&mut pull(liar.address, &dest, &secret, &[])), 1, "the source lists the path");
         assert!(!dest.exists(), "{:?}", files(&dest));
     }
     let liar = Liar::start(&secret, b"huge", u64::MAX);
     let dest = dir.path().join("below/huge");
-    let output = finish(&mut pull(liar.address, &dest, &secret, &[]));
-    refused(&output, 1, "the source lists a file of");
+    refused(&finish(&mut pull(liar.address, &dest, &secret, &[])), 1, "the source lists a file of");
     assert!(!dir.path().join("escaped").exists() && !dir.path().join("below/escaped").exists());
     assert!(!Path::new("/etc/escaped").exists());
 }
@@ -188,15 +176,14 @@ fn every_kind_of_impossible_list_is_a_listing_error() {
 /// Regression test: a client with the secret could claim to be any number of nodes, each with its own limits.
 #[test]
 fn a_served_directory_admits_pullers_and_refuses_nodes() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let source = dir.path().join("source");
-    write(&source, "file", &content(1, 3000));
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
+    let rig = Rig::new();
+    write(&rig.source, "file", &content(1, 3000));
+    let (_serve, address) = rig.serve();
     let refusal = |node: Option<NodeId>| {
         let ring = KernelRing::open(KernelOptions::default()).expect("io_uring");
         let core = Core::new(Box::new(ring), 8, CHUNK_BYTES);
-        let secrets = SecretSet::new(Secret::parse(&fs::read(&secret).expect("ours")).expect("one"), None);
+        let secrets =
+            SecretSet::new(Secret::parse(&fs::read(&rig.secret).expect("ours")).expect("one"), None);
         let (told, answer) = mpsc::channel();
         drop(core.spawn(Priority::Urgent, async move {
             let cluster = Some(ClusterId(*b"ringway-point-v1"));
@@ -226,48 +213,43 @@ fn a_served_directory_admits_pullers_and_refuses_nodes() {
 /// Links that belong to the user of the pull may lead to other disks. Links of other users could lead anywhere.
 #[test]
 fn a_link_of_another_user_in_the_destination_is_not_followed_out_of_it() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let outside = dir.path().join("outside");
+    let rig = Rig::new();
+    let outside = rig.dir.path().join("outside");
     for path in ["linked/file", "plain/file", "linked-file"] {
-        write(&source, path, &content(1, 3000));
+        write(&rig.source, path, &content(1, 3000));
     }
     fs::create_dir_all(&outside).expect("made");
-    fs::create_dir_all(&dest).expect("made");
-    write(dir.path(), "target", b"not ours");
-    symlink(&outside, dest.join("linked")).expect("made");
-    symlink(dir.path().join("target"), dest.join("linked-file")).expect("made");
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    if lchown(dest.join("linked"), Some(4321), None).is_ok() {
-        let output = finish(&mut pull(address, &dest, &secret, &[]));
-        refused(&output, 1, "dest/linked: the link belongs to user 4321");
+    fs::create_dir_all(&rig.dest).expect("made");
+    write(rig.dir.path(), "target", b"not ours");
+    symlink(&outside, rig.dest.join("linked")).expect("made");
+    symlink(rig.dir.path().join("target"), rig.dest.join("linked-file")).expect("made");
+    let (_serve, address) = rig.serve();
+    if lchown(rig.dest.join("linked"), Some(4321), None).is_ok() {
+        refused(&finish(&mut rig.command(address, &[])), 1, "dest/linked: the link belongs to user 4321");
         assert!(fs::read_dir(&outside).expect("readable").next().is_none(), "nothing outside");
     } else {
         support::skip("only root can give a link away");
-        fs::remove_file(dest.join("linked")).expect("ours");
-        finish(&mut pull(address, &dest, &secret, &[]));
+        fs::remove_file(rig.dest.join("linked")).expect("ours");
+        finish(&mut rig.command(address, &[]));
     }
-    assert_eq!(fs::read(dir.path().join("target")).expect("there"), b"not ours");
-    assert_eq!(fs::read(dest.join("plain/file")).expect("what could be had is there"), content(1, 3000));
+    assert_eq!(fs::read(rig.dir.path().join("target")).expect("there"), b"not ours");
+    assert_eq!(fs::read(rig.dest.join("plain/file")).expect("what could be had is there"), content(1, 3000));
 }
 
 #[test]
 fn a_destination_that_is_a_file_or_cannot_be_written_is_named() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    write(&source, "file", &content(1, 3000));
-    write(dir.path(), "plain", b"a file");
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let into = |dest: &Path| finish(&mut pull(address, dest, &secret, &[]));
-    refused(&into(&dir.path().join("plain")), 1, "plain");
-    refused(&into(&dir.path().join("plain/below")), 1, "plain/below");
+    let rig = Rig::new();
+    write(&rig.source, "file", &content(1, 3000));
+    write(rig.dir.path(), "plain", b"a file");
+    let (_serve, address) = rig.serve();
+    let into = |dest: &Path| finish(&mut pull(address, dest, &rig.secret, &[]));
+    refused(&into(&rig.dir.path().join("plain")), 1, "plain");
+    refused(&into(&rig.dir.path().join("plain/below")), 1, "plain/below");
     refused(&into(Path::new("/proc/ringway")), 1, "/proc/ringway");
-    assert_eq!(fs::read(dir.path().join("plain")).expect("there"), b"a file");
-    let Some(disk) = Disk::mount(&dest, 8) else { return };
+    assert_eq!(fs::read(rig.dir.path().join("plain")).expect("there"), b"a file");
+    let Some(disk) = Disk::mount(&rig.dest, 8) else { return };
     disk.read_only();
-    let output = into(&dest);
+    let output = into(&rig.dest);
     refused(&output, 1, "dest");
     assert!(errors(&output).contains("ead-only"), "{}", errors(&output));
 }

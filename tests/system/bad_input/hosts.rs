@@ -11,8 +11,9 @@ use serde_json::Value;
 
 use crate::bad_input::tools::Logged;
 use crate::disk::Disk;
-use crate::processes::{Place, admin, finish, same_on_every_node, up_command};
-use support::binary::{content, errors, json, pull, ringway, run, same, secret, serve, write};
+use crate::processes::{Place, admin, finish, same_on_every_node, status_of, up_command};
+use crate::pull::rig::Rig;
+use support::binary::{content, errors, json, pull, ringway, run, same, secret, serve, succeeded, write};
 use support::without::{Forbidden, REGISTER_BUFFERS, with_memlock};
 
 const MIB: usize = 1 << 20;
@@ -60,7 +61,7 @@ fn served(dir: &Path) -> (support::binary::Running, Command) {
 #[track_caller]
 fn works(command: &mut Command, dir: &Path) -> String {
     let done = finish(command);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&done);
     same(&dir.join("source"), &dir.join("dest"));
     errors(&done)
 }
@@ -99,14 +100,14 @@ fn slow_without_io_uring_a_cluster_works_and_its_log_and_status_say_so() {
     let setup = Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM);
     let mut cluster = two_nodes(&place, |command| setup.of(command));
     for number in [1, 2] {
-        assert_eq!(status(root, number)["cores"][0]["backend"], "threads");
+        assert_eq!(status_of(root, number)["cores"][0]["backend"], "threads");
         assert!(told(root, number).contains("io_uring is not in use: "), "{}", told(root, number));
     }
     cluster.stop();
     let log = cluster.log();
     assert_eq!(count(&log, "io_uring is not in use"), 2, "once for each node: {log}");
     let mut unhindered = two_nodes(&place, |_| ());
-    assert_eq!(status(root, 1)["cores"][0]["backend"], "io_uring");
+    assert_eq!(status_of(root, 1)["cores"][0]["backend"], "io_uring");
     unhindered.stop();
 }
 
@@ -183,10 +184,6 @@ fn two_nodes(place: &Place, take_away: impl Fn(&mut Command)) -> Logged {
     cluster
 }
 
-fn status(root: &Path, number: u64) -> Value {
-    json(&run(&["status", "--endpoint", &admin(root, number), "-o", "json"]))
-}
-
 /// Returns the text that `ringway status` prints for people.
 fn told(root: &Path, number: u64) -> String {
     let output = run(&["status", "--endpoint", &admin(root, number)]);
@@ -201,7 +198,7 @@ fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_
     let root = &place.root;
     let mut cluster = two_nodes(&place, |command| with_memlock(command, LITTLE));
     for number in [1, 2] {
-        let core = status(root, number)["cores"][0].clone();
+        let core = status_of(root, number)["cores"][0].clone();
         let (all, registered) = (&core["buffers"], &core["buffers_registered"]);
         assert_eq!(
             (all, registered, &core["buffer_bytes"]),
@@ -218,7 +215,7 @@ fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_
     let log = cluster.log();
     assert_eq!(count(&log, "registered buffers are not in use"), 2, "once for each node: {log}");
     let mut unhindered = two_nodes(&place, |_| ());
-    let core = status(root, 1)["cores"][0].clone();
+    let core = status_of(root, 1)["cores"][0].clone();
     if core["buffers_registered"] == 0 {
         support::skip(format!("memory for {BUFFERS} registered buffers"));
     } else {
@@ -239,7 +236,7 @@ fn slow_a_congestion_control_that_the_system_does_not_give_is_warned_of_and_stat
         let place = Place::new();
         let root = &place.root;
         let mut cluster = two_nodes(&place, |command| Forbidden::congestion(errno).of(command));
-        let status = status(root, 1);
+        let status = status_of(root, 1);
         let connections = status["connections"].as_array().expect("a list");
         assert!(!connections.is_empty());
         for connection in connections {
@@ -273,21 +270,19 @@ const CACHESTAT: libc::c_long = 451;
 /// Data in the page cache is not read with O_DIRECT. Without cachestat(2) the source cannot tell which data that is.
 #[test]
 fn where_the_file_system_has_no_direct_io_a_source_serves_and_says_so_once() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let source = dir.path().join("source");
-    let Some(_disk) = Disk::without_direct(&source) else { return };
+    let rig = Rig::new();
+    let Some(_disk) = Disk::without_direct(&rig.source) else { return };
     for index in 0..3 {
-        write(&source, &format!("file-{index}"), &content(index, 2 * MIB));
+        write(&rig.source, &format!("file-{index}"), &content(index, 2 * MIB));
     }
-    let secret = secret(dir.path(), "secret");
     let mut command = ringway();
-    command.arg("serve").arg(&source).args(["--listen", "127.0.0.1:0", "-o", "json", "--secret-file"]);
-    command.arg(&secret).arg("--cache").arg(dir.path().join("cache"));
+    command.arg("serve").arg(&rig.source).args(["--listen", "127.0.0.1:0", "-o", "json", "--secret-file"]);
+    command.arg(&rig.secret).arg("--cache").arg(rig.dir.path().join("cache"));
     Forbidden::always(CACHESTAT, libc::ENOSYS).of(&mut command);
-    let mut serving = Logged::start(command, &dir.path().join("log"));
+    let mut serving = Logged::start(command, &rig.dir.path().join("log"));
     let ready: Value = serde_json::from_str(&serving.running.first_line()).expect("it listens");
     let address = ready["listening"].as_str().expect("an address").parse().expect("an address");
-    works(&mut pull(address, &dir.path().join("dest"), &secret, &[]), dir.path());
+    works(&mut pull(address, &rig.dir.path().join("dest"), &rig.secret, &[]), rig.dir.path());
     serving.stop();
     assert_eq!(count(&serving.log(), REFUSED), 1, "{}", serving.log());
 }
@@ -298,7 +293,7 @@ fn where_the_file_system_has_no_direct_io_a_node_works_and_its_log_and_status_sa
     let root = &place.root;
     let Some(disk) = Disk::without_direct(&root.join("node-2")) else { return };
     let mut cluster = two_nodes(&place, |_| ());
-    let shard = status(root, 2)["shards"][0].clone();
+    let shard = status_of(root, 2)["shards"][0].clone();
     assert_eq!((&shard["direct"], &shard["direct_asked"]), (&false.into(), &true.into()), "{shard}");
     assert!(told(root, 2).contains(REFUSED), "{}", told(root, 2));
     cluster.stop();

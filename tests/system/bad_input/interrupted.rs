@@ -8,14 +8,14 @@ use std::net::{SocketAddr, TcpListener};
 use crate::bad_input::tools::Logged;
 use crate::disk::Disk;
 use crate::processes::{Place, finish, up_command};
-use support::binary::{content, errors, pull, same, secret, serve, write};
+use crate::pull::rig::Rig;
+use support::binary::{content, json, pull, same, secret, succeeded, write};
 use support::wait::{PATIENCE, until};
 
 /// Sends the signal. The process has to end with code 130 and these words in its log.
 #[track_caller]
 fn interrupted(logged: &mut Logged, signal: i32, words: &str) {
-    logged.running.signal(signal);
-    assert_eq!(logged.running.wait().code(), Some(130), "{}", logged.log());
+    assert_eq!(logged.running.end(signal).code(), Some(130), "{}", logged.log());
 
     assert!(logged.log().contains(words) && !logged.log().contains("panicked"), "{}", logged.log());
 }
@@ -27,7 +27,7 @@ fn a_pull_that_waits_for_its_source_ends_with_130_at_ctrl_c_and_at_sigterm() {
     // This listener accepts the connection and never answers.
     let silent = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).expect("loopback");
     let address = silent.local_addr().expect("bound");
-    for signal in [2, 15] {
+    for signal in [libc::SIGINT, libc::SIGTERM] {
         let command = pull(address, &dir.path().join("dest"), &secret, &[]);
         let mut waiting = Logged::start(command, &dir.path().join("log"));
         let (mut stream, _) = silent.accept().expect("it dials");
@@ -39,28 +39,22 @@ fn a_pull_that_waits_for_its_source_ends_with_130_at_ctrl_c_and_at_sigterm() {
 
 #[test]
 fn a_pull_that_is_interrupted_in_the_middle_keeps_what_came_and_the_next_one_goes_on() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let Some(disk) = Disk::in_memory(&dest, 64 << 10, 1000) else { return };
+    let rig = Rig::new();
+    let Some(disk) = Disk::in_memory(&rig.dest, 64 << 10, 1000) else { return };
     for index in 0..8 {
-        write(&source, &format!("{index}"), &content(index, 2 << 20));
+        write(&rig.source, &format!("{index}"), &content(index, 2 << 20));
     }
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
+    let (_serve, address) = rig.serve();
     disk.fill_but(9);
-    let command = pull(address, &dest, &secret, &["--wait-for-space"]);
-    let mut waiting = Logged::start(command, &dir.path().join("log"));
+    let command = rig.command(address, &["--wait-for-space"]);
+    let mut waiting = Logged::start(command, &rig.dir.path().join("log"));
     waiting.says("the disk is full; waiting for room");
-    interrupted(&mut waiting, 2, "interrupted; what came is kept");
+    interrupted(&mut waiting, libc::SIGINT, "interrupted; what came is kept");
     disk.make_room();
-    let rest = finish(&mut pull(address, &dest, &secret, &[]));
-    assert!(rest.status.success(), "{}", errors(&rest));
-    assert!(
-        support::binary::json(&rest)["bytes_reused"].as_u64() > Some(0),
-        "{}",
-        support::binary::json(&rest)
-    );
-    same(&source, &dest);
+    let rest = finish(&mut rig.command(address, &[]));
+    succeeded(&rest);
+    assert!(json(&rest)["bytes_reused"].as_u64() > Some(0), "{}", json(&rest));
+    same(&rig.source, &rig.dest);
 }
 
 #[test]
@@ -76,11 +70,10 @@ fn slow_a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_a
     command.arg(source);
     let mut up = Logged::start(command, &root.with_extension("log"));
     until("it copies", || root.join("node-1/import").exists());
-    interrupted(&mut up, 2, "interrupted");
+    interrupted(&mut up, libc::SIGINT, "interrupted");
     assert!(crate::processes::pids_of(root).is_empty(), "its nodes have ended with it");
     for index in 4..400 {
         fs::remove_file(source.join(index.to_string())).expect("ours");
     }
-    let again = crate::processes::up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]);
-    assert!(again.status.success(), "{}", errors(&again));
+    succeeded(&crate::processes::up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]));
 }

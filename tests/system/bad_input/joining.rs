@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use crate::bad_input::tools::{Logged, cluster, node};
-use crate::processes::{Place, admin, ask, finish, is_ready, pids_of, same_on_every_node, setting};
-use support::binary::{content, errors, json, refused, ringway, run, secret, send_signal, write};
+use crate::bad_input::tools::{Logged, cluster};
+use crate::processes::{
+    Place, finish, is_ready, node_command, pids_of, same_on_every_node, setting, status_of, status_or_null,
+};
+use support::binary::{content, copy_tree, errors, json, refused, ringway, secret, send_signal, write};
 use support::ports;
 use support::wait::until;
 
@@ -41,7 +42,7 @@ fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_ou
     let line = text.lines().find(|line| line.starts_with("secret_file")).expect("it is set");
     let bad = root.join("node-3/bad.toml");
     fs::write(&bad, text.replace(line, &format!("secret_file = {other:?}"))).expect("written");
-    let stranger = Logged::start(node(&bad), &dir.path().join("stranger"));
+    let stranger = Logged::start(node_command(&bad), &dir.path().join("stranger"));
     stranger.says("authentication failed");
     cluster.says("refused a connection");
     let word = fs::read_to_string(&other).expect("ours");
@@ -49,7 +50,7 @@ fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_ou
         !stranger.log().contains(word.trim()) && !cluster.log().contains(word.trim()),
         "no secret in any log"
     );
-    let status = ask(&["status", "--endpoint", &admin(root, 3)]);
+    let status = status_of(root, 3);
     assert_eq!(status["ready"], false, "{status}");
     drop(stranger);
     until_free();
@@ -61,20 +62,16 @@ fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_ou
     let text = text.replace(id, &format!("{:?}", "ab".repeat(16)));
     let text = text.replace("../secret", root.join("secret").to_str().expect("utf-8"));
     fs::write(foreign.join("node.toml"), text).expect("written");
-    let stranger = Logged::start(node(&foreign.join("node.toml")), &dir.path().join("stranger-2"));
+    let stranger = Logged::start(node_command(&foreign.join("node.toml")), &dir.path().join("stranger-2"));
     stranger.says("cluster");
     until("it is told", || stranger.log().contains("different clusters"));
     drop(stranger);
     until_free();
 
-    let back = Logged::start(node(&config), &dir.path().join("back"));
-    until("the right one is ready", || {
-        let output = run(&["status", "--endpoint", &admin(root, 3), "-o", "json"]);
-        output.status.success() && json(&output)["ready"] == true
-    });
+    let back = Logged::start(node_command(&config), &dir.path().join("back"));
+    until("the right one is ready", || status_or_null(root, 3)["ready"] == true);
     drop(back);
-    cluster.running.signal(2);
-    cluster.running.wait();
+    cluster.running.end(libc::SIGINT);
     same_on_every_node(root, 3, 1, source);
 }
 
@@ -92,11 +89,11 @@ fn slow_a_root_in_use_and_a_copy_of_it_are_refused_while_its_node_runs_and_the_n
     // Another process starts on the same root under another address. The first process keeps the root.
     let second = root.join("node-3/second.toml");
     fs::write(&second, free(&text)).expect("written");
-    refused(&finish(&mut node(&second)), 1, "another process already uses");
+    refused(&finish(&mut node_command(&second)), 1, "another process already uses");
     // The copy has everything that a copy can preserve.
     let copy = root.join("copy");
-    assert!(Command::new("cp").arg("-a").arg(root.join("node-3")).arg(&copy).status().expect("cp").success());
-    refused(&finish(&mut node(&copy.join("second.toml"))), 3, "is a copy of node 3's");
+    copy_tree(&root.join("node-3"), &copy);
+    refused(&finish(&mut node_command(&copy.join("second.toml"))), 3, "is a copy of node 3's");
     let adopt = |config: &Path, node| {
         let mut command = ringway();
         finish(command.args(["adopt", "--node", node, "-o", "json", "--config"]).arg(config))
@@ -104,7 +101,7 @@ fn slow_a_root_in_use_and_a_copy_of_it_are_refused_while_its_node_runs_and_the_n
     refused(&adopt(&copy.join("second.toml"), "4"), 3, "of node 3, not of node 4");
     refused(&adopt(&second, "3"), 3, "is node 3's own");
     until("the node is ready", || is_ready(root, 3));
-    let status = ask(&["status", "--endpoint", &admin(root, 3)]);
+    let status = status_of(root, 3);
     let adopted = json(&adopt(&copy.join("second.toml"), "3"));
     assert_eq!((&adopted["from"], &adopted["node"]), (&3.into(), &3.into()), "{adopted}");
     assert!(adopted["shards"][0]["applied"].as_u64() > Some(0), "{adopted}");

@@ -6,13 +6,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::bad_input::damage::stopped;
-use crate::bad_input::tools::{Logged, node};
-use crate::processes::{Place, admin, ask, config, finish, same_on_every_node, up};
-use support::binary::{errors, files, json, refused, ringway, run};
+use crate::bad_input::tools::Logged;
+use crate::processes::{
+    Place, admin, ask, config, finish, node_command, same_on_every_node, status_of, status_or_null, up,
+};
+use support::binary::{files, refused, reported, ringway, run, succeeded};
 use support::wait::until_or_tell;
 
 fn start(root: &Path, number: u64) -> Logged {
-    let mut command = node(&config(root, number));
+    let mut command = node_command(&config(root, number));
     if number == 1 {
         command.arg("--bootstrap");
     }
@@ -53,11 +55,10 @@ fn told(root: &Path) -> String {
 
 /// Whether a node is ready and votes in both groups, and its peers know this incarnation.
 fn is_back(root: &Path, number: u64, incarnation: &str) -> bool {
-    let output = run(&["status", "--endpoint", &admin(root, number), "-o", "json"]);
-    if !output.status.success() {
+    let status = status_or_null(root, number);
+    if status.is_null() {
         return false;
     }
-    let status = json(&output);
     let votes = |group: &serde_json::Value| {
         group["voters"].as_array().is_some_and(|voters| voters.len() == 3 && voters.contains(&number.into()))
     };
@@ -78,11 +79,9 @@ fn slow_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing
     for (number, kind) in [(3, "log-"), (3, "snapshot-"), (1, "log-")] {
         let raft = damage(root, number, kind);
         let others: Vec<Logged> = (1..=3).filter(|one| *one != number).map(|one| start(root, one)).collect();
-        refused(&finish(&mut node(&config(root, number))), 7, "ringway rejoin");
+        refused(&finish(&mut node_command(&config(root, number))), 7, "ringway rejoin");
         let before = files(&raft);
-        let report = rejoin(root, number, &[]);
-        assert!(report.status.success(), "{}", errors(&report));
-        let report = json(&report);
+        let report = reported(&rejoin(root, number, &[]));
         let aside = report["aside"][0]["path"].as_str().expect("one is set aside");
         assert_eq!(report["aside"].as_array().map(Vec::len), Some(1), "{report}");
         assert!(files(Path::new(aside)) == before, "it is kept as it was");
@@ -93,18 +92,15 @@ fn slow_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing
         let back = start(root, number);
         let what = format!("node {number} is back after {kind}");
         until_or_tell(&what, || is_back(root, number, &incarnation), || told(root));
-        let status = ask(&["status", "--endpoint", &admin(root, number)]);
+        let status = status_of(root, number);
         assert_eq!(status["shards"][0]["bytes_fetched"], 0, "{status}");
         refused(&rejoin(root, number, &["--shard", "0"]), 1, "a node runs on it");
         for mut one in others.into_iter().chain([back]) {
             one.stop();
         }
-        let verified =
-            run(&["verify", "--root", root.join(format!("node-{number}")).to_str().expect("utf-8")]);
-        assert!(verified.status.success(), "{}", errors(&verified));
+        succeeded(&run(&["verify", "--root", root.join(format!("node-{number}")).to_str().expect("utf-8")]));
     }
     support::binary::write(source, "after all of it", b"and the cluster goes on");
-    let again = up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]);
-    assert!(again.status.success(), "{}", errors(&again));
+    succeeded(&up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]));
     same_on_every_node(root, 3, 1, source);
 }

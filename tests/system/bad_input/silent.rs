@@ -7,8 +7,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
 use crate::bad_input::tools::{cluster, terminated};
-use crate::processes::{Place, admin, finish, setting};
-use support::binary::{content, errors, pull, run, same, secret, serve, write};
+use crate::processes::{Place, finish, run_at, setting};
+use crate::pull::rig::Rig;
+use support::binary::{content, errors, pull, same, succeeded, write};
 use support::wait::{PATIENCE, until};
 use support::without::raise_descriptor_limit;
 
@@ -63,20 +64,17 @@ fn slow_a_thousand_silent_connections_neither_stop_a_pull_nor_exceed_their_limit
         return;
     }
 
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    let rig = Rig::new();
     for index in 0..64 {
-        write(&source, &format!("{index}"), &content(index, 1 << 20));
+        write(&rig.source, &format!("{index}"), &content(index, 1 << 20));
     }
-    let secret = secret(dir.path(), "secret");
-    let (server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    assert!(finish(&mut pull(address, &dest, &secret, &[])).status.success());
+    let (server, address) = rig.serve();
+    assert!(finish(&mut rig.command(address, &[])).status.success());
     let before = status(server.id(), "VmRSS");
     let silent = connect(address, CONNECTIONS);
     rubbish(address);
-    let again = dir.path().join("again");
-    let output = finish(&mut pull(address, &again, &secret, &[]));
-    assert!(output.status.success(), "{}", errors(&output));
+    let again = rig.dir.path().join("again");
+    succeeded(&finish(&mut pull(address, &again, &rig.secret, &[])));
     let (open, now) = (descriptors(server.id()), status(server.id(), "VmRSS"));
     println!(
         "{open} descriptors, {} threads, {before} KiB before and {now} KiB now",
@@ -84,7 +82,7 @@ fn slow_a_thousand_silent_connections_neither_stop_a_pull_nor_exceed_their_limit
     );
     assert!(open < DESCRIPTORS_MAX, "{open} descriptors");
     assert!(now < before + GROWTH_KIB_MAX, "{before} KiB before, {now} KiB now");
-    same(&source, &again);
+    same(&rig.source, &again);
     drop(silent);
     until("all are gone", || descriptors(server.id()) < 40);
 }
@@ -125,8 +123,7 @@ fn slow_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_clust
     }
     let output = register(root, 2, &names);
     assert_eq!(output.status.code(), Some(1), "node 2 does not have them: {}", errors(&output));
-    let output = register(root, 1, &names);
-    assert!(output.status.success(), "{}", errors(&output));
+    succeeded(&register(root, 1, &names));
     for name in &names {
         let copy = fs::read(root.join("node-3/shard-0000/segments").join(name));
         assert!(copy.expect("landed") == fs::read(segments.join(name)).expect("there"), "{name}");
@@ -143,10 +140,7 @@ fn slow_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_clust
 }
 
 fn register(root: &Path, node: u64, names: &[String]) -> std::process::Output {
-    let (endpoint, secret) = (admin(root, node), root.join("secret"));
-    let mut all =
-        vec!["register", "--endpoint", &endpoint, "--durability", "all", "-o", "json", "--secret-file"];
-    all.push(secret.to_str().expect("utf-8"));
+    let mut all = vec!["register", "--durability", "all", "-o", "json"];
     all.extend(names.iter().map(String::as_str));
-    run(&all)
+    run_at(root, node, &all)
 }

@@ -10,7 +10,7 @@ use std::time::Instant;
 use ringway::engine::{self, PullError, PullOptions, PullReport};
 
 use crate::processes::up_command;
-use support::binary::{Running, ringway, send_signal};
+use support::binary::{Running, send_signal};
 use support::wait::until_or_tell;
 
 /// Process that writes its log to a file.
@@ -32,8 +32,7 @@ impl Logged {
     /// Sends Ctrl-C and checks for a clean end.
     #[track_caller]
     pub fn stop(&mut self) {
-        self.running.signal(2);
-        assert_eq!(self.running.wait().code(), Some(0), "{}", self.log());
+        assert_eq!(self.running.end(libc::SIGINT).code(), Some(0), "{}", self.log());
     }
 
     /// Waits until the log has these words.
@@ -59,13 +58,6 @@ pub fn cluster(root: &Path, source: &Path, more: &[&str]) -> Logged {
     let mut command = up_command(root, &["--shards", "1", "--import"]);
     command.arg(source).args(more);
     Logged::start(command, &root.with_extension("log"))
-}
-
-/// Returns a `ringway node` command.
-pub fn node(config: &Path) -> Command {
-    let mut command = ringway();
-    command.arg("node").arg("--config").arg(config);
-    command
 }
 
 /// Pulls in this process, as an embedder does.

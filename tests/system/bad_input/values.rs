@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Output;
 
 use crate::nodes::CLUSTER;
-use support::binary::{content, errors, refused, ringway, run, secret};
+use support::binary::{content, errors, exited, refused, ringway, run, secret, warned};
 use support::page::table;
 use support::seeds::Seeds;
 
@@ -97,7 +97,7 @@ fn a_key_without_effect_is_a_warning_and_one_with_effect_is_none() {
         ("trash.max_bytes = '1.5G'", "trash.keep_seconds = '0s'", "trash.keep_seconds = '1h 30m'"),
     ] {
         let (key, _) = line.split_once(' ').expect("a key");
-        refused(&check(&format!("{line}\n{idle}")), 0, &format!("`{key}` has no effect"));
+        warned(&check(&format!("{line}\n{idle}")), &format!("`{key}` has no effect"));
         assert_eq!(errors(&check(&format!("{line}\n{effective}"))), "");
     }
 }
@@ -114,7 +114,7 @@ fn every_module_can_have_a_level_and_other_words_are_named() {
         ""
     );
     for word in ["warning", "raft=debug", "ringway::rafts=debug"] {
-        refused(&check(&format!("log = 'error,{word}'")), 0, &format!("{word:?} has no effect"));
+        warned(&check(&format!("log = 'error,{word}'")), &format!("{word:?} has no effect"));
     }
     refused(&check("log = 'ringway=loud'"), 3, "no list of modules and levels");
 }
@@ -135,7 +135,7 @@ fn the_nodes_of_one_host_get_ports_of_their_own() {
         let members = members.iter().flat_map(|member| ["--member", member]);
         let made =
             ringway().args(["config", "init"]).arg(dir.path()).args(members).output().expect("it runs");
-        refused(&made, if ports.is_empty() { 2 } else { 0 }, "");
+        exited(&made, if ports.is_empty() { 2 } else { 0 });
         assert_eq!(dir.path().join("secret").exists(), !ports.is_empty());
         for (node, port) in (1..).zip(ports) {
             let text = fs::read_to_string(dir.path().join(format!("node-{node}.toml"))).expect("written");

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use support::binary::built;
+use support::binary::{built, has_program};
 use support::ports;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -15,15 +15,6 @@ fn told(output: &Output) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(output.status.success(), "{}: {}{}", output.status, text(&output.stdout), text(&output.stderr));
     text(&output.stdout)
-}
-
-/// Returns whether a program exists on this machine.
-fn has(program: &str) -> bool {
-    let found = Command::new(program).arg("--version").output().is_ok_and(|done| done.status.success());
-    if !found {
-        support::skip(format!("{program} is missing"));
-    }
-    found
 }
 
 /// Compiles a program with the header of this folder, runs it in an empty directory, and returns its output.
@@ -53,10 +44,10 @@ fn replicates(folder: &str, include: &str) -> String {
 #[test]
 fn the_examples_in_c_and_python_register_a_file_put_an_object_and_read_both() {
     let (library, dir) = (built(LIBRARY), tempfile::tempdir().expect("made"));
-    if has("cc") {
+    if has_program("cc") {
         assert!(replicates("examples/c", "include").contains("HEAD ends with: e 2\n"));
     }
-    if has("python3") {
+    if has_program("python3") {
         let script = Path::new(ROOT).join("examples/python/replicate.py");
         let done = Command::new("python3").arg(script).arg(library).arg(dir.path().join("python")).output();
         let told = told(&done.expect("python3 runs"));
@@ -67,7 +58,7 @@ fn the_examples_in_c_and_python_register_a_file_put_an_object_and_read_both() {
 
 #[test]
 fn a_program_with_the_released_header_works_with_this_library() {
-    if has("cc") {
+    if has_program("cc") {
         replicates(RELEASED, RELEASED);
     }
 }
@@ -75,7 +66,7 @@ fn a_program_with_the_released_header_works_with_this_library() {
 /// The compiler refuses a function that is declared again with other types, and the linker one that is missing.
 #[test]
 fn the_header_keeps_the_released_functions_values_and_offsets() {
-    if !has("cc") {
+    if !has_program("cc") {
         return;
     }
     agrees_with(RELEASED);
@@ -110,7 +101,7 @@ fn agrees_with(folder: &str) {
 /// A call in a handler of `atexit` found the thread's variables destroyed.
 #[test]
 fn threads_share_handles_and_a_stop_ends_their_calls() {
-    if has("cc") {
+    if has_program("cc") {
         let addresses: Vec<_> = ports::addresses(2).iter().map(ToString::to_string).collect();
         let told = run_c("tests/system/capi/threads.c", "include", &addresses);
         assert_eq!(told, format!("version {} has stopped\n", env!("CARGO_PKG_VERSION")));

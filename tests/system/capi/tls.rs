@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::calls::{ALL, MILLIS, described, last_error, opened, seal, text};
 use crate::nodes::FETCHED_BYTES;
-use support::binary::{errors, ringway};
+use support::binary::{ringway, succeeded};
 use support::wait::until;
 
 const REQUIRE: i32 = RingwayTls::Require as i32;
@@ -21,8 +21,7 @@ const REQUIRE: i32 = RingwayTls::Require as i32;
 /// Makes or renews certificates. Returns the texts of the authority, of node 1 and of node 2.
 fn certify(dir: &TempDir, days: &str) -> [CString; 3] {
     let args = ["certs", "--node", "1", "--node", "2", "--days", days];
-    let made = ringway().args(args).arg(dir.path()).output().expect("it runs");
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&ringway().args(args).arg(dir.path()).output().expect("it runs"));
     ["authority.pem", "node-1.pem", "node-2.pem"]
         .map(|name| text(fs::read_to_string(dir.path().join(name)).expect("made")))
 }

@@ -7,15 +7,9 @@ use std::process::{Command, Output, Stdio};
 
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::stand_in::stand_in;
-use crate::processes::{Place, admin, setting};
-use support::binary::{Running, errors, json, program, refused, ringway, write};
+use crate::processes::{Place, admin, edit_config, setting};
+use support::binary::{Running, errors, json, program, refused, ringway, succeeded, warned, write};
 use support::ports;
-
-fn one_node(place: &Place, name: &str) -> Fleet {
-    let mut fleet = Fleet::new(&place.root.join(name), &loopback(1));
-    fleet.found();
-    fleet
-}
 
 /// Returns a command that runs in the fleet's folder, and asks its first node unless the line says otherwise.
 fn command(fleet: &Fleet, line: &str) -> Command {
@@ -33,7 +27,7 @@ fn ask(fleet: &Fleet, line: &str) -> Output {
 #[track_caller]
 fn told(fleet: &Fleet, line: &str) -> String {
     let output = ask(fleet, line);
-    refused(&output, 0, "");
+    succeeded(&output);
     String::from_utf8(output.stdout).expect("utf-8")
 }
 
@@ -46,8 +40,7 @@ fn piped(mut command: Command, input: &[u8]) -> Output {
 
 #[test]
 fn a_list_leads_to_a_node_that_answers_unless_the_command_is_about_the_node_itself() {
-    let place = Place::new();
-    let fleet = one_node(&place, "one");
+    let fleet = Fleet::founded(1);
     let (dead, live) = (ports::address(), admin(&fleet.root, 1));
     let frozen = TcpListener::bind(ports::address()).expect("a port");
     let list = format!("--endpoint {dead},http://{live}/");
@@ -60,7 +53,7 @@ fn a_list_leads_to_a_node_that_answers_unless_the_command_is_about_the_node_itse
     refused(&ask(&fleet, &format!("run {list} -- true")), 2, "give one address");
     told(&fleet, "register a");
     for line in ["status", "cluster", "members", "fetch a", "trash list", "delete a", "backup create b"] {
-        refused(&ask(&fleet, &format!("{line} {list}")), 0, &format!("asking {live} instead of {dead}"));
+        warned(&ask(&fleet, &format!("{line} {list}")), &format!("asking {live} instead of {dead}"));
     }
     told(&fleet, &format!("status --endpoint {} --endpoint {live}", frozen.local_addr().expect("bound")));
     let unready = stand_in(|_, _| (503, r#"{"error": "no leader here"}"#.to_owned()));
@@ -73,20 +66,17 @@ fn a_list_leads_to_a_node_that_answers_unless_the_command_is_about_the_node_itse
 /// A pipe was refused as "not a regular file". A reload reads the secret again.
 #[test]
 fn a_secret_or_a_token_comes_from_a_pipe_also_for_a_node_and_its_reload() {
-    let place = Place::new();
-    let mut fleet = one_node(&place, "one");
+    let mut fleet = Fleet::founded(1);
     let secret = fs::read(fleet.root.join("secret")).expect("there");
     let token = piped(command(&fleet, "token --days 12h --secret-file /dev/stdin"), &secret).stdout;
     for (line, input) in [("scrub", &secret), ("sync", &token)] {
-        refused(&piped(command(&fleet, &format!("{line} --secret-file /dev/stdin")), input), 0, "");
+        succeeded(&piped(command(&fleet, &format!("{line} --secret-file /dev/stdin")), input));
     }
     refused(&piped(command(&fleet, "sync --secret-file /dev/stdin"), b""), 3, "/dev/stdin");
     refused(&ask(&fleet, "sync --secret-file /dev/null"), 3, "not a regular file or a pipe");
 
     fleet.stop(1);
-    let config = fleet.root.join("node-1/node.toml");
-    let text = fs::read_to_string(&config).expect("there");
-    fs::write(&config, text.replace("../secret", "/dev/stdin")).expect("written");
+    edit_config(&fleet.root, 1, "../secret", "/dev/stdin");
     ports::until_free(setting(&fleet.root, 1, "listen").parse().expect("an address"));
     let mut node = Command::new("bash");
     node.args(["-c", r#"exec "$0" node --config node-1/node.toml < <(cat secret)"#]).arg(program());
@@ -98,8 +88,7 @@ fn a_secret_or_a_token_comes_from_a_pipe_also_for_a_node_and_its_reload() {
 
 #[test]
 fn a_failure_has_the_exit_code_of_the_manual_and_names_its_path() {
-    let place = Place::new();
-    let fleet = one_node(&place, "one");
+    let fleet = Fleet::founded(1);
     let directory = fs::canonicalize(fleet.segments(1)).expect("there").display().to_string();
     write(&fleet.segments(1), "a", b"content");
     told(&fleet, "register a");
@@ -164,7 +153,11 @@ fn slow_a_node_that_came_by_join_returns_under_its_number_after_a_lost_disk() {
 #[ignore = "CI tier"]
 fn slow_a_restore_names_the_leases_and_pins_that_differ_with_commands_that_restore_them() {
     let place = Place::new();
-    let (old, new) = (one_node(&place, "old"), one_node(&place, "new"));
+    let [old, new] = ["old", "new"].map(|name| {
+        let mut fleet = Fleet::new(&place.root.join(name), &loopback(1));
+        fleet.found();
+        fleet
+    });
     write(&old.segments(1), "a", b"content");
     for line in [
         "register a",
@@ -203,11 +196,8 @@ fn slow_a_restore_names_the_leases_and_pins_that_differ_with_commands_that_resto
 /// The warning said "Too many open files", which sent operators to `ulimit -n`.
 #[test]
 fn a_node_without_an_inotify_instance_names_the_limit() {
-    let place = Place::new();
-    let fleet = Fleet::new(&place.root, &loopback(1));
-    let config = fleet.root.join("node-1/node.toml");
-    let text = fs::read_to_string(&config).expect("there");
-    fs::write(&config, text + "[register.0]\nquiet_seconds = '500ms'\n").expect("written");
+    let fleet = Fleet::temporary(1);
+    fleet.add_to_all("[register.0]\nquiet_seconds = '500ms'\n");
     // The limit is that of a new user namespace, so the machine's stays.
     let limited = |then: &str| {
         let mut command = Command::new("unshare");

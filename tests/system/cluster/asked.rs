@@ -1,8 +1,8 @@
 //! Sends requests to the nodes of a cluster, over HTTP or with a command of the binary, from the network of each node.
 
 use std::fs;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -12,7 +12,9 @@ use ringway::engine::admin_token;
 use serde_json::{Value, json};
 
 use crate::cluster::space::Space;
-use support::binary::ringway;
+use crate::processes::{config, segments};
+use support::binary::{both_outputs, json, ringway};
+use support::http::{NoReply, try_exchange};
 use support::wait::{PATIENCE, until_or_tell};
 
 /// Time for the answer to a change after its time-out. A writer then gives up a node that is frozen.
@@ -21,9 +23,9 @@ const ANSWER_TIME: Duration = Duration::from_secs(30);
 /// Addresses and credentials for requests to the nodes of one cluster.
 pub struct Asked {
     pub root: PathBuf,
-    secret: PathBuf,
+    pub secret: PathBuf,
     token: String,
-    admin: Vec<SocketAddr>,
+    pub admin: Vec<SocketAddr>,
     /// Network namespaces: none, or one for each node.
     spaces: Vec<Space>,
 }
@@ -47,7 +49,7 @@ pub fn says_what_to_do(why: &str) -> bool {
     why.contains("no leader was reached in time") || why.contains("asking again is safe")
 }
 
-fn index(number: u64) -> usize {
+pub fn index(number: u64) -> usize {
     usize::try_from(number).expect("few") - 1
 }
 
@@ -68,7 +70,12 @@ impl Asked {
 
     /// Returns the folder of a node's segments.
     pub fn segments(&self, number: u64) -> PathBuf {
-        self.root.join(format!("node-{number}/shard-0000/segments"))
+        segments(&self.root, number)
+    }
+
+    /// Returns the path of a node's configuration file.
+    pub fn config(&self, number: u64) -> PathBuf {
+        config(&self.root, number)
     }
 
     /// Returns the standard error of a node, from all of its starts.
@@ -122,12 +129,7 @@ impl Asked {
     /// Waits for a leader.
     #[track_caller]
     pub fn wait_leader(&self) -> u64 {
-        let mut leader = None;
-        self.wait("somebody leads", |fleet| {
-            leader = fleet.leader();
-            leader.is_some()
-        });
-        leader.expect("the wait ends with one")
+        self.wait_some("somebody leads", Self::leader)
     }
 
     /// Registers a file that exists at a node. Waits for the commit for at most `within`.
@@ -143,14 +145,15 @@ impl Asked {
         durability: &str,
         within: Duration,
     ) -> Result<(), Unacknowledged> {
-        self.register_in(number, (0, path), durability, within)
+        self.register_in(number, 0, path, durability, within)
     }
 
     /// Registers a file of any shard, as `register_to` does.
     pub fn register_in(
         &self,
         number: u64,
-        (shard, path): (u64, &str),
+        shard: u64,
+        path: &str,
         durability: &str,
         within: Duration,
     ) -> Result<(), Unacknowledged> {
@@ -175,10 +178,32 @@ impl Asked {
 
     /// Runs `ringway register` for a file that exists at a node.
     pub fn register_by_command(&self, number: u64, path: &str, seconds: u32) -> Output {
-        let mut command = self.command(number);
-        command.arg("register").arg("--endpoint").arg(self.admin[index(number)].to_string());
-        command.arg("--secret-file").arg(&self.secret).args(["--timeout", &seconds.to_string()]);
-        command.arg(path).output().expect("it runs")
+        self.run(number, &["register", "--timeout", &seconds.to_string(), path])
+    }
+
+    /// Runs a command as `run` does, with its output in JSON.
+    pub fn run_json(&self, number: u64, args: &[&str]) -> Output {
+        self.run(number, &[args, &["-o", "json"]].concat())
+    }
+
+    /// Runs a command that has to succeed, and returns its report.
+    #[track_caller]
+    pub fn told(&self, number: u64, args: &[&str]) -> Value {
+        let output = self.run_json(number, args);
+        assert!(output.status.success(), "{args:?}: {}\n{}", both_outputs(&output), self.log(number));
+        json(&output)
+    }
+
+    /// Repeats a command until it succeeds.
+    #[track_caller]
+    pub fn retry(&self, what: &str, number: u64, args: &[&str]) {
+        self.wait(what, |fleet| fleet.run(number, args).status.success());
+    }
+
+    /// Repeats a command, whose words are separated by spaces, until it succeeds.
+    #[track_caller]
+    pub fn retry_line(&self, number: u64, line: &str) {
+        self.retry(line, number, &Vec::from_iter(line.split(' ')));
     }
 
     /// Waits until another node leads.
@@ -202,6 +227,17 @@ impl Asked {
         until_or_tell(what, || done(self), || self.numbers().map(tell).collect());
     }
 
+    /// Waits as `wait` does until `look` returns a value, and returns it.
+    #[track_caller]
+    pub fn wait_some<T>(&self, what: &str, mut look: impl FnMut(&Self) -> Option<T>) -> T {
+        let mut found = None;
+        self.wait(what, |fleet| {
+            found = look(fleet);
+            found.is_some()
+        });
+        found.expect("the wait ends with a value")
+    }
+
     /// Waits until every node is ready.
     #[track_caller]
     pub fn all_ready(&self) {
@@ -223,14 +259,8 @@ impl Asked {
 }
 
 fn converse(at: SocketAddr, request: &str, within: Duration) -> io::Result<(u16, Value)> {
-    let mut stream = TcpStream::connect_timeout(&at, within)?;
-    stream.set_read_timeout(Some(within))?;
-    stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let parsed = || {
-        let status = answer.get(9..12)?.parse().ok()?;
-        Some((status, serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?))
-    };
-    parsed().ok_or_else(|| io::Error::other(format!("not an answer: {answer:?}")))
+    let reply = try_exchange(at, request.as_bytes(), within)
+        .map_err(|(NoReply::NotSent(error) | NoReply::Lost(error))| error)?;
+    let unparsed = |_| io::Error::other(format!("not an answer: {}\n{}", reply.head, reply.text()));
+    Ok((reply.status, serde_json::from_slice(&reply.body).map_err(unparsed)?))
 }

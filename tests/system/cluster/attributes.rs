@@ -10,13 +10,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ringway::internal::{Attributes, Outline, Shape};
 
-use crate::processes::{Place, ask, config, finish, is_ready, start, up};
-use support::binary::{Running, content, errors, ringway, write};
+use crate::processes::{Place, ask, config, finish, is_ready, reconfigure, segments, start, up};
+use support::binary::{Running, chmod, content, errors, ringway, succeeded, utf8, write};
 use support::seeds::Seeds;
 use support::wait::{until, until_or_tell};
 use support::without::without_capability;
 
-use super::mass_deletion::{problems_of, segments, steer};
+use super::mass_deletion::{problems_of, steer};
 
 const PLAIN: &str = "[register.0]\nquiet_seconds = 1\n";
 const NOBODY: u32 = 65534;
@@ -24,11 +24,9 @@ const NOBODY: u32 = 65534;
 /// Creates a cluster without files, and adds a text to the configuration of each node.
 pub(super) fn configure(root: &Path, sections: &[&str]) {
     let (nodes, empty) = (sections.len().to_string(), tempfile::tempdir().expect("a directory"));
-    let made = up(root, &["--nodes", &nodes, "--shards", "1", "--import", text(empty.path())]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&up(root, &["--nodes", &nodes, "--shards", "1", "--import", utf8(empty.path())]));
     for (node, section) in (1..).zip(sections) {
-        let text = fs::read_to_string(config(root, node)).expect("there").replace("[segments]\n", "");
-        fs::write(config(root, node), format!("{text}\n{section}")).expect("written");
+        reconfigure(root, node, |text| text.replace("[segments]\n", "") + "\n" + section);
     }
 }
 
@@ -74,10 +72,6 @@ pub(super) fn until_like(expected: &BTreeMap<PathBuf, String>, directory: &Path)
     until_or_tell("the directory has the tree", || tree(directory) == *expected, seen);
 }
 
-pub(super) fn text(path: &Path) -> &str {
-    path.to_str().expect("utf-8")
-}
-
 pub(super) fn fill(directory: &Path) {
     put(directory, "data/small", b"in the log", 0o640);
     put(directory, "data/large", &content(1, 1_200_000), 0o444);
@@ -96,15 +90,15 @@ fn slow_modes_times_links_and_empty_folders_reach_replicas_and_backups_and_go_ag
     fill(&ours);
     until_same();
     let (backups, restored) = (dir.path().join("backups"), dir.path().join("restored"));
-    steer(root, &["backup", "create", text(&backups)]);
+    steer(root, &["backup", "create", utf8(&backups)]);
     for _ in 0..2 {
-        ask(&["backup", "restore", text(&backups), "--to", text(&restored)]);
+        ask(&["backup", "restore", utf8(&backups), "--to", utf8(&restored)]);
     }
     assert_eq!(tree(&restored.join("shard-0000")), tree(&ours));
     assert!(!restored.join("shard-0000/.ringway-cuts").exists());
 
     put(&ours, "same-content", &content(1, 1_200_000), 0o755);
-    fs::set_permissions(ours.join("data/large"), Permissions::from_mode(0o600)).expect("changed");
+    chmod(ours.join("data/large"), 0o600);
     fs::remove_file(ours.join("current"))
         .and_then(|()| symlink("data", ours.join("current")))
         .expect("changed");
@@ -117,7 +111,7 @@ fn slow_modes_times_links_and_empty_folders_reach_replicas_and_backups_and_go_ag
     until_same();
     assert_eq!(tree(&ours), expected, "the second watcher brings nothing back");
     let found = dir.path().join("found");
-    steer(root, &["trash", "restore", "--since", "1h", "--to", text(&found)]);
+    steer(root, &["trash", "restore", "--since", "1h", "--to", utf8(&found)]);
     let mut deleted = tree(&restored.join("shard-0000"));
     deleted.retain(|path, _| {
         ["nothing", "data", "data/dangling", "refs", "refs/heads"].map(Path::new).contains(&&**path)
@@ -149,15 +143,15 @@ fn long_links_outlast_a_mass_deletion_an_obstacle_and_the_loss_of_the_cluster() 
     assert_eq!(tree(&ours), expected);
 
     let (backups, second) = (dir.path().join("backups"), dir.path().join("second"));
-    steer(root, &["backup", "create", text(&backups)]);
+    steer(root, &["backup", "create", utf8(&backups)]);
     let _second = cluster(&second, &["", PLAIN]);
     until("the new cluster is ready", || is_ready(&second, 2));
-    ask(&["backup", "restore", text(&backups), "--config", text(&config(&second, 2))]);
+    ask(&["backup", "restore", utf8(&backups), "--config", utf8(&config(&second, 2))]);
     (1..=2).for_each(|node| until_like(&expected, &segments(&second, node)));
 
     // These changes are found without a notification, and the replica needs a repair.
     nodes.clear();
-    fs::set_permissions(ours.join("nothing"), Permissions::from_mode(0o700)).expect("changed");
+    chmod(ours.join("nothing"), 0o700);
     ["current", "data/dangling"].iter().for_each(|link| fs::remove_file(ours.join(link)).expect("removed"));
     fs::remove_dir_all(ours.join("refs")).expect("removed");
     fs::remove_file(theirs.join("data/large")).expect("removed");
@@ -179,16 +173,16 @@ fn slow_the_configured_owner_reads_its_replica_and_a_node_that_cannot_give_files
     let theirs = dir.path().join("replica/files");
     configure(
         root,
-        &[PLAIN, &format!("[segments]\n0 = '{}'\n[owner]\n0 = 'nobody:{NOBODY}'\n", text(&theirs))],
+        &[PLAIN, &format!("[segments]\n0 = '{}'\n[owner]\n0 = 'nobody:{NOBODY}'\n", utf8(&theirs))],
     );
     let refusal = |capability: Option<_>| {
         let mut command = ringway();
         capability.into_iter().for_each(|capability| without_capability(&mut command, capability));
-        errors(&finish(command.args(["node", "--config", text(&config(root, 2))])))
+        errors(&finish(command.args(["node", "--config", utf8(&config(root, 2))])))
     };
-    fs::set_permissions(dir.path(), Permissions::from_mode(0o700)).expect("closed");
+    chmod(dir.path(), 0o700);
     assert!(refusal(None).contains("the configured owner cannot enter"));
-    fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).expect("opened");
+    chmod(dir.path(), 0o711);
     // CAP_CHOWN, CAP_DAC_OVERRIDE and CAP_FOWNER.
     assert!([0, 1, 3].into_iter().all(|capability| refusal(Some(capability)).contains("cannot give files")));
     put(&segments(root, 1), "a/b/private", b"for the engine", 0o600);

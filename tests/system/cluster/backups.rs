@@ -11,7 +11,9 @@ use serde_json::Value;
 
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::processes::{Place, setting};
-use support::binary::{content, errors, files, json, program, refused, ringway, run, write};
+use support::binary::{
+    content, exited, files, flip_bit, json, program, refused, ringway, run, succeeded, utf8, write,
+};
 use support::wait::PATIENCE;
 use support::without::Forbidden;
 
@@ -19,10 +21,7 @@ use support::without::Forbidden;
 const NAMES: [&str; 5] = ["000001.sst", "db/Ordner mit Umlaut ü/1", "a'b \"c\" $d.log", "empty", "large"];
 
 fn create(fleet: &Fleet, node: u64, dir: &Path, more: &[&str]) -> Value {
-    let dir = dir.to_str().expect("utf-8");
-    let done = fleet.run(node, &[&["backup", "create", dir, "-o", "json"], more].concat());
-    assert!(done.status.success(), "{}", errors(&done));
-    json(&done)
+    fleet.told(node, &[&["backup", "create", utf8(dir)], more].concat())
 }
 
 fn on(dir: &Path, command: &str, more: &[&str]) -> Output {
@@ -78,15 +77,13 @@ fn slow_backups_are_incremental_and_restore_a_new_cluster() {
 
     let plain = place.root.join("plain");
     let name = first["backup"].as_str().expect("a name");
-    let done = on(&dir, "restore", &["--backup", name, "--to", plain.to_str().expect("utf-8")]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&on(&dir, "restore", &["--backup", name, "--to", plain.to_str().expect("utf-8")]));
     assert!(files(&plain.join("shard-0000")) == before, "the first backup is as the shard was then");
 
     let mut new = Fleet::new(&place.root.join("new"), &at[3..]);
     new.found();
     let config = new.root.join("node-1/node.toml");
-    let done = on(&dir, "restore", &["--config", config.to_str().expect("utf-8")]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&on(&dir, "restore", &["--config", config.to_str().expect("utf-8")]));
     fs::remove_file(fleet.segments(1).join("empty")).expect("the engine's file");
     assert!(
         segments(&new.segments(1)) == segments(&fleet.segments(1)),
@@ -106,29 +103,24 @@ fn slow_backups_are_incremental_and_restore_a_new_cluster() {
 
 #[test]
 fn damage_in_a_backup_is_found_and_never_restored() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
-    fleet.found();
+    let fleet = Fleet::founded(1);
     for name in ["a", "b"] {
         write(&fleet.segments(1), name, &content(u64::from(name.as_bytes()[0]), 5000));
         fleet.register(1, name, PATIENCE).expect("registered");
     }
-    let dir = place.root.join("backups");
+    let dir = fleet.root.join("backups");
     assert_eq!(on(&dir, "list", &[]).status.code(), Some(2));
     create(&fleet, 1, &dir, &[]);
     assert_eq!(on(&dir, "check", &[]).status.code(), Some(0));
     let file = kept(&dir).remove(0);
-    let mut bytes = fs::read(&file).expect("readable");
-    bytes[17] ^= 1;
-    fs::write(&file, bytes).expect("written");
+    flip_bit(&file, 17);
     let checked = on(&dir, "check", &[]);
     assert_eq!(
         (checked.status.code(), json(&checked)["damaged"].as_array().map(Vec::len)),
         (Some(1), Some(1))
     );
-    let to = place.root.join("plain");
-    let restored = on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]);
-    assert_eq!(restored.status.code(), Some(7), "{}", errors(&restored));
+    let to = fleet.root.join("plain");
+    exited(&on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]), 7);
     // The next backup after the removal of the damaged file copies it again.
     fs::remove_file(file).expect("removed");
     assert_eq!(create(&fleet, 1, &dir, &[])["files_copied"], 1);
@@ -138,14 +130,12 @@ fn damage_in_a_backup_is_found_and_never_restored() {
 /// A restore that was killed left half a file under its name, and the same command then failed for ever.
 #[test]
 fn a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without_locks() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
-    fleet.found();
+    let fleet = Fleet::founded(1);
     for (name, bytes) in [("a", 10), ("b", 300_000)] {
         write(&fleet.segments(1), name, &content(1, bytes));
         fleet.register(1, name, PATIENCE).expect("registered");
     }
-    let (dir, to) = (place.root.join("backups"), place.root.join("plain"));
+    let (dir, to) = (fleet.root.join("backups"), fleet.root.join("plain"));
     create(&fleet, 1, &dir, &[]);
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -c 0; ulimit -f 100; exec \"$@\"", "sh"]).arg(program());
@@ -157,20 +147,17 @@ fn a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without_lo
     assert!(has_claim());
     assert_eq!(create(&fleet, 1, &dir, &["--keep", "1"])["removed"].as_array().map(Vec::len), Some(1));
     assert!(!has_claim());
-    let done = on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]));
     assert_eq!(files(&to).into_keys().collect::<Vec<_>>(), ["SHA256SUMS", "shard-0000/a", "shard-0000/b"]);
 }
 
 /// The message of a full disk had no path.
 #[test]
 fn a_full_disk_is_named_by_its_path_and_costs_no_backup() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
-    fleet.found();
+    let fleet = Fleet::founded(1);
     write(&fleet.segments(1), "a", b"a");
     fleet.register(1, "a", PATIENCE).expect("registered");
-    let dir = place.root.join("backups");
+    let dir = fleet.root.join("backups");
     let first = create(&fleet, 1, &dir, &[]);
     let mut command = ringway();
     command

@@ -2,11 +2,10 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use crate::processes::{Place, node, setting, up};
-use support::binary::{copy_tree, errors, refused, run, write};
+use support::binary::{chmod, copy_tree, errors, refused, run, succeeded, write};
 use support::ports;
 
 /// Listens at an address of node 1 while `work` runs.
@@ -22,8 +21,7 @@ fn while_taken(root: &Path, key: &str, work: impl FnOnce()) {
 #[test]
 fn a_node_refuses_a_copied_foreign_or_damaged_root() {
     let Place { root, .. } = &Place::new();
-    let first = up(root, &["--nodes", "2", "--shards", "1"]);
-    assert!(first.status.success(), "{}", errors(&first));
+    succeeded(&up(root, &["--nodes", "2", "--shards", "1"]));
     let config = root.join("node-1/node.toml");
     let text = fs::read_to_string(&config).expect("there");
 
@@ -49,9 +47,9 @@ fn a_node_refuses_a_copied_foreign_or_damaged_root() {
     while_taken(root, "admin", || refused(&node(&config), 1, "admin"));
 
     let secret = root.join("secret");
-    fs::set_permissions(&secret, fs::Permissions::from_mode(0o644)).expect("changed");
+    chmod(&secret, 0o644);
     refused(&node(&config), 3, "0644");
-    fs::set_permissions(&secret, fs::Permissions::from_mode(0o600)).expect("changed");
+    chmod(&secret, 0o600);
     let good = fs::read(&secret).expect("ours");
     fs::write(&secret, "short\n").expect("written");
     refused(&node(&config), 3, "secret");
@@ -95,6 +93,6 @@ fn slow_up_refuses_arguments_that_are_invalid_or_do_not_fit_the_root() {
     while_taken(root, "listen", || refused(&up(root, &[]), 1, &setting(root, 1, "listen")));
     refused(&run(&["verify", "--root", import]), 3, "root");
     let secret = root.join("secret");
-    fs::set_permissions(&secret, fs::Permissions::from_mode(0o644)).expect("changed");
+    chmod(&secret, 0o644);
     refused(&up(root, &[]), 3, "0644");
 }

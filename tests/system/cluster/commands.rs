@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use crate::processes::{Cluster, Place, admin, ask};
-use support::binary::{content, errors, run, secret, send_signal, write};
+use support::binary::{content, errors, exited, ringway, run, secret, send_signal, succeeded, write};
+use support::http::{Reply, request};
 use support::ports;
 use support::wait::{until, until_some};
 
@@ -78,7 +79,7 @@ fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
         (1..=3).all(|node| paths(&nodes.segments(node)).len() == before)
             && !root.join("node-1/shard-0000/segments/by/hand").exists()
     });
-    refused(root, &nodes, dir.path());
+    check_refusals(root, &nodes, dir.path());
     assert_eq!(cluster.stop().code(), Some(0));
 }
 
@@ -86,7 +87,7 @@ fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
 fn fetches(root: &Path, nodes: &Endpoints, content: &[u8]) {
     let fetch = |more: &[&str]| {
         let place = ["--endpoint", &nodes.admin[2], "--secret-file", &nodes.secret];
-        let mut command = support::binary::ringway();
+        let mut command = ringway();
         command.arg("fetch").args(place).args(more).output().expect("it runs")
     };
     let whole = fetch(&["by/hand"]);
@@ -113,7 +114,7 @@ fn says_what_was_removed(root: &Path, nodes: &Endpoints) {
         [(vec!["delete", "./short", "none"], "none"), (vec!["members", "remove", "--node", "9"], "node 9")]
     {
         let strict = run(&[&command[..], &to, &["--strict"]].concat());
-        assert_eq!(strict.status.code(), Some(1), "{}", errors(&strict));
+        exited(&strict, 1);
         assert!(errors(&strict).contains(word), "{}", errors(&strict));
     }
     assert!(paths(&nodes.segments(1)).contains(&"short".to_owned()), "nothing was deleted");
@@ -125,8 +126,10 @@ fn says_what_was_removed(root: &Path, nodes: &Endpoints) {
 fn a_command_that_waits_ends_at_a_signal_with_one_line() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let at = silent.local_addr().expect("bound").to_string();
-    for (signal, args) in [(2, ["status", "--endpoint", &at]), (15, ["members", "--endpoint", &at])] {
-        let mut command = support::binary::ringway();
+    for (signal, args) in
+        [(libc::SIGINT, ["status", "--endpoint", &at]), (libc::SIGTERM, ["members", "--endpoint", &at])]
+    {
+        let mut command = ringway();
         command.args(args).stderr(std::process::Stdio::piped()).stdout(std::process::Stdio::null());
         let child = command.spawn().expect("the binary starts");
         let _asked = silent.accept().expect("it asks");
@@ -137,7 +140,7 @@ fn a_command_that_waits_ends_at_a_signal_with_one_line() {
 }
 
 /// Checks that impossible requests fail with their exit code and a reason.
-fn refused(root: &Path, nodes: &Endpoints, dir: &Path) {
+fn check_refusals(root: &Path, nodes: &Endpoints, dir: &Path) {
     let other = secret(dir, "other");
     let other = other.to_str().expect("utf-8");
     let to = |node: usize| ["--endpoint", nodes.admin[node - 1].as_str()];
@@ -213,16 +216,6 @@ fn slow_leadership_goes_to_the_member_that_was_asked_for() {
     assert_eq!(cluster.stop().code(), Some(0));
 }
 
-/// Returns the head and the body of an answer of the admin endpoint.
-fn asked_raw(address: &str, request: &str) -> (String, String) {
-    let mut stream = std::net::TcpStream::connect(address).expect("it listens");
-    let whole = format!("{request} HTTP/1.1\r\nHost: {address}\r\nContent-Length: 0\r\n\r\n");
-    std::io::Write::write_all(&mut stream, whole.as_bytes()).expect("it takes it");
-    let answer = std::io::read_to_string(stream).expect("it answers");
-    let (head, text) = answer.split_once("\r\n\r\n").expect("a head");
-    (head.to_owned(), text.to_owned())
-}
-
 #[test]
 fn the_endpoint_is_asked_without_a_proxy_and_answers_as_http_says() {
     let Place { root, .. } = &Place::new();
@@ -232,19 +225,18 @@ fn the_endpoint_is_asked_without_a_proxy_and_answers_as_http_says() {
     // Nothing listens at this address, so a request through the proxy would fail.
     let proxies = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "HTTPS_PROXY"];
     let proxy = format!("http://{}", ports::address());
-    let mut command = support::binary::ringway();
+    let mut command = ringway();
     command.args(["status", "--endpoint", &at]).envs(proxies.map(|name| (name, &proxy)));
-    let done = command.output().expect("the binary runs");
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&command.output().expect("the binary runs"));
 
-    let (head, text) = asked_raw(&at, "HEAD /livez");
-    assert!(head.starts_with("HTTP/1.1 200 ") && text.is_empty(), "{head}\n{text}");
-    let (head, _) = asked_raw(&at, "PUT /v1/members");
+    let Reply { head, body, .. } = request(&at, "HEAD /livez");
+    assert!(head.starts_with("HTTP/1.1 200 ") && body.is_empty(), "{head}\n{body:?}");
+    let head = request(&at, "PUT /v1/members").head;
     assert!(head.starts_with("HTTP/1.1 405 ") && head.contains("Allow: GET, HEAD, POST\r\n"), "{head}");
-    let (head, _) = asked_raw(&at, "POST /v1/change");
+    let head = request(&at, "POST /v1/change").head;
     assert!(head.starts_with("HTTP/1.1 401 ") && head.contains("WWW-Authenticate: Bearer\r\n"), "{head}");
-    let (head, _) = asked_raw(&at, &format!("GET http://{at}/livez"));
+    let head = request(&at, &format!("GET http://{at}/livez")).head;
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
-    let (head, _) = asked_raw(&at, "GET /nothing");
+    let head = request(&at, "GET /nothing").head;
     assert!(head.starts_with("HTTP/1.1 404 "), "{head}");
 }

@@ -9,15 +9,15 @@ use crate::cluster::corruptor::{Part, Plan, corrupt};
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::writers::{Writers, verified};
 use crate::nodes::FETCHED_BYTES;
-use crate::processes::{Place, segments_of};
+use crate::processes::segments_of;
 use support::binary::{content, write};
 use support::wait::PATIENCE;
 
 /// Starts three nodes that reach each other only through a proxy.
-fn founded(place: &Place, plan: &Arc<Plan>) -> Fleet {
+fn founded(plan: &Arc<Plan>) -> Fleet {
     let listen = loopback(3);
     let known: Vec<_> = listen.iter().map(|at| corrupt(*at, plan)).collect();
-    let mut fleet = Fleet::known_as(&place.root, &listen, &known, Vec::new());
+    let mut fleet = Fleet::known_as(&listen, &known, Vec::new());
     fleet.found();
     fleet
 }
@@ -32,9 +32,8 @@ fn refetched(fleet: &Asked) -> u64 {
 #[ignore = "CI tier"]
 fn slow_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
     const CHANGES: u64 = 40;
-    let place = Place::new();
     let plan = Plan::new(Part::Payload, 4, CHANGES);
-    let fleet = founded(&place, &plan);
+    let fleet = founded(&plan);
     // Many of the files are small and are sent in batches. Some have several chunks.
     let sizes = (0..60).map(|_| 20_000).chain((0..24).map(|index| (3 << 20) + index));
     let files: Vec<_> =
@@ -62,8 +61,7 @@ fn slow_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
-    let place = Place::new();
-    let fleet = founded(&place, &Plan::new(Part::Payload, 1, u64::MAX));
+    let fleet = founded(&Plan::new(Part::Payload, 1, u64::MAX));
     write(&fleet.segments(1), "file", &content(1, FETCHED_BYTES));
     fleet.register(1, "file", PATIENCE).expect("there is a leader");
     fleet.wait("the others say what they lack", |fleet| {
@@ -81,9 +79,8 @@ fn slow_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
 
 fn ended_by_the_tag(part: Part) {
     const CHANGES: u64 = 12;
-    let place = Place::new();
     let plan = Plan::new(part, 150, CHANGES);
-    let fleet = founded(&place, &plan);
+    let fleet = founded(&plan);
     let writers = Writers::start(&fleet.asked());
     fleet.wait("all changes are made, and ended what they were made to", |_| {
         plan.changed.load(Ordering::Relaxed) == CHANGES && plan.ended.load(Ordering::Relaxed) == CHANGES

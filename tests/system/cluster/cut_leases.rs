@@ -1,7 +1,6 @@
 //! Tests lapses and hand-overs of the writer lease that meet an unfinished cut.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::thread;
 use std::time::Duration;
 
@@ -11,8 +10,8 @@ use super::cuts::{commit, hidden, steer, until_same};
 use super::fleet::Fleet;
 use super::mass_deletion::problems_of;
 use super::runner::{start, text, with_markers};
-use crate::processes::{Place, config};
-use support::binary::{content, errors, json, write};
+use crate::processes::{Place, reconfigure};
+use support::binary::{chmod, content, errors, json, write};
 use support::wait::PATIENCE;
 use support::without::without_capability;
 
@@ -25,8 +24,7 @@ const ONE_COMMIT: &str = r#"
     echo $n > HEAD.tmp && mv HEAD.tmp HEAD && echo $n >> "$ROOT/commits"; exec sleep 600"#;
 
 fn set_limit(fleet: &Fleet, limit: &str) {
-    let path = config(&fleet.root, 1);
-    fs::write(&path, fs::read_to_string(&path).expect("there").replace(LIMIT, "") + limit).expect("written");
+    reconfigure(&fleet.root, 1, |text| text.replace(LIMIT, "") + limit);
     steer(fleet, 1, &["reload"]);
 }
 
@@ -39,13 +37,11 @@ fn add_slow_file(fleet: &Fleet) {
 
 /// Waits until the manifest has the large file, and returns its pieces.
 fn large_pieces(fleet: &Fleet) -> Vec<(String, u64)> {
-    let mut pieces = Vec::new();
-    fleet.wait("the large file is registered", |_| {
-        pieces = hidden(fleet, "");
+    fleet.wait_some("the large file is registered", |_| {
+        let mut pieces = hidden(fleet, "");
         pieces.retain(|(_, bytes)| *bytes == LARGE_BYTES as u64);
-        !pieces.is_empty()
-    });
-    pieces
+        Some(pieces).filter(|pieces| !pieces.is_empty())
+    })
 }
 
 /// Returns the holder of the shard's writer lease and its successor, as node 1 knows them.
@@ -81,7 +77,7 @@ fn finish_hand_over(fleet: &Fleet) {
 #[ignore = "long tier"]
 fn long_a_cut_on_its_way_outlasts_a_lapse_of_the_lease() {
     let Place { root, .. } = &Place::new();
-    let mut fleet = with_markers(root, 3);
+    let fleet = with_markers(root, 3);
     add_slow_file(&fleet);
     let pieces = large_pieces(&fleet);
     for (signal, is_writer) in [(libc::SIGSTOP, false), (libc::SIGCONT, true)] {
@@ -132,10 +128,9 @@ fn long_unreadable_files_and_folders_are_named_and_a_hand_over_waits_for_them() 
     fleet.start_with(1, |command| (1..=3).for_each(|capability| without_capability(command, capability)));
     commit(&fleet, 1, "1");
     let ours = fleet.segments(1);
-    let chmod = |path, mode| fs::set_permissions(ours.join(path), Permissions::from_mode(mode)).expect("set");
     for (name, file) in [("file", "new.tmp"), ("folder", "new.tmp/below")] {
         write(&ours, file, b"data");
-        chmod("new.tmp", 0);
+        chmod(ours.join("new.tmp"), 0);
         fs::rename(ours.join("new.tmp"), ours.join(name)).expect("renamed");
     }
     fleet.wait("both are named", |_| {
@@ -152,13 +147,13 @@ fn long_unreadable_files_and_folders_are_named_and_a_hand_over_waits_for_them() 
     };
     ask_hand_over(&fleet, 2);
     until_lacks("file");
-    chmod("file", 0o644);
+    chmod(ours.join("file"), 0o644);
     fleet.wait("the waiting hand-over is a problem", |_| {
         ask_hand_over(&fleet, 2);
         until_lacks("folder");
         fleet.numbers().any(|node| !problems_of(root, node, "hand_over_waits").is_empty())
     });
-    chmod("folder", 0o755);
+    chmod(ours.join("folder"), 0o755);
     finish_hand_over(&fleet);
     assert_eq!(["file", "folder/below"].map(|path| text(&fleet.segments(2), path)), ["data"; 2]);
     until_same(&fleet, 2);

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use super::asked::Asked;
 use super::fleet::{Fleet, loopback};
 use super::mass_deletion::problems_of;
 use crate::disk::Disk;
-use crate::processes::{Place, ask, config};
-use support::binary::{content, errors, files, json, run, write};
+use crate::processes::{Place, ask, config, reconfigure};
+use support::binary::{chmod, content, errors, files, json, overwrite, run, succeeded, write};
 
 pub(super) const SECTION: &str =
     "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
@@ -23,7 +24,7 @@ pub(super) type Tree = BTreeMap<String, (u32, i64, i64, Vec<u8>)>;
 
 /// Starts three nodes with a section each. The directory of the first one has a marker.
 pub(super) fn with_sections(root: &Path, section: &str) -> Fleet {
-    found(Fleet::new(root, &loopback(3)), root, section)
+    found(Fleet::new(root, &loopback(3)), section)
 }
 
 /// Prepares three nodes that require TLS.
@@ -31,29 +32,25 @@ fn with_tls(root: &Path) -> Fleet {
     let fleet = Fleet::new(root, &loopback(3));
     for node in fleet.numbers() {
         ask(&["certs", root.join("certs").to_str().expect("utf-8"), "--node", &node.to_string()]);
-        let rest = fs::read_to_string(config(root, node)).expect("there");
         let files = format!(
             "authority_file = '../certs/authority.pem'\ncertificate_file = '../certs/node-{node}.pem'"
         );
-        fs::write(config(root, node), format!("tls = 'require'\n{files}\n{rest}")).expect("written");
+        reconfigure(root, node, |rest| format!("tls = 'require'\n{files}\n{rest}"));
     }
     fleet
 }
 
-fn found(mut fleet: Fleet, root: &Path, section: &str) -> Fleet {
+fn found(mut fleet: Fleet, section: &str) -> Fleet {
     fleet.found();
     write(&fleet.segments(1), "HEAD", b"0");
-    configure(&mut fleet, root, &format!("[register.0]\n{section}"));
+    configure(&mut fleet, &format!("[register.0]\n{section}"));
     fleet
 }
 
-pub(super) fn configure(fleet: &mut Fleet, root: &Path, more: &str) {
+pub(super) fn configure(fleet: &mut Fleet, more: &str) {
     fleet.numbers().for_each(|node| fleet.stop(node));
-    for node in fleet.numbers() {
-        fs::write(config(root, node), fs::read_to_string(config(root, node)).expect("there") + more)
-            .expect("written");
-        fleet.start(node);
-    }
+    fleet.add_to_all(more);
+    fleet.numbers().for_each(|node| fleet.start(node));
     fleet.all_ready();
 }
 
@@ -66,22 +63,27 @@ pub(super) fn steer(fleet: &Fleet, node: u64, command: &[&str]) {
 /// Replaces the marker, and waits for its cut.
 #[track_caller]
 pub(super) fn commit(fleet: &Fleet, node: u64, head: &str) {
+    replace_marker(fleet, node, head);
+    cut(fleet, node);
+}
+
+/// Replaces the marker `HEAD` in one step.
+pub(super) fn replace_marker(fleet: &Asked, node: u64, head: &str) {
     let dir = fleet.segments(node);
     write(&dir, "HEAD.tmp", head.as_bytes());
     fs::rename(dir.join("HEAD.tmp"), dir.join("HEAD")).expect("renamed");
-    cut(fleet, node);
 }
 
 #[track_caller]
 pub(super) fn cut(fleet: &Fleet, node: u64) {
-    fleet.wait("the cut is made", |fleet| fleet.run(node, &["cuts", "wait"]).status.success());
+    fleet.retry("the cut is made", node, &["cuts", "wait"]);
 }
 
 /// Keeps the lease on the first node, however long that is silent.
 pub(super) fn pinned(fleet: Fleet) -> Fleet {
     cut(&fleet, 1);
     let manual = ["cluster", "lease", "writer", "--shard", "0", "--mode", "manual"];
-    fleet.wait("the lease stays", |fleet| fleet.run(1, &manual).status.success());
+    fleet.retry("the lease stays", 1, &manual);
     fleet
 }
 
@@ -127,13 +129,6 @@ fn until_problem(fleet: &Fleet, root: &Path, words: &str) {
     });
 }
 
-/// Changes a file, and gives it its time back.
-pub(super) fn overwrite(file: &Path, bytes: &[u8]) {
-    let file = File::options().write(true).open(file).expect("there");
-    let time = file.metadata().and_then(|found| found.modified()).expect("readable");
-    file.write_all_at(bytes, 0).and_then(|()| file.set_modified(time)).expect("written");
-}
-
 pub(super) fn hidden(fleet: &Fleet, end: &str) -> Vec<(String, u64)> {
     let page = json(&fleet.run(1, &["segments", "--limit", "1000", "-o", "json"]));
     let all = page["segments"].as_array().expect("a list").iter();
@@ -152,7 +147,7 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
     }
     write(&ours, "empty", b"");
     fs::create_dir_all(ours.join("refs/none")).expect("made");
-    fs::set_permissions(ours.join("refs"), Permissions::from_mode(0o750)).expect("set");
+    chmod(ours.join("refs"), 0o750);
     File::open(ours.join("to-folder"))
         .and_then(|file| file.set_modified(UNIX_EPOCH - Duration::from_secs(5)))
         .expect("set");
@@ -178,8 +173,8 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
         .expect("removed");
     write(&ours, "to-folder/below", b"a");
     write(&ours, "to-file", b"b");
-    overwrite(&ours.join("data/large"), b"other");
-    fs::set_permissions(ours.join(&long), Permissions::from_mode(0o751)).expect("set");
+    overwrite(&ours.join("data/large"), 0, b"other");
+    chmod(ours.join(&long), 0o751);
     fs::rename(ours.join("block-1"), ours.join("block-2"))
         .and_then(|()| fs::remove_dir(ours.join("refs/none")))
         .expect("done");
@@ -197,8 +192,8 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
 #[ignore = "CI tier"]
 fn slow_a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
     let Place { root, .. } = &Place::new();
-    let mut fleet = found(with_tls(root), root, SECTION);
-    fleet.wait("node 1 writes", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
+    let mut fleet = found(with_tls(root), SECTION);
+    fleet.retry("node 1 writes", 1, &["cuts", "wait"]);
     fleet.kill(3);
     let mut log = File::create(fleet.segments(1).join("1.wal")).expect("made");
     for round in 0..20 {
@@ -225,9 +220,8 @@ fn slow_a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_
     let uncut = ["HEAD", "data/own", "log/1", "log/2"].map(|path| (path.to_owned(), b"uncut".to_vec()));
     uncut.iter().for_each(|(path, bytes)| write(&fleet.segments(1), path, bytes));
     let before = tree(&fleet.segments(1));
-    let writer = |fleet: &super::asked::Asked| {
-        fleet.others(1).find(|node| fleet.run(*node, &["cuts", "wait"]).status.success())
-    };
+    let writer =
+        |fleet: &Asked| fleet.others(1).find(|node| fleet.run(*node, &["cuts", "wait"]).status.success());
     fleet.wait("another node writes", |fleet| writer(fleet).is_some());
     fleet.start(1);
     fleet.all_ready();
@@ -258,7 +252,7 @@ fn slow_removed_and_rotten_files_come_back_and_a_lost_disk_or_an_empty_marker_gi
         // A write through a name in another folder sends no notification, like rot.
         let name = dir.path().join(format!("rot-{node}"));
         fs::hard_link(fleet.segments(node).join("data/a"), &name).expect("linked");
-        overwrite(&name, b"rot");
+        overwrite(&name, 0, b"rot");
         fleet.run(node, &["scrub"]);
         fleet.wait("the engine's name is repaired", |_| is_whole(node));
     }
@@ -290,10 +284,9 @@ fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside
     let piece = hidden(&fleet, "HEAD~")[0].0.replace("HEAD", "left");
     [3, 2, 1].into_iter().for_each(|node| fleet.kill(node));
     write(&fleet.segments(1), &piece, b"left");
-    let recovered = run(&["recover", "--yes", "--config", config(root, 2).to_str().expect("text")]);
-    assert!(recovered.status.success(), "{}", errors(&recovered));
+    succeeded(&run(&["recover", "--yes", "--config", config(root, 2).to_str().expect("text")]));
     fleet.start(2);
-    fleet.wait("node 2 writes", |fleet| fleet.run(2, &["cuts", "wait"]).status.success());
+    fleet.retry("node 2 writes", 2, &["cuts", "wait"]);
     commit(&fleet, 2, "2");
     fleet.start(1);
     fleet.wait("node 1 follows", |fleet| tree(&fleet.segments(1)) == tree(&fleet.segments(2)));
@@ -304,7 +297,7 @@ fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside
     let kept = format!(".ringway-cuts/00000001{tag:08x}-0000000000000001.kept~");
     write(&fleet.segments(1), &kept, b"kept");
     let choose = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "1"];
-    fleet.wait("node 1 is chosen", |fleet| fleet.run(2, &choose).status.success());
+    fleet.retry("node 1 is chosen", 2, &choose);
     fleet.wait("the piece is swept", |fleet| !fleet.segments(1).join(&kept).exists());
     fleet.wait("the piece is set aside", |_| set_aside(&fleet, 1).remove(&kept) == Some(b"kept".to_vec()));
 }
@@ -316,15 +309,15 @@ fn slow_a_plain_section_gets_markers_and_no_node_loses_a_name() {
     let Place { root, .. } = &Place::new();
     let mut fleet = with_sections(root, "quiet_seconds = 1\n");
     write(&fleet.segments(2), "data/a", &content(1, 100_000));
-    let has_all = |fleet: &super::asked::Asked| {
+    let has_all = |fleet: &Asked| {
         fleet
             .numbers()
             .all(|node| ["HEAD", "data/a"].iter().all(|path| fleet.segments(node).join(path).exists()))
     };
     fleet.wait("the files are replicated", has_all);
-    configure(&mut fleet, root, SECTION);
+    configure(&mut fleet, SECTION);
     let choose = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "3"];
-    fleet.wait("node 3 is chosen", |fleet| fleet.run(1, &choose).status.success());
+    fleet.retry("node 3 is chosen", 1, &choose);
     commit(&fleet, 3, "1");
     fleet.wait("the plain segments are gone", |_| {
         hidden(&fleet, "").iter().all(|(path, _)| path.starts_with('.'))

@@ -1,10 +1,8 @@
 //! Tests the answer of `ringway drain` to the question whether a node may be stopped.
 
-use std::fs;
-
 use super::fleet::{Fleet, loopback};
 use super::runner::{start, text, with_markers};
-use crate::processes::{Place, config};
+use crate::processes::{Place, add_config};
 use support::binary::{errors, json, refused, write};
 use support::wait::until;
 
@@ -24,13 +22,13 @@ fn a_node_is_not_drained_if_its_stop_would_end_a_majority() {
             output.status.code() == Some(8) && errors(&output).contains(&words)
         });
     };
-    fleet.wait("node 2 is drained", |fleet| fleet.run(2, &["drain"]).status.success());
+    fleet.retry("node 2 is drained", 2, &["drain"]);
     fleet.wait("node 1 knows that", |fleet| {
         String::from_utf8_lossy(&fleet.run(1, &["cluster"]).stdout).contains("drained")
     });
     refusal(&fleet, "node 2 is drained");
     fleet.kill(3);
-    fleet.wait("node 2 takes work", |fleet| fleet.run(2, &["drain", "--undo"]).status.success());
+    fleet.retry("node 2 takes work", 2, &["drain", "--undo"]);
     refusal(&fleet, "node 3 does not answer");
     let accepted = json(&fleet.run(1, &["drain", "--accept-loss", "-o", "json"]));
     assert!(accepted["drained"] == true && accepted["accepted"].to_string().contains("node 3"), "{accepted}");
@@ -54,7 +52,7 @@ fn slow_a_drain_names_the_engine_that_it_waits_for() {
     });
     refused(&fleet.run(1, &["drain", "--within", "3"]), 8, "it has the writer lease of shard 0");
     runner.kill();
-    fleet.wait("the node is drained", |fleet| fleet.run(1, &["drain"]).status.success());
+    fleet.retry("the node is drained", 1, &["drain"]);
 }
 
 #[test]
@@ -62,22 +60,20 @@ fn slow_a_drain_names_the_engine_that_it_waits_for() {
 fn slow_a_drain_fails_while_a_closed_file_is_not_registered() {
     let Place { root, .. } = &Place::new();
     let mut fleet = Fleet::new(root, &loopback(3));
-    let section = "[register.0]\nquiet_seconds = 600\n";
-    fs::write(config(root, 1), fs::read_to_string(config(root, 1)).expect("there") + section)
-        .expect("written");
+    add_config(root, 1, "[register.0]\nquiet_seconds = 600\n");
     fleet.found();
     let rule = ["cluster", "lease", "writer", "--mode", "manual"];
-    fleet.wait("the cluster has a lease", |fleet| fleet.run(1, &rule).status.success());
+    fleet.retry("the cluster has a lease", 1, &rule);
     let hand_over = |to| ["cluster", "hand-over", "writer", "--to", to];
-    fleet.wait("node 2 writes", |fleet| fleet.run(1, &hand_over("2")).status.success());
+    fleet.retry("node 2 writes", 1, &hand_over("2"));
     write(&fleet.segments(1), "closed", b"closed");
     refused(&fleet.run(1, &["drain", "--within", "20"]), 8, "\"closed\" of shard 0 is not registered");
-    fleet.wait("node 1 writes", |fleet| fleet.run(1, &hand_over("1")).status.success());
+    fleet.retry("node 1 writes", 1, &hand_over("1"));
     // The drain gave the lease away first, and the watcher could register nothing.
     fleet.stop(1);
     fleet.start(1);
     write(&fleet.segments(1), "later", b"later");
-    fleet.wait("node 1 is drained", |fleet| fleet.run(1, &["drain", "--within", "30"]).status.success());
+    fleet.retry("node 1 is drained", 1, &["drain", "--within", "30"]);
     fleet.kill(1);
     for name in ["closed", "later"] {
         assert!([2, 3].iter().any(|node| text(&fleet.segments(*node), name) == name));

@@ -1,20 +1,18 @@
 //! Tests that the lease goes where an engine can run, and that the cluster tells where none does.
 
-use std::fs;
-use std::path::Path;
-
 use serde_json::Value;
 
 use super::asked::Asked;
+use super::cuts::replace_marker;
 use super::fleet::{Fleet, loopback};
 use super::runner::{COUNTER, run_as, start, text, until_said, with_markers};
-use crate::processes::{Place, config, finish};
-use support::binary::{content, errors, json, ringway, write};
+use crate::processes::{Place, add_config, finish};
+use support::binary::{content, json, printed, ringway, succeeded, write};
 
 /// Switches the lease of shard 0 to automatic. A busy machine needs the time.
 fn automatic(fleet: &Asked) {
     let rule = ["cluster", "lease", "writer", "--shard", "0", "--mode", "automatic", "--silence", "5s"];
-    fleet.wait("the lease is automatic", |fleet| fleet.run(1, &rule).status.success());
+    fleet.retry("the lease is automatic", 1, &rule);
 }
 
 fn overview(fleet: &Asked, node: u64) -> Value {
@@ -23,16 +21,6 @@ fn overview(fleet: &Asked, node: u64) -> Value {
 
 fn has_problem(fleet: &Asked, node: u64, kind: &str) -> bool {
     fleet.status(node).is_some_and(|status| status["problems"].to_string().contains(&format!("\"{kind}\"")))
-}
-
-fn commit(fleet: &Asked, node: u64, head: &str) {
-    write(&fleet.segments(node), "HEAD.tmp", head.as_bytes());
-    fs::rename(fleet.segments(node).join("HEAD.tmp"), fleet.segments(node).join("HEAD")).expect("renamed");
-}
-
-fn configure(root: &Path, node: u64, more: &str) {
-    fs::write(config(root, node), fs::read_to_string(config(root, node)).expect("there") + more)
-        .expect("written");
 }
 
 /// A supervisor restarted a failing engine each second. The lease stayed, and the verdict was `healthy`.
@@ -70,7 +58,7 @@ fn slow_every_node_misses_an_engine_that_was_lost_until_an_operator_ends_it() {
         let engine = &overview(fleet, 3)["engines"][0];
         engine["state"] == "running" && engine["node"] == 1 && engine["standbys"] == serde_json::json!([2])
     });
-    let shown = String::from_utf8_lossy(&fleet.run(3, &["cluster"]).stdout).into_owned();
+    let shown = printed(&fleet.run(3, &["cluster"]));
     assert!(shown.contains("runs on node 1"), "{shown}");
     standby.kill();
     fleet.kill(1);
@@ -85,8 +73,7 @@ fn slow_every_node_misses_an_engine_that_was_lost_until_an_operator_ends_it() {
     fleet.wait("its own node misses it", |fleet| has_problem(fleet, 1, "engine_missing"));
     let problems = json(&fleet.run(1, &["status", "-o", "json"]))["problems"].to_string();
     assert!(problems.contains("`ringway run --shard 0 -- true`"), "{problems}");
-    let ended = finish(&mut run_as(ringway(), root, 1, &["--shard", "0", "--", "true"]));
-    assert!(ended.status.success(), "{}", errors(&ended));
+    succeeded(&finish(&mut run_as(ringway(), root, 1, &["--shard", "0", "--", "true"])));
     fleet.wait("the cluster is healthy", |fleet| overview(fleet, 2)["verdict"]["state"] == "healthy");
     assert_eq!(overview(&fleet, 2)["engines"][0]["state"], "finished");
 }
@@ -98,7 +85,7 @@ fn slow_a_node_stops_when_a_majority_has_its_last_cut_and_otherwise_fails() {
     let Place { root, .. } = &Place::new();
     let mut fleet = with_markers(root, 3);
     fleet.stop(1);
-    configure(root, 1, "[transfer]\nserve_bytes_per_second = 1048576\n");
+    add_config(root, 1, "[transfer]\nserve_bytes_per_second = 1048576\n");
     fleet.start(1);
     let notes = "cp $RINGWAY_DIRECTORY/HEAD $ROOT/saw-$NODE; exec sleep 600";
     let _first = start(root, 1, "60", notes);
@@ -107,14 +94,14 @@ fn slow_a_node_stops_when_a_majority_has_its_last_cut_and_otherwise_fails() {
     until_said(root, "does not have the writer lease");
     // Only a hand-over can move this lease in time.
     let rule = ["cluster", "lease", "writer", "--shard", "0", "--mode", "automatic", "--silence", "5m"];
-    fleet.wait("the lease is automatic", |fleet| fleet.run(1, &rule).status.success());
+    fleet.retry("the lease is automatic", 1, &rule);
     write(&fleet.segments(1), "large", &content(1, 9 << 20));
-    commit(&fleet, 1, "large\n");
+    replace_marker(&fleet, 1, "large\n");
     fleet.stop(1);
     fleet.wait("the standby has the commit", |_| text(root, "saw-2") == "large\n");
 
     fleet.kill(3);
-    commit(&fleet, 2, "alone\n");
+    replace_marker(&fleet, 2, "alone\n");
     assert_eq!(fleet.end(2).code(), Some(1));
     assert!(fleet.log(2).contains("the last commits may be on this node only: shard 0"), "{}", fleet.log(2));
 }
@@ -125,11 +112,9 @@ fn slow_a_node_stops_when_a_majority_has_its_last_cut_and_otherwise_fails() {
 fn slow_a_node_that_stops_hands_each_engine_over_as_soon_as_it_has_ended() {
     let Place { root, .. } = &Place::new();
     let mut fleet = Fleet::new(root, &loopback(3));
-    for node in fleet.numbers() {
-        let text = fs::read_to_string(config(root, node)).expect("there").replace("shards = 1", "shards = 2");
-        let section = |shard| format!("[register.{shard}]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n");
-        fs::write(config(root, node), text + &section(0) + &section(1)).expect("written");
-    }
+    let section = |shard| format!("[register.{shard}]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n");
+    fleet.set_shards("2");
+    fleet.add_to_all(&(section(0) + &section(1)));
     fleet.found();
     // This engine ends only when the other one runs on node 2.
     let slow =
@@ -157,8 +142,8 @@ fn slow_a_wait_at_the_maker_of_the_last_cut_brings_the_lease_back() {
         |fleet: &Asked, node| fleet.status(node).is_some_and(|one| one["cuts"][0]["is_writer"] == true);
     fleet.wait("another node has the lease", |fleet| writes(fleet, 2) || writes(fleet, 3));
     fleet.start(1);
-    commit(&fleet, 1, "archived\n");
-    fleet.wait("the commit is confirmed", |fleet| fleet.run(1, &["cuts", "wait", "HEAD"]).status.success());
+    replace_marker(&fleet, 1, "archived\n");
+    fleet.retry("the commit is confirmed", 1, &["cuts", "wait", "HEAD"]);
     fleet.wait("node 3 has it", |fleet| text(&fleet.segments(3), "HEAD") == "archived\n");
 }
 
@@ -168,15 +153,12 @@ fn slow_a_wait_at_the_maker_of_the_last_cut_brings_the_lease_back() {
 fn slow_a_rolling_restart_loses_no_commit_and_ends_with_the_engine_and_the_watcher_at_work() {
     let Place { root, .. } = &Place::new();
     let mut fleet = Fleet::new(root, &loopback(3));
-    for node in fleet.numbers() {
-        let text = fs::read_to_string(config(root, node)).expect("there").replace("shards = 1", "shards = 2");
-        fs::write(config(root, node), text + "[register.0]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n")
-            .expect("written");
-    }
-    configure(root, 3, "[register.1]\nquiet_seconds = 1\n");
+    fleet.set_shards("2");
+    fleet.add_to_all("[register.0]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n");
+    add_config(root, 3, "[register.1]\nquiet_seconds = 1\n");
     fleet.found();
     let rule = ["cluster", "lease", "writer", "--mode", "automatic", "--silence", "5s"];
-    fleet.wait("the cluster has a lease", |fleet| fleet.run(1, &rule).status.success());
+    fleet.retry("the cluster has a lease", 1, &rule);
     automatic(&fleet);
     let mut runners = [1, 2].map(|node| start(root, node, "60", COUNTER));
     let watched = |node: u64| root.join(format!("node-{node}/shard-0001/segments"));
@@ -185,7 +167,7 @@ fn slow_a_rolling_restart_loses_no_commit_and_ends_with_the_engine_and_the_watch
             let commits = text(root, "commits").len();
             fleet.wait("the engine commits", |_| text(root, "commits").len() > commits + 20);
             if drains {
-                fleet.wait("the node is drained", |fleet| fleet.run(node, &["drain"]).status.success());
+                fleet.retry("the node is drained", node, &["drain"]);
             }
             fleet.stop(node);
             if (node, drains) == (3, false) {
@@ -196,8 +178,8 @@ fn slow_a_rolling_restart_loses_no_commit_and_ends_with_the_engine_and_the_watch
                 });
             }
             fleet.start(node);
-            fleet.wait("it takes work", |fleet| fleet.run(node, &["drain", "--undo"]).status.success());
-            fleet.wait("all is well", |fleet| fleet.run(node, &["cluster", "--check"]).status.success());
+            fleet.retry("it takes work", node, &["drain", "--undo"]);
+            fleet.retry("all is well", node, &["cluster", "--check"]);
         }
         write(&watched(3), &format!("round-{round}"), b"watched");
         fleet.wait("the directory is watched", |_| text(&watched(1), &format!("round-{round}")) == "watched");

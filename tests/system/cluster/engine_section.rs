@@ -1,20 +1,17 @@
 //! Tests the configuration of an engine's directory, and the commands that show and steer its cuts.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 use super::fleet::{Fleet, loopback};
 use super::runner::with_markers;
 use crate::processes::{Cluster, Place, admin, config, up};
-use support::binary::{content, errors, json, refused, run, write};
+use support::binary::{content, errors, json, refused, run, warned, write};
+use support::http::request;
 use support::wait::until;
 
 fn metric(root: &Path, node: u64, name: &str) -> f64 {
-    let (mut stream, mut text) = (TcpStream::connect(admin(root, node)).expect("it listens"), String::new());
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("sent");
-    stream.read_to_string(&mut text).expect("it answers");
+    let text = request(&admin(root, node), "GET /metrics").text();
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix("{shard=\"0\"} "));
     value.expect(name).parse().expect("a number")
 }
@@ -37,7 +34,7 @@ fn a_section_is_checked_an_engine_is_suggested_and_a_reload_asks_for_a_restart()
     refused(&check("appended = ['*.log']"), 3, "register.0: `appended` needs `engine` or `markers`");
     refused(&check("engine = 'delta'\nmarkers = ['a[']"), 3, "\"a[\" is not a pattern");
     refused(&check("engine = 'delta'\n[register.00]"), 3, "a shard that is given once");
-    refused(&check("engine = 'rocksdb'\nquiet_seconds = 1"), 0, "`quiet_seconds` has no effect");
+    warned(&check("engine = 'rocksdb'\nquiet_seconds = 1"), "`quiet_seconds` has no effect");
     assert!(check("").status.success());
     fleet.found();
     fleet.stop(1);

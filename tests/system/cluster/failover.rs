@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
-use crate::cluster::space::Net;
-use crate::processes::{Place, admin, ask};
-use support::binary::{Running, content, errors, json, ringway, run, write};
+use crate::cluster::partitions::in_namespaces;
+use crate::processes::{Place, admin, ask, reconfigure};
+use support::binary::{Running, content, json, refused, ringway, run, succeeded, write};
 use support::ports;
 use support::wait::{PATIENCE, until_or_tell};
 
@@ -77,8 +77,7 @@ impl Load {
                 .find(|one| one.at > since && one.node != before)
                 .map(|one| (one.node, one.at - since))
         };
-        fleet.wait("another node accepts writes", |_| first().is_some());
-        first().expect("there is one")
+        fleet.wait_some("another node accepts writes", |_| first())
     }
 
     /// Waits until a node has accepted a write.
@@ -108,20 +107,14 @@ fn primary(fleet: &Asked, node: u64) -> Option<u64> {
 
 /// Waits until a node knows a primary, and returns it.
 fn first_primary(fleet: &Asked, node: u64) -> u64 {
-    let mut known = None;
-    fleet.wait("there is a primary", |_| {
-        known = primary(fleet, node);
-        known.is_some()
-    });
-    known.expect("the wait ends with one")
+    fleet.wait_some("there is a primary", |fleet| primary(fleet, node))
 }
 
 /// Founds a cluster whose writer lease is on.
 fn founded(mut fleet: Fleet) -> Fleet {
     fleet.found();
 
-    let done = fleet.run(2, &["cluster", "lease", "writer", "--mode", "automatic"]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&fleet.run(2, &["cluster", "lease", "writer", "--mode", "automatic"]));
     first_primary(&fleet, 1);
     fleet
 }
@@ -188,8 +181,7 @@ fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_primary_killed_under_load_is_followed_by_another() {
-    let place = Place::new();
-    let fleet = founded(Fleet::new(&place.root, &loopback(3)));
+    let fleet = founded(Fleet::temporary(3));
     fail_over(fleet, 4, Fleet::kill, Fleet::start);
 }
 
@@ -197,26 +189,20 @@ fn slow_a_primary_killed_under_load_is_followed_by_another() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_frozen_primary_that_wakes_up_is_refused() {
-    let place = Place::new();
-    let fleet = founded(Fleet::new(&place.root, &loopback(3)));
+    let fleet = founded(Fleet::temporary(3));
     let wake = |fleet: &mut Fleet, node| {
         thread::sleep(Duration::from_millis(500));
-        fleet.signal(node, 18);
+        fleet.signal(node, libc::SIGCONT);
         thread::sleep(Duration::from_secs(1));
     };
-    fail_over(fleet, 3, |fleet, node| fleet.signal(node, 19), wake);
+    fail_over(fleet, 3, |fleet, node| fleet.signal(node, libc::SIGSTOP), wake);
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_primary_that_is_cut_off_is_followed_and_refused() {
-    let place = Place::new();
-    let (net, spaces) = match Net::new(3) {
-        Ok(made) => made,
-        Err(why) => return support::skip(format!("network namespaces with veth links and a bridge ({why})")),
-    };
-    let at = net.addresses();
-    let fleet = founded(Fleet::known_as(&place.root, &at, &at, spaces));
+    let Some((net, fleet)) = in_namespaces() else { return };
+    let fleet = founded(fleet);
     fail_over(fleet, 3, |_, node| net.cut(node), |_, node| net.heal(node));
 }
 
@@ -247,9 +233,7 @@ fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() 
     };
     token("1");
     thread::sleep(Duration::from_millis(1100));
-    let late = join().output().expect("it runs");
-    assert_eq!(late.status.code(), Some(4), "{}", errors(&late));
-    assert!(errors(&late).contains("expired"), "{}", errors(&late));
+    refused(&join().output().expect("it runs"), 4, "expired");
     token("600");
     let mut running = Running::start(join());
     fleet.wait("the new node is a voter", |fleet| {
@@ -270,8 +254,7 @@ fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() 
     fleet.wait("the node has left", |fleet| {
         cluster(fleet, 1)["members"].as_array().is_some_and(|members| members.len() == 3)
     });
-    running.signal(15);
-    assert_eq!(running.wait().code(), Some(0));
+    assert_eq!(running.end(libc::SIGTERM).code(), Some(0));
 }
 
 /// A node that joined answered reads without a token, although all other members asked for one.
@@ -280,9 +263,7 @@ fn a_node_that_joins_guards_its_reads_as_its_seed_does() {
     let (place, at) = (Place::new(), loopback(2));
     let mut fleet = Fleet::new(&place.root, &at[..1]);
     fleet.found();
-    let config = fleet.root.join("node-1/node.toml");
-    let text = std::fs::read_to_string(&config).expect("written");
-    std::fs::write(&config, format!("admin_read_token = true\n{text}")).expect("written");
+    reconfigure(&fleet.root, 1, |text| format!("admin_read_token = true\n{text}"));
     assert!(fleet.run(1, &["reload"]).status.success());
     let asked = |args: &[&str], at: &str| {
         let mut command = ringway();
@@ -304,9 +285,7 @@ fn a_node_that_joins_guards_its_reads_as_its_seed_does() {
 
 #[test]
 fn a_compaction_replaces_segments_over_http_and_by_command() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(1));
-    fleet.found();
+    let fleet = Fleet::founded(1);
     for name in ["a", "b", "ab"] {
         write(&fleet.segments(1), name, &content(1, 3000));
     }
@@ -314,8 +293,7 @@ fn a_compaction_replaces_segments_over_http_and_by_command() {
         fleet.register(1, name, PATIENCE).expect("registered");
     }
     let compact = ["compact", "--job", "7", "--source", "a", "--source", "b", "ab"];
-    let done = fleet.run(1, &compact);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&fleet.run(1, &compact));
     let all = ask(&["segments", "--endpoint", &admin(&fleet.root, 1)]);
     let paths: Vec<_> = all["segments"].as_array().expect("a list").iter().map(|one| &one["path"]).collect();
     assert_eq!(paths, ["ab"]);

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use crate::processes::Place;
-use support::binary::{errors, json, ringway, run};
+use support::binary::{errors, json, ringway, run, succeeded};
 use support::ports;
 
 #[test]
@@ -54,8 +54,7 @@ fn the_environment_names_the_node_and_the_endpoint() {
     let place = Place::new();
     let dir = place.root.join("made");
     let dir = dir.to_str().expect("utf-8");
-    let made = run(&["config", "init", dir, "--member", "10.0.0.1:7400", "--member", "10.0.0.2:7400"]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&run(&["config", "init", dir, "--member", "10.0.0.1:7400", "--member", "10.0.0.2:7400"]));
     let check = |node: &str| {
         let mut command = ringway();
         command.args(["config", "check", "--config", &format!("{dir}/node-1.toml"), "-o", "json"]);

@@ -1,10 +1,9 @@
 //! Mistakes of the first minutes: each message names the cause and the remedy.
 
-use std::fs;
 use std::net::TcpListener;
 
-use crate::processes::{Place, admin, ask, start, up};
-use support::binary::{errors, json, pull, ringway, secret};
+use crate::processes::{Place, edit_config, start, status_of, status_or_null, up};
+use support::binary::{errors, json, pull, secret, succeeded, utf8};
 use support::ports;
 use support::wait::until;
 
@@ -17,7 +16,7 @@ fn slow_a_port_in_use_leaves_nothing_behind_that_the_next_start_would_take_for_a
     let refused = up(root, &["--port", &port]);
     assert!(errors(&refused).contains("choose another --port"), "{}", errors(&refused));
     let second = up(root, &[]);
-    assert!(second.status.success(), "{}", errors(&second));
+    succeeded(&second);
     assert_ne!(json(&second)["segments"], 0, "the start was the first one");
     let other = up(root, &["--port", &port]);
     assert!(other.status.success(), "as in the first release: {}", errors(&other));
@@ -31,33 +30,28 @@ fn slow_a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
     let Place { dir, root, .. } = &Place::new();
     assert!(up(root, &[]).status.success());
     let other = secret(dir.path(), "other");
-    let config = |node: u64| root.join(format!("node-{node}/node.toml"));
-    let text = fs::read_to_string(config(3)).expect("there");
-    fs::write(config(3), text.replace("../secret", other.to_str().expect("utf-8"))).expect("written");
+    edit_config(root, 3, "../secret", utf8(&other));
     let mut nodes = [1, 2, 3].map(|node| start(root, node));
     let mut warnings = String::new();
     until("it names the cause", || {
-        let status = ringway().args(["status", "-o", "json", "--endpoint", &admin(root, 3)]).output();
-        let status = status.expect("the binary runs");
-        warnings =
-            if status.status.success() { json(&status)["warnings"].to_string() } else { String::new() };
+        warnings = status_or_null(root, 3)["warnings"].to_string();
         warnings.contains("Their secrets differ")
     });
     assert!(!warnings.contains("ringway recover"), "{warnings}");
     until("a node with the right secret says so too", || {
-        let warnings = ask(&["status", "--endpoint", &admin(root, 1)])["warnings"].to_string();
+        let warnings = status_of(root, 1)["warnings"].to_string();
         warnings.contains("or they reject it: 3.")
     });
-    let ready = ask(&["status", "--endpoint", &admin(root, 1)]);
+    let ready = status_of(root, 1);
     let listens = ready["address"].as_str().expect("text").parse().expect("an address");
     let mistaken =
         pull(listens, &dir.path().join("copy"), &root.join("secret"), &[]).output().expect("it runs");
     assert!(errors(&mistaken).contains("this is a node of a cluster"), "{}", errors(&mistaken));
     nodes[2].kill();
-    fs::write(config(3), text).expect("written");
+    edit_config(root, 3, utf8(&other), "../secret");
     nodes[2] = start(root, 3);
     until("nothing is left of it with the right secret", || {
-        let status = ask(&["status", "--endpoint", &admin(root, 1)]);
+        let status = status_of(root, 1);
         status["warnings"] == serde_json::json!([]) && status["heard"][1]["heard"] == true
     });
 }

@@ -4,22 +4,29 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Deref;
 use std::path::Path;
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
+use ringway::engine::{Builder, Engine};
+use ringway::ids::NodeId;
 use serde_json::Value;
 
-use crate::cluster::asked::Asked;
+use crate::cluster::asked::{Asked, index};
 use crate::cluster::space::Space;
-use crate::processes::setting;
-use support::binary::{Running, secret, write};
+use crate::processes::{Place, add_config, edit_config};
+use support::binary::{Running, appending, secret, write};
 use support::ports;
+
+const CLUSTER: &str = "000000000000000000000000000000a5";
 
 /// Nodes of a cluster with one shard, numbered from 1. Their roots have the same names as those that `ringway up`
 /// creates.
 pub struct Fleet {
     asked: Arc<Asked>,
+    pub listen: Vec<SocketAddr>,
     processes: Vec<Option<Running>>,
+    /// Directory around the root, if it goes with the fleet.
+    place: Option<Place>,
 }
 
 impl Deref for Fleet {
@@ -36,14 +43,35 @@ pub fn loopback(count: u8) -> Vec<SocketAddr> {
 }
 
 impl Fleet {
-    /// Prepares nodes that listen at these addresses.
-    pub fn new(root: &Path, listen: &[SocketAddr]) -> Self {
-        Self::known_as(root, listen, listen, Vec::new())
+    /// Prepares nodes on loopback, with a temporary root.
+    pub fn temporary(count: u8) -> Self {
+        let listen = loopback(count);
+        Self::known_as(&listen, &listen, Vec::new())
     }
 
-    /// Prepares nodes that listen at one set of addresses and know each other under another set. If there are network
-    /// namespaces, each node runs in one of them.
-    pub fn known_as(root: &Path, listen: &[SocketAddr], known: &[SocketAddr], spaces: Vec<Space>) -> Self {
+    /// Founds a cluster on loopback, with a temporary root.
+    #[track_caller]
+    pub fn founded(count: u8) -> Self {
+        let mut fleet = Self::temporary(count);
+        fleet.found();
+        fleet
+    }
+
+    /// Prepares nodes with a temporary root that listen at one set of addresses and know each other under another set.
+    /// If there are network namespaces, each node runs in one of them.
+    pub fn known_as(listen: &[SocketAddr], known: &[SocketAddr], spaces: Vec<Space>) -> Self {
+        let place = Place::new();
+        let mut fleet = Self::prepare(&place.root, listen, known, spaces);
+        fleet.place = Some(place);
+        fleet
+    }
+
+    /// Prepares nodes that listen at these addresses.
+    pub fn new(root: &Path, listen: &[SocketAddr]) -> Self {
+        Self::prepare(root, listen, listen, Vec::new())
+    }
+
+    fn prepare(root: &Path, listen: &[SocketAddr], known: &[SocketAddr], spaces: Vec<Space>) -> Self {
         fs::create_dir_all(root).expect("made");
         let secret_file = secret(root, "secret");
         let members: String =
@@ -52,15 +80,52 @@ impl Fleet {
         for (number, listen) in (1..).zip(listen) {
             let at = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port() + 1));
             let text = format!(
-                "cluster = \"{:032x}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\nadmin = \"{at}\"\n\
-                 secret_file = \"../secret\"\nshards = 1\n[members]\n{members}[cores]\nslab_buffers = 16\n",
-                0xa5
+                "cluster = \"{CLUSTER}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\nadmin = \"{at}\"\n\
+                 secret_file = \"../secret\"\nshards = 1\n[members]\n{members}[cores]\nslab_buffers = 16\n"
             );
             write(root, &format!("node-{number}/node.toml"), text.as_bytes());
             admin.push(at);
         }
-        let asked = Asked::new(root, secret_file, admin, spaces);
-        Self { asked: Arc::new(asked), processes: listen.iter().map(|_| None).collect() }
+        let asked = Arc::new(Asked::new(root, secret_file, admin, spaces));
+        Self { asked, listen: listen.to_vec(), processes: listen.iter().map(|_| None).collect(), place: None }
+    }
+
+    /// Sends all later requests to the address that `front` returns for each admin endpoint.
+    pub fn ask_through(&mut self, front: impl Fn(SocketAddr) -> SocketAddr) {
+        let asked = Arc::get_mut(&mut self.asked).expect("no other thread has a handle yet");
+        asked.admin.iter_mut().for_each(|at| *at = front(*at));
+    }
+
+    /// Sets the number of shards in each configuration. Further keys may follow the number, each on its own line.
+    pub fn set_shards(&self, value: &str) {
+        let line = format!("shards = {value}\n");
+        self.numbers().for_each(|number| edit_config(&self.root, number, "shards = 1\n", &line));
+    }
+
+    /// Adds lines to the end of each configuration.
+    pub fn add_to_all(&self, lines: &str) {
+        self.numbers().for_each(|number| add_config(&self.root, number, lines));
+    }
+
+    /// Starts the first three nodes as a cluster that knows nothing of the others, and waits until they are ready.
+    #[track_caller]
+    pub fn found_three(&mut self) {
+        for number in 1..=3 {
+            for (later, at) in (1..).zip(&self.listen).skip(3) {
+                edit_config(&self.root, number, &format!("{later} = \"{at}\"\n"), "");
+            }
+            self.launch_first(number, number == 1);
+        }
+        self.wait("three are ready", |fleet| (1..=3).all(|number| fleet.is_ready(number)));
+    }
+
+    /// Returns the settings with which a node runs in this process instead.
+    pub fn embedded(&self, number: u64) -> Builder {
+        let secret = fs::read_to_string(&self.secret).expect("made");
+        let builder = Engine::builder().cluster(CLUSTER.parse().expect("an id")).secret(secret.trim());
+        let builder =
+            builder.root(self.root.join("embedded")).node(NodeId(number), self.listen[index(number)]);
+        self.others(number).fold(builder, |all, other| all.member(NodeId(other), self.listen[index(other)]))
     }
 
     /// Returns a handle for requests from other threads.
@@ -94,23 +159,36 @@ impl Fleet {
 
     /// Starts a node with a changed command.
     pub fn start_with(&mut self, number: u64, change: impl FnOnce(&mut Command)) {
-        let home = self.root.join(format!("node-{number}"));
-        let log = fs::File::options().create(true).append(true).open(home.join("log")).expect("made");
-        ports::until_free(setting(&self.root, number, "listen").parse().expect("an address"));
         let mut command = self.command(number);
-        command.args(["node", "-v", "--config"]).arg(home.join("node.toml")).stderr(log);
-        change(&mut command);
-        let before = self.process(number).replace(Running::start(command));
-        assert!(before.is_none(), "node {number} runs already");
+        command.args(["node", "-v", "--config"]).arg(self.config(number));
+        change(command.stdout(Stdio::piped()).stderr(self.log_file(number)));
+        self.spawn(number, &mut command);
     }
 
-    fn process(&mut self, number: u64) -> &mut Option<Running> {
-        &mut self.processes[usize::try_from(number).expect("few") - 1]
+    /// Starts a node with the outputs that `command` has. That is the program, or a launcher with the program as its
+    /// last argument. Node 1 bootstraps the cluster unless it exists.
+    pub fn start_by(&mut self, number: u64, command: &mut Command) -> &mut Running {
+        self.spawn(
+            number,
+            command.args(["node", "--bootstrap-node", "1", "--config"]).arg(self.config(number)),
+        )
+    }
+
+    fn spawn(&mut self, number: u64, command: &mut Command) -> &mut Running {
+        ports::until_free(self.listen[index(number)]);
+        let process = &mut self.processes[index(number)];
+        assert!(process.is_none(), "node {number} runs already");
+        process.insert(Running::spawn(command))
+    }
+
+    /// Opens the file that `log` reads, for a node's standard error.
+    pub fn log_file(&self, number: u64) -> fs::File {
+        appending(self.root.join(format!("node-{number}/log")))
     }
 
     /// Kills a node with SIGKILL.
     pub fn kill(&mut self, number: u64) {
-        self.process(number).take().expect("it runs").kill();
+        self.processes[index(number)].take().expect("it runs").kill();
     }
 
     /// Stops a node with SIGTERM and checks for a clean end.
@@ -121,23 +199,20 @@ impl Fleet {
 
     /// Stops a node with SIGTERM, and returns its status.
     pub fn end(&mut self, number: u64) -> ExitStatus {
-        let mut process = self.process(number).take().expect("it runs");
-        process.signal(15);
-        process.wait()
+        self.processes[index(number)].take().expect("it runs").end(libc::SIGTERM)
     }
 
     /// Freezes a node while the test does something, so that the node sees all of it at once.
     pub fn while_frozen(&self, number: u64, work: impl FnOnce()) {
-        let process = self.processes[usize::try_from(number).expect("few") - 1].as_ref().expect("it runs");
-        process.signal(19);
+        self.signal(number, libc::SIGSTOP);
         // The threads stop one after the other.
         std::thread::sleep(std::time::Duration::from_millis(100));
         work();
-        process.signal(18);
+        self.signal(number, libc::SIGCONT);
     }
 
-    /// Sends SIGSTOP (19) or SIGCONT (18) to a node.
-    pub fn signal(&mut self, number: u64, signal: i32) {
-        self.process(number).as_ref().expect("it runs").signal(signal);
+    /// Sends a signal to a node.
+    pub fn signal(&self, number: u64, signal: i32) {
+        self.processes[index(number)].as_ref().expect("it runs").signal(signal);
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that a large loss reaches the replicas, and that the cut before it is kept whole until somebody decides.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use serde_json::Value;
@@ -11,14 +11,14 @@ use super::fleet::Fleet;
 use super::mass_deletion::problems_of;
 use crate::disk::Disk;
 use crate::processes::Place;
-use support::binary::{content, errors, json, write};
+use support::binary::{chmod, content, errors, json, write};
 
 /// Gives a directory a folder of three files, with a mode and a link.
 fn fill(directory: &Path, folder: &str, bytes: usize) {
     (1..=3)
         .for_each(|seed| write(directory, &format!("{folder}/{seed}"), &content(seed + bytes as u64, bytes)));
     symlink("1", directory.join(folder).join("link")).expect("made");
-    fs::set_permissions(directory.join(folder), Permissions::from_mode(0o750)).expect("set");
+    chmod(directory.join(folder), 0o750);
 }
 
 /// Takes a folder out of the first node's directory in one step, and waits for that cut.
@@ -58,7 +58,7 @@ fn slow_replicas_follow_a_large_loss_and_the_next_writer_brings_the_kept_cut_bac
     steer(&fleet, 1, &["cluster", "hand-over", "writer", "--shard", "0", "--to", "2"]);
     cut(&fleet, 2);
     fleet.kill(1);
-    fleet.wait("the files return", |fleet| fleet.run(2, &["deletions", "discard"]).status.success());
+    fleet.retry("the files return", 2, &["deletions", "discard"]);
     assert!(tree(&fleet.segments(2)) == whole);
     fleet.start(1);
     until_same(&fleet, 2);

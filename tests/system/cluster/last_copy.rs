@@ -1,12 +1,11 @@
 //! Commands that remove or drain a node while it has the only copy of a file.
 
 use std::fs;
-use std::process::Output;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
-use crate::processes::{Place, setting};
-use support::binary::{Running, content, errors, json, write};
+use crate::cluster::fleet::Fleet;
+use crate::processes::setting;
+use support::binary::{Running, content, json, printed, succeeded, write};
 use support::wait::PATIENCE;
 
 const PATH: &str = "only";
@@ -14,13 +13,9 @@ const PATH: &str = "only";
 const BYTES: usize = 100_000;
 
 /// Returns three nodes, of which only node 3 has an acknowledged file. A folder has its path on the others.
-fn with_only_copy(place: &Place) -> Fleet {
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    for node in fleet.numbers() {
-        let config = fleet.root.join(format!("node-{node}/node.toml"));
-        let text = fs::read_to_string(&config).expect("written");
-        fs::write(&config, text + "[health]\nunhealthy_millis = 2000\ndead_millis = 5000\n").expect("ours");
-    }
+fn with_only_copy() -> Fleet {
+    let mut fleet = Fleet::temporary(3);
+    fleet.add_to_all("[health]\nunhealthy_millis = 2000\ndead_millis = 5000\n");
     fleet.found();
     fleet.others(3).for_each(|node| write(&fleet.segments(node), &format!("{PATH}/stray"), b"stray"));
     write(&fleet.segments(3), PATH, &content(1, BYTES));
@@ -36,9 +31,7 @@ fn waiting(fleet: &Fleet, node: u64, args: &[&str]) -> Running {
     command.args(args).args(["--endpoint", &setting(&fleet.root, node, "admin"), "--secret-file"]);
     command.arg(fleet.root.join("secret")).stderr(fs::File::create(&said).expect("made"));
     let running = Running::start(command);
-    let names =
-        |_: &_| fs::read_to_string(&said).is_ok_and(|text| text.contains("shard 0, \"only\": no other node"));
-    fleet.wait("the command names the file", names);
+    fleet.wait("the command names the file", |fleet| has_said(fleet, "shard 0, \"only\": no other node"));
     running
 }
 
@@ -57,19 +50,14 @@ fn has_file(fleet: &Fleet, node: u64) -> bool {
     fs::read(fleet.segments(node).join(PATH)).is_ok_and(|found| found == content(1, BYTES))
 }
 
-#[track_caller]
-fn succeeded(output: &Output) -> String {
-    assert!(output.status.success(), "{}", errors(output));
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
 /// `drain` said "can be stopped" while the node had the only copy of an acknowledged file.
 #[test]
 #[ignore = "CI tier"]
 fn slow_drain_waits_until_every_file_has_a_copy_elsewhere() {
-    let place = Place::new();
-    let fleet = with_only_copy(&place);
-    let accepted = succeeded(&fleet.run(3, &["drain", "--accept-loss"]));
+    let fleet = with_only_copy();
+    let drained = fleet.run(3, &["drain", "--accept-loss"]);
+    succeeded(&drained);
+    let accepted = printed(&drained);
     assert!(accepted.contains("accepted: shard 0, \"only\""), "{accepted}");
     let mut drain = waiting(&fleet, 3, &["drain"]);
     unblock(&fleet, 2);
@@ -81,8 +69,7 @@ fn slow_drain_waits_until_every_file_has_a_copy_elsewhere() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancelled() {
-    let place = Place::new();
-    let fleet = with_only_copy(&place);
+    let fleet = with_only_copy();
     let remove = ["members", "remove", "--node", "3"];
     waiting(&fleet, 1, &remove).kill();
     write(&fleet.segments(3), "late", b"late");
@@ -102,8 +89,7 @@ fn slow_members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_ca
 
 #[test]
 fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
-    let place = Place::new();
-    let fleet = with_only_copy(&place);
+    let fleet = with_only_copy();
     let left = fleet.run(3, &["cluster", "leave", "--accept-loss", "-o", "json"]);
     succeeded(&left);
     let file = &json(&left)["copies"][0]["at_risk"][0];
@@ -114,17 +100,16 @@ fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_remove_dead_names_the_files_that_only_the_dead_node_had() {
-    let place = Place::new();
-    let mut fleet = with_only_copy(&place);
+    let mut fleet = with_only_copy();
     // A removal that has waited for the file does not take the node for dead.
     let mut removal = waiting(&fleet, 1, &["members", "remove", "--node", "3"]);
     fleet.kill(3);
     fleet.wait("the removal still waits", |fleet| has_said(fleet, "does not say which files"));
     removal.kill();
-    let mut said = String::new();
-    fleet.wait("node 3 is dead and removed", |fleet| {
-        said = succeeded(&fleet.run(1, &["cluster", "remove-dead"]));
-        said.contains("node 3 was removed")
+    let said = fleet.wait_some("node 3 is dead and removed", |fleet| {
+        let done = fleet.run(1, &["cluster", "remove-dead"]);
+        succeeded(&done);
+        Some(printed(&done)).filter(|said| said.contains("node 3 was removed"))
     });
     assert!(said.contains("lost: shard 0, \"only\""), "{said}");
 }

@@ -2,13 +2,16 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
-use crate::processes::{Place, admin, ask, config, is_ready, start, up};
-use support::binary::{Running, content, write};
+use crate::processes::{
+    Place, add_config, has_segment, import_one_shard, is_ready, run_at, segments, start, status_of, up,
+    watcher_knows,
+};
+use support::binary::{Running, content, reported, write};
 use support::wait::until;
 
 /// Creates a cluster whose first node watches the directory of its only shard.
@@ -22,11 +25,9 @@ pub(super) fn watched(root: &Path, nodes: u64, more: &str) -> Vec<Running> {
     }
     let (count, source) = (nodes.to_string(), source.to_str().expect("utf-8"));
     assert!(up(root, &["--nodes", &count, "--shards", "1", "--import", source]).status.success());
-    let text = fs::read_to_string(config(root, 1)).expect("there");
-    fs::write(config(root, 1), text + "\n[register.0]\nquiet_seconds = 1\n" + more).expect("written");
+    add_config(root, 1, &format!("\n[register.0]\nquiet_seconds = 1\n{more}"));
     let running = (1..=nodes).map(|node| start(root, node)).collect();
-    let known = root.join("node-1/registered-0000.json");
-    until("the node knows its files", || fs::read_to_string(&known).is_ok_and(|all| all.contains(&old(5))));
+    until("the node knows its files", || watcher_knows(root, 1, &old(5)));
     running
 }
 
@@ -34,14 +35,8 @@ pub(super) fn old(number: u64) -> String {
     format!("level-{}/old-{number}", number % 2)
 }
 
-pub(super) fn segments(root: &Path, node: u64) -> PathBuf {
-    root.join(format!("node-{node}/shard-0000/segments"))
-}
-
 pub(super) fn steer(root: &Path, command: &[&str]) -> Value {
-    let secret = root.join("secret");
-    ask(&[command, &["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")]]
-        .concat())
+    reported(&run_at(root, 1, &[command, &["-o", "json"]].concat()))
 }
 
 pub(super) fn listed(root: &Path) -> Vec<String> {
@@ -56,7 +51,7 @@ pub(super) fn problems(root: &Path, kind: &str) -> Vec<Value> {
 }
 
 pub(super) fn problems_of(root: &Path, node: u64, kind: &str) -> Vec<Value> {
-    let status = ask(&["status", "--endpoint", &admin(root, node)]);
+    let status = status_of(root, node);
     status["problems"].as_array().expect("a list").iter().filter(|one| one["kind"] == kind).cloned().collect()
 }
 
@@ -65,10 +60,7 @@ fn held(root: &Path) -> Value {
 }
 
 fn has_old_files(root: &Path, node: u64) -> bool {
-    let has = |number| {
-        fs::read(segments(root, node).join(old(number))).is_ok_and(|all| all == content(number, 30_000))
-    };
-    (0..6).all(has)
+    (0..6).all(|number| has_segment(root, node, &old(number), &content(number, 30_000)))
 }
 
 /// After `rm -r`, one new file made every node delete all files.
@@ -178,9 +170,8 @@ fn slow_a_file_that_is_left_out_is_named_and_delays_no_other_file() {
 fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards() {
     let Place { root, source, .. } = &Place::new();
     (0..6).for_each(|number| write(source, &old(number), &content(number, 30_000)));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
-    let text = fs::read_to_string(config(root, 3)).expect("there");
-    fs::write(config(root, 3), text + "\n[register.0]\nquiet_seconds = 1\n").expect("written");
+    import_one_shard(root, source);
+    add_config(root, 3, "\n[register.0]\nquiet_seconds = 1\n");
     let (_nodes, ours) = ([1, 2, 3].map(|node| start(root, node)), segments(root, 3));
     let told = || problems_of(root, 3, "not_registered");
     let says = |text: &str| told().iter().any(|one| one["remedy"].to_string().contains(text));

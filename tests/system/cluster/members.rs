@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::processes::{Cluster, Place, admin, ask, segments_of, setting, start};
-use support::binary::{errors, run};
+use crate::processes::{Cluster, Place, admin, ask, run_at, segments_of, setting, start};
+use support::binary::{errors, exited, refused, reported, run, succeeded};
 use support::ports;
 use support::wait::until;
 
@@ -29,36 +29,22 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     let address = fourth(root);
-    let secret = root.join("secret");
-    let of = |node: u64| {
-        let secret = secret.to_str().expect("utf-8").to_owned();
-        ["--endpoint".to_owned(), admin(root, node), "--secret-file".to_owned(), secret]
-    };
-    let change = |node: u64, args: &[&str]| {
-        let of = of(node);
-        let all = [args, &of.iter().map(String::as_str).collect::<Vec<_>>()].concat();
-        run(&all)
-    };
     let add = ["members", "add", "--node", "4", "--address", &address];
-    let early = change(1, &add);
+    let early = run_at(root, 1, &add);
     assert_eq!(early.status.code(), Some(1), "nobody is there: {}", errors(&early));
     assert!(errors(&early).contains("node 4 cannot be added"), "{}", errors(&early));
     let mut fourth = start(root, 4);
-    let added = change(2, &add);
-    assert!(added.status.success(), "{}", errors(&added));
+    let added = run_at(root, 2, &add);
+    succeeded(&added);
     assert_eq!(String::from_utf8_lossy(&added.stdout), "node 4: is a voter in every group\n");
-    let synced = change(4, &["sync", "-o", "json"]);
-    assert!(synced.status.success(), "{}", errors(&synced));
-    let shards = support::binary::json(&synced);
+    let shards = reported(&run_at(root, 4, &["sync", "-o", "json"]));
     assert_eq!(shards["shards"].as_array().map(Vec::len), Some(2), "{shards}");
     assert!(segments_of(root, 4, 2) == segments_of(root, 1, 2), "it has what the others have");
-    let told = change(1, &["sync", "--to", "4"]);
-    assert!(told.status.success(), "{}", errors(&told));
+    let told = run_at(root, 1, &["sync", "--to", "4"]);
+    succeeded(&told);
     let lines = String::from_utf8_lossy(&told.stdout);
     assert!(lines.lines().count() == 2 && lines.contains("shard 1: up to date with log entry"), "{lines}");
-    let nobody = change(1, &["sync", "--to", "9", "--shard", "0"]);
-    assert_eq!(nobody.status.code(), Some(2), "{}", errors(&nobody));
-    assert!(errors(&nobody).contains("node 9 is no member"), "{}", errors(&nobody));
+    refused(&run_at(root, 1, &["sync", "--to", "9", "--shard", "0"]), 2, "node 9 is no member");
     until("its record says so too", || {
         let members = ask(&["members", "--endpoint", &admin(root, 3)]);
         let member = &members["members"][3];
@@ -66,20 +52,15 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
         member["role"] == "voter" && member["seats"].as_array().map(Vec::len) == Some(3)
     });
 
-    let gone = change(4, &["members", "remove", "--node", "4"]);
-    assert!(gone.status.success(), "{}", errors(&gone));
+    succeeded(&run_at(root, 4, &["members", "remove", "--node", "4"]));
     until("three are left", || {
         let members = ask(&["members", "--endpoint", &admin(root, 1)]);
         members["members"].as_array().map(Vec::len) == Some(3)
     });
-    let again = change(3, &["members", "remove", "--node", "4"]);
+    let again = run_at(root, 3, &["members", "remove", "--node", "4"]);
     assert!(again.status.success(), "it is gone already: {}", errors(&again));
-    let unknown = change(3, &["members", "promote", "--node", "4"]);
-    assert_eq!(unknown.status.code(), Some(1), "{}", errors(&unknown));
-    assert!(errors(&unknown).contains("node 4 is no member"), "{}", errors(&unknown));
-    let bare = run(&["members"]);
-    assert_eq!(bare.status.code(), Some(2), "{}", errors(&bare));
-    fourth.signal(15);
-    assert_eq!(fourth.wait().code(), Some(0));
+    refused(&run_at(root, 3, &["members", "promote", "--node", "4"]), 1, "node 4 is no member");
+    exited(&run(&["members"]), 2);
+    assert_eq!(fourth.end(libc::SIGTERM).code(), Some(0));
     assert_eq!(cluster.stop().code(), Some(0));
 }

@@ -3,11 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 
 use crate::processes::{Cluster, Place, admin, ask};
+use support::http::request;
 use support::wait::until_some;
 
 /// Line with a value.
@@ -24,17 +23,6 @@ struct Answer {
     /// Kind of each metric, by name.
     families: BTreeMap<String, String>,
     samples: Vec<Sample>,
-}
-
-/// Returns the head and the body of the answer for a path.
-pub fn get(address: &str, path: &str) -> (String, String) {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nAccept: text/plain\r\n\r\n")
-        .expect("it takes it");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("it answers");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-    (head.to_owned(), body.to_owned())
 }
 
 /// Parses labels of the form `name="value"`, separated by commas.
@@ -61,7 +49,8 @@ fn sample(line: &str) -> Sample {
 impl Answer {
     /// Requests the metrics and checks that the answer has the text format.
     fn of(address: &str) -> Self {
-        let (head, text) = get(address, "/metrics");
+        let reply = request(address, "GET /metrics");
+        let (text, head) = (String::from_utf8(reply.body).expect("text"), reply.head);
         assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
         assert!(head.contains("Content-Type: text/plain; version=0.0.4; charset=utf-8"), "{head}");
         assert!(text.ends_with('\n') && !text.contains("\n\n"), "each line ends, and none is empty");
@@ -222,7 +211,7 @@ fn at_rest(nodes: &[String]) -> Option<(Vec<Answer>, Vec<serde_json::Value>)> {
     let all: Vec<Answer> = nodes.iter().map(|node| Answer::of(node)).collect();
     let sum =
         |name: &str, labels: &[(&str, &str)]| all.iter().map(|node| node.sum(name, labels)).sum::<f64>();
-    let is_at_rest = nodes.iter().all(|node| get(node, "/readyz").0.starts_with("HTTP/1.1 200 "))
+    let is_at_rest = nodes.iter().all(|node| request(node, "GET /readyz").status == 200)
         && sum("ringway_node_ready", &[]) == 3.0
         && sum("ringway_peer_lag_entries", &[]) == 0.0
         && sum("ringway_group_role", &[("role", "leader")]) == 3.0

@@ -59,8 +59,13 @@ mod writers;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 
-use crate::processes::{Cluster, Place, admin, ask, pids_of, same_on_every_node, start, up};
-use support::binary::{awkward_tree, content, errors, json, run, send_signal, write};
+use crate::processes::{
+    Cluster, Place, pids_of, run_at, same_on_every_node, start, status_of, status_or_null, up,
+};
+use support::binary::{
+    awkward_tree, content, errors, exited, flip_bit, json, refused, reported, run, send_signal, succeeded,
+    write,
+};
 use support::wait::until;
 
 #[test]
@@ -69,9 +74,7 @@ fn an_imported_tree_is_on_every_node_and_a_second_start_moves_nothing() {
     awkward_tree(source, 200);
     symlink("/etc/passwd", source.join("link")).expect("made");
     let import = ["--import", source.to_str().expect("utf-8")];
-    let first = up(root, &import);
-    assert!(first.status.success(), "{}", errors(&first));
-    let report = json(&first);
+    let report = reported(&up(root, &import));
     assert_eq!((&report["version"], &report["nodes"], &report["shards"]), (&1.into(), &3.into(), &2.into()));
     assert_eq!(
         (&report["segments"], &report["skipped"], &report["synced"]),
@@ -91,7 +94,7 @@ fn an_imported_tree_is_on_every_node_and_a_second_start_moves_nothing() {
         assert_eq!(again["segments"], 211);
     }
     let clean = run(&["verify", "--root", root.to_str().expect("utf-8"), "-o", "json"]);
-    assert!(clean.status.success(), "{}", errors(&clean));
+    succeeded(&clean);
     assert_eq!((&json(&clean)["nodes"], &json(&clean)["segments"]), (&3.into(), &(3 * 211).into()));
 }
 
@@ -103,20 +106,16 @@ fn slow_without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
     assert_eq!((&report["segments"], &report["bytes"]), (&32.into(), &(64 << 20).into()));
     let all = support::binary::files(&root.join("node-2/shard-0000/segments"));
     let name = all.keys().next().expect("both shards have some");
-    let path = root.join("node-2/shard-0000/segments").join(name);
-    let mut bytes = all[name].clone();
-    bytes[77_777] ^= 4;
-    fs::write(&path, bytes).expect("written");
+    flip_bit(&root.join("node-2/shard-0000/segments").join(name), 77_777);
     let found = run(&["verify", "--root", root.to_str().expect("utf-8"), "-o", "json"]);
-    assert_eq!(found.status.code(), Some(1), "{}", errors(&found));
+    exited(&found, 1);
     let report = json(&found);
     assert_eq!(report["damaged"].as_array().map(Vec::len), Some(1));
     assert_eq!(report["damaged"][0]["path"], name.as_str());
-    let clean = run(&["verify", "--root", root.join("node-1").to_str().expect("utf-8")]);
-    assert!(clean.status.success(), "{}", errors(&clean));
+    succeeded(&run(&["verify", "--root", root.join("node-1").to_str().expect("utf-8")]));
     fs::rename(root.join("node-1/shard-0000"), root.join("elsewhere")).expect("moved");
     let gone = run(&["verify", "--root", root.join("node-1").to_str().expect("utf-8"), "-o", "json"]);
-    assert_eq!(gone.status.code(), Some(1), "{}", errors(&gone));
+    exited(&gone, 1);
     assert_eq!(json(&gone)["damaged"][0]["path"], ".ringway/inventory");
 }
 
@@ -133,37 +132,25 @@ fn slow_a_segment_that_rots_is_reported_by_verify_and_repaired_by_a_scrub() {
         let segments = root.join(node).join("shard-0000/segments");
         let (name, sound) = support::binary::files(&segments).pop_last().expect("both shards have some");
         let path = segments.join(name);
-        let modified = fs::metadata(&path).and_then(|facts| facts.modified()).expect("a time");
-        let mut bytes = sound.clone();
-        bytes[77_777] ^= 4;
-        fs::write(&path, &bytes).expect("written");
-        fs::File::options()
-            .write(true)
-            .open(&path)
-            .and_then(|file| file.set_modified(modified))
-            .expect("ours");
+        flip_bit(&path, 77_777);
         rotten.push((path, sound));
     }
     let found = run(&["verify", "--root", text, "-o", "json"]);
     assert_eq!(json(&found)["damaged"].as_array().map(Vec::len), Some(2), "{}", errors(&found));
     let mut cluster = Cluster::start(root, &[]);
     cluster.report();
-    let secret = root.join("secret");
     for node in 1..=2 {
-        let of = ["--endpoint", &admin(root, node), "--secret-file", secret.to_str().expect("utf-8")];
-        let scrubbed = run(&[&["scrub", "-q"], &of[..]].concat());
-        assert!(scrubbed.status.success(), "{}", errors(&scrubbed));
+        succeeded(&run_at(root, node, &["scrub", "-q"]));
         // The node may have found the damage by itself before.
         until("one chunk was damaged, and its segment is repaired", || {
-            let status = ask(&["status", "--endpoint", &admin(root, node)]);
+            let status = status_of(root, node);
             let health = status["health"].as_array().expect("a list");
             let sum = |name: &str| health.iter().filter_map(|shard| shard[name].as_u64()).sum::<u64>();
             (sum("damaged_chunks"), sum("repaired_segments")) == (1, 1)
         });
     }
     assert_eq!(cluster.stop().code(), Some(0));
-    let healed = run(&["verify", "--root", text]);
-    assert!(healed.status.success(), "{}", errors(&healed));
+    succeeded(&run(&["verify", "--root", text]));
     rotten.iter().for_each(|(path, sound)| assert!(fs::read(path).expect("there") == *sound));
 }
 
@@ -179,9 +166,7 @@ fn slow_changes_in_the_source_reach_every_node() {
     // The size stays the same, so that size alone does not show the change.
     write(source, "dir/7", &content(77, 100_000));
     write(source, "dir/new", &content(78, 5));
-    let second = up(root, &import);
-    assert!(second.status.success(), "{}", errors(&second));
-    assert_eq!(json(&second)["bytes_fetched"], 2 * 100_005);
+    assert_eq!(reported(&up(root, &import))["bytes_fetched"], 2 * 100_005);
     same_on_every_node(root, 3, 2, source);
 }
 
@@ -193,16 +178,16 @@ fn slow_a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
         write(source, &format!("segment-{index}"), &content(index, 8 << 20));
     }
     let mut cluster = Cluster::start(root, &["--import", source.to_str().expect("utf-8")]);
-    until("node 3 is receiving", || {
-        root.join("node-3/node.toml").exists() && cluster.fetched_by(root, 3).is_some_and(|bytes| bytes > 0)
-    });
+    let has_fetched = |shard: &serde_json::Value| shard["bytes_fetched"].as_u64() > Some(0);
+    let is_receiving =
+        || status_or_null(root, 3)["shards"].as_array().is_some_and(|all| all.iter().any(has_fetched));
+    until("node 3 is receiving", || root.join("node-3/node.toml").exists() && is_receiving());
     let third = pids_of(&root.join("node-3/node.toml"));
     assert_eq!(third.len(), 1, "one process");
     send_signal(third[0], libc::SIGKILL);
     let mut by_hand = start(root, 3);
     assert_eq!(cluster.report()["synced"], true);
-    by_hand.signal(15);
-    assert_eq!(by_hand.wait().code(), Some(0), "SIGTERM is a clean end");
+    assert_eq!(by_hand.end(libc::SIGTERM).code(), Some(0), "SIGTERM is a clean end");
     assert_eq!(cluster.stop().code(), Some(0), "Ctrl-C is a clean end");
     same_on_every_node(root, 3, 2, source);
 }
@@ -214,9 +199,7 @@ fn slow_the_nodes_end_with_the_process_that_started_them_however_it_ends() {
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     assert_eq!(pids_of(root).len(), 4);
-    let second = up(root, &[]);
-    assert_eq!(second.status.code(), Some(1), "{}", errors(&second));
-    assert!(errors(&second).contains("another `ringway up`"), "{}", errors(&second));
+    refused(&up(root, &[]), 1, "another `ringway up`");
     cluster.kill();
     until("the nodes have gone", || pids_of(root).is_empty());
     let again = json(&up(root, &[]));

@@ -3,9 +3,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
-use crate::processes::{Place, admin, ask, is_ready, setting, start, up};
-use support::binary::{Running, copy_tree, errors, json, ringway, run};
+use crate::processes::{Place, admin, edit_config, is_ready, node_command, setting, start, status_of, up};
+use support::binary::{Running, copy_tree, errors, exited, json, refused, ringway, run, succeeded};
 use support::ports;
 use support::wait::until;
 
@@ -25,9 +26,7 @@ fn slow_a_member_with_another_address_is_found_and_a_lost_one_is_named() {
     // Only node 3 knows its new address.
     let before = setting(root, 3, "listen");
     let now = ports::address().to_string();
-    let file = root.join("node-3/node.toml");
-    let text = fs::read_to_string(&file).expect("there");
-    fs::write(&file, text.replace(&before, &now)).expect("written");
+    edit_config(root, 3, &before, &now);
     let mut third = start(root, 3);
     until("every node knows the new address", || {
         (1..=3).all(|node| third_address(root, node).as_ref() == Some(&now))
@@ -36,17 +35,15 @@ fn slow_a_member_with_another_address_is_found_and_a_lost_one_is_named() {
 
     third.kill();
     until("node 1 names the lost member", || {
-        let status = ask(&["status", "--endpoint", &admin(root, 1)]);
+        let status = status_of(root, 1);
         let lost = status["heard"].as_array().expect("a list").iter().find(|heard| heard["heard"] == false);
         lost.is_some_and(|lost| lost["node"] == 3)
     });
     until("two of three are enough", || is_ready(root, 1));
     nodes[1].kill();
     until("a node alone is not ready", || !is_ready(root, 1));
-    let check = run(&["status", "--check", "--endpoint", &admin(root, 1)]);
-    assert_eq!(check.status.code(), Some(8), "{}", errors(&check));
-    let plain = run(&["status", "--endpoint", &admin(root, 1)]);
-    assert!(plain.status.success(), "{}", errors(&plain));
+    exited(&run(&["status", "--check", "--endpoint", &admin(root, 1)]), 8);
+    succeeded(&run(&["status", "--endpoint", &admin(root, 1)]));
 }
 
 #[test]
@@ -59,23 +56,19 @@ fn slow_a_sealed_root_is_moved_and_its_node_keeps_its_votes_and_its_segments() {
     let early = run(&["take", "--config", &before]);
     assert_eq!(early.status.code(), Some(3), "there is no seal: {}", errors(&early));
     let sealed = run(&["seal", "--config", &before, "-o", "json"]);
-    assert!(sealed.status.success(), "{}", errors(&sealed));
+    succeeded(&sealed);
     copy_tree(&root.join("node-3"), &root.join("moved"));
-    let original = run(&["node", "--config", &before]);
-    assert_eq!(original.status.code(), Some(3), "{}", errors(&original));
-    assert!(errors(&original).contains("sealed"), "{}", errors(&original));
+    refused(&run(&["node", "--config", &before]), 3, "sealed");
     let again = run(&["take", "--config", &before]);
     assert!(errors(&again).contains("not its copy"), "{}", errors(&again));
     let taken = run(&["take", "--config", &config("moved"), "-o", "json"]);
-    assert!(taken.status.success(), "{}", errors(&taken));
+    succeeded(&taken);
     assert_eq!(json(&taken)["incarnation"], json(&sealed)["incarnation"]);
 
     let _two = [start(root, 1), start(root, 2)];
-    let mut command = ringway();
-    command.arg("node").arg("-q").arg("--config").arg(config("moved"));
-    let _third = Running::start(command);
+    let _third = Running::spawn(node_command(config("moved").as_ref()).arg("-q").stdout(Stdio::null()));
     until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
-    let status = ask(&["status", "--endpoint", &admin(root, 3)]);
+    let status = status_of(root, 3);
     assert_eq!(status["incarnation"], json(&sealed)["incarnation"]);
     assert_eq!(status["members"][2]["voter"], true);
     let fetched = |shard: &serde_json::Value| shard["bytes_fetched"].as_u64();
@@ -108,17 +101,11 @@ fn slow_the_name_of_a_member_that_does_not_answer_is_looked_up_again() {
     assert!(up(root, &[]).status.success());
     let listen = setting(root, 3, "listen");
     let port = listen.rsplit_once(':').expect("a port").1.to_owned();
-    let change = |node: u64, from: &str, to: &str| {
-        let file = root.join(format!("node-{node}/node.toml"));
-        let text = fs::read_to_string(&file).expect("there");
-        assert!(text.contains(from), "{from}: {text}");
-        fs::write(&file, text.replace(from, to)).expect("written");
-    };
     for node in [1, 2] {
-        change(node, &format!("3 = \"{listen}\""), &format!("3 = \"third.test:{port}\""));
+        edit_config(root, node, &format!("3 = \"{listen}\""), &format!("3 = \"third.test:{port}\""));
     }
     let now = format!("127.0.0.2:{port}");
-    change(3, &format!("listen = \"{listen}\""), &format!("listen = \"{now}\""));
+    edit_config(root, 3, &format!("listen = \"{listen}\""), &format!("listen = \"{now}\""));
     let _two = [start_with_hosts(root, 1, &hosts), start_with_hosts(root, 2, &hosts)];
     until("two are ready", || is_ready(root, 1) && is_ready(root, 2));
     let _third = start(root, 3);

@@ -4,23 +4,16 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::cluster::asked::says_what_to_do;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::writers::{Writers, verified};
-use crate::processes::{Place, segments_of};
-use support::binary::{content, errors, write};
+use crate::processes::segments_of;
+use support::binary::{content, errors, exited, write};
 use support::wait::PATIENCE;
-
-fn founded(place: &Place, nodes: u8) -> Fleet {
-    let mut fleet = Fleet::new(&place.root, &loopback(nodes));
-    fleet.found();
-    fleet
-}
 
 /// Restarts one node after the other. Each stops cleanly at SIGTERM, and the others accept registrations without it. It
 /// has to be ready again before the next one stops.
 fn restart_one_by_one(nodes: u8) {
-    let place = Place::new();
-    let mut fleet = founded(&place, nodes);
+    let mut fleet = Fleet::founded(nodes);
     let writers = Writers::start(&fleet.asked());
     for number in fleet.numbers() {
         writers.wait_for(3, fleet.numbers());
@@ -48,8 +41,7 @@ fn slow_five_nodes_restarted_one_by_one_under_load_lose_no_registration() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged_is_lost() {
-    let place = Place::new();
-    let mut fleet = founded(&place, 3);
+    let mut fleet = Fleet::founded(3);
     for _ in 0..3 {
         let leader = fleet.wait_leader();
         let writers = Writers::at(fleet.others(leader), &fleet.asked());
@@ -66,16 +58,15 @@ fn slow_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledg
 /// When a frozen leader continues, it still considers itself the leader, and requests are waiting in its sockets.
 #[test]
 fn a_leader_frozen_for_three_seconds_is_followed_by_another_and_steps_down() {
-    let place = Place::new();
-    let mut fleet = founded(&place, 3);
+    let fleet = Fleet::founded(3);
     let writers = Writers::start(&fleet.asked());
     writers.wait_for(3, fleet.numbers());
     let leader = fleet.wait_leader();
     let since = Instant::now();
-    fleet.signal(leader, 19);
+    fleet.signal(leader, libc::SIGSTOP);
     writers.wait_for(3, fleet.others(leader));
     thread::sleep(Duration::from_secs(3).saturating_sub(since.elapsed()));
-    fleet.signal(leader, 18);
+    fleet.signal(leader, libc::SIGCONT);
     fleet.wait("it follows", |fleet| fleet.group(leader).is_some_and(|group| group["role"] == "follower"));
     writers.wait_for(3, fleet.numbers());
     writers.end();
@@ -87,8 +78,7 @@ const SHORT: Duration = Duration::from_secs(1);
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_one_returns() {
-    let place = Place::new();
-    let mut fleet = founded(&place, 3);
+    let mut fleet = Fleet::founded(3);
     let leader = fleet.wait_leader();
     let (second, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     for (round, (one, gone)) in [(leader, [second, third]), (second, [leader, third])].into_iter().enumerate()
@@ -105,7 +95,7 @@ fn slow_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_whe
         assert_eq!(refused.status, 503);
         assert!(refused.says_what_to_do(), "{}", refused.why);
         let output = fleet.register_by_command(one, &format!("by-command-{round}"), 1);
-        assert_eq!(output.status.code(), Some(6), "{}", errors(&output));
+        exited(&output, 6);
         assert!(says_what_to_do(&errors(&output)), "{}", errors(&output));
         fleet.wait("it says what is missing", |fleet| {
             let status = fleet.status(one).expect("reading goes on");

@@ -7,20 +7,12 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::cluster::metrics::get;
 use crate::cluster::stand_in::stand_in;
 use crate::cluster::verdict::{holders_and_other, overview, placed};
-use crate::processes::{Place, admin, config};
-use support::binary::{content, write};
+use crate::processes::{add_config, admin};
+use support::binary::{content, has_program, write};
+use support::http::request;
 use support::wait::{PATIENCE, until_or_tell};
-
-fn has_browser() -> bool {
-    let runs = Command::new("chromium").arg("--version").output().is_ok_and(|done| done.status.success());
-    if !runs {
-        support::skip("chromium is missing");
-    }
-    runs
-}
 
 /// Returns the elements of a page after its script has asked twice.
 fn elements(address: &str) -> String {
@@ -61,30 +53,27 @@ fn shows(address: &str, texts: &[(&str, usize)]) {
 #[test]
 #[ignore = "long tier"]
 fn long_five_nodes_with_three_copies_are_shown_at_rest_with_one_down_and_during_a_move() {
-    if !has_browser() {
+    if !has_program("chromium") {
         return;
     }
-    let place = Place::new();
-    let mut fleet = placed(&place, 5, 2, 3);
+    let mut fleet = placed(5, 2, 3);
     let (nodes, other) = holders_and_other(&fleet);
     write(&fleet.segments(nodes[0]), "file", &content(1, 64 << 20));
     fleet.register_to(nodes[0], "file", "all", PATIENCE).expect("copied");
     let (healthy, whole) = (("The cluster is healthy</h1>", 1), (">3 of 3 nodes<", 2));
     let at_rest =
         [healthy, whole, (">complete<", 6), (">L</b></div>", 2), ("<td>none<", 5), (">64.0 MiB<", 1)];
-    shows(&admin(&place.root, other), &at_rest);
+    shows(&admin(&fleet.root, other), &at_rest);
 
-    let at = admin(&place.root, nodes[0]);
+    let at = admin(&fleet.root, nodes[0]);
     fleet.kill(other);
     let event = format!("node {other} has stopped answering");
     shows(&at, &[("The cluster is degraded</h1>", 1), (">2 of 3 nodes<", 1), (">down<", 1), (&event, 1)]);
 
-    let file = config(&place.root, other);
-    let slow = fs::read_to_string(&file).expect("there") + "[transfer]\nreceive_bytes_per_second = 1048576\n";
-    fs::write(file, slow).expect("written");
+    add_config(&fleet.root, other, "[transfer]\nreceive_bytes_per_second = 1048576\n");
     fleet.start(other);
     let pin = ["cluster", "pin", "--shard", "0", "--node", &other.to_string()];
-    fleet.wait("the shard is pinned", |fleet| fleet.run(nodes[0], &pin).status.success());
+    fleet.retry("the shard is pinned", nodes[0], &pin);
     let note = format!("shard 0: node {other} fetches its copy");
     shows(&at, &[healthy, whole, (">copying ", 1), (&note, 1), ("<td>1 file, 64.0 MiB", 1)]);
 }
@@ -92,12 +81,11 @@ fn long_five_nodes_with_three_copies_are_shown_at_rest_with_one_down_and_during_
 #[test]
 #[ignore = "long tier"]
 fn long_behind_a_proxy_the_page_shows_a_thousand_shards_names_refusals_and_keeps_markup_as_text() {
-    if !has_browser() {
+    if !has_program("chromium") {
         return;
     }
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
-    let (page, mut seen) = (get(&admin(&place.root, 1), "/").1, overview(&fleet, 1));
+    let fleet = placed(1, 1, 1);
+    let (page, mut seen) = (request(&admin(&fleet.root, 1), "GET /").text(), overview(&fleet, 1));
     let copies = json!([{"node": 1, "state": "complete"}]);
     let row = |shard| json!({"shard": shard, "leader": 1, "writer": 1, "wanted": 1, "copies": copies});
     seen["shards"] = (0..1024).map(row).collect();

@@ -6,30 +6,22 @@ use std::time::Duration;
 use crate::cluster::fleet::Fleet;
 use crate::cluster::space::Net;
 use crate::cluster::writers::Writers;
-use crate::processes::Place;
 use support::binary::{content, write};
 use support::wait::PATIENCE;
 
-/// Starts three nodes and waits until they are ready. Returns nothing if the machine does not allow network namespaces.
-fn founded(place: &Place) -> Option<(Net, Fleet)> {
-    let (net, spaces) = match Net::new(3) {
-        Ok(made) => made,
-        Err(why) => {
-            support::skip(format!("network namespaces with veth links and a bridge ({why})"));
-            return None;
-        }
-    };
+/// Prepares three nodes, each in a network namespace. Returns nothing if the machine does not allow that.
+pub fn in_namespaces() -> Option<(Net, Fleet)> {
+    let skip = |why| support::skip(format!("network namespaces with veth links and a bridge ({why})"));
+    let (net, spaces) = Net::new(3).map_err(skip).ok()?;
     let at = net.addresses();
-    let mut fleet = Fleet::known_as(&place.root, &at, &at, spaces);
-    fleet.found();
-    Some((net, fleet))
+    Some((net, Fleet::known_as(&at, &at, spaces)))
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when_it_is_back() {
-    let place = Place::new();
-    let Some((net, fleet)) = founded(&place) else { return };
+    let Some((net, mut fleet)) = in_namespaces() else { return };
+    fleet.found();
     let leader = fleet.wait_leader();
     let writers = Writers::at(fleet.others(leader), &fleet.asked());
     writers.wait_for(3, fleet.others(leader));
@@ -53,8 +45,8 @@ fn slow_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_wh
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another() {
-    let place = Place::new();
-    let Some((net, fleet)) = founded(&place) else { return };
+    let Some((net, mut fleet)) = in_namespaces() else { return };
+    fleet.found();
     for is_heard in [false, true] {
         let leader = fleet.wait_leader();
         let writers = Writers::at(fleet.others(leader), &fleet.asked());
@@ -73,8 +65,8 @@ fn slow_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_anoth
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_follower_that_hears_nothing_of_its_leader_gets_one_that_it_hears() {
-    let place = Place::new();
-    let Some((net, fleet)) = founded(&place) else { return };
+    let Some((net, mut fleet)) = in_namespaces() else { return };
+    fleet.found();
     let leader = fleet.wait_leader();
     let deaf = leader % 3 + 1;
     let writers = Writers::at(fleet.others(deaf), &fleet.asked());

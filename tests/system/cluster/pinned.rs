@@ -1,14 +1,12 @@
 //! Tests of the pins that keep a shard on a node, with real processes.
 
-use std::fs;
-
 use serde_json::{Value, json};
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::{holders, placement, segments};
-use crate::processes::Place;
-use support::binary::{content, errors, write};
+use crate::processes::{add_config, edit_config};
+use support::binary::{both_outputs, content, succeeded, write};
 
 const SECTION: &str = "[register.0]\nquiet_seconds = 1\n";
 
@@ -26,24 +24,20 @@ fn pin(node: u64, by: &str) -> Value {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_registering_node_keeps_its_shard_and_withdraws_only_its_own_pin() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    let config = place.root.join("node-3/node.toml");
-    let plain = fs::read_to_string(&config).expect("written");
-    fs::write(&config, format!("{plain}{SECTION}")).expect("written");
+    let mut fleet = Fleet::temporary(3);
+    add_config(&fleet.root, 3, SECTION);
     fleet.found();
     let requested = json!([pin(3, "node")]);
     fleet.wait("the node has asked", |fleet| pins_on(fleet, 1, &[1, 2, 3]).as_ref() == Some(&requested));
     for args in [&["pin", "--shard", "0", "--node", "2"][..], &["replicas", "2", "--yes"]] {
-        let done = fleet.run(1, &[&["cluster"], args].concat());
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&fleet.run(1, &[&["cluster"], args].concat()));
     }
     fleet.wait("the pinned nodes hold the shard", |fleet| pins_on(fleet, 1, &[2, 3]).is_some());
     write(&segments(&fleet, 3, 0), "later", &content(1, 100));
     fleet.wait("the file is replicated", |fleet| segments(fleet, 2, 0).join("later").exists());
     assert!(fleet.run(2, &["cluster", "pin", "--shard", "0", "--node", "3"]).status.success());
     fleet.stop(3);
-    fs::write(&config, plain).expect("written");
+    edit_config(&fleet.root, 3, SECTION, "");
     fleet.start(3);
     let left = json!([pin(2, "operator"), pin(3, "operator")]);
     fleet.wait("the request is withdrawn", |fleet| pins_on(fleet, 1, &[2, 3]).as_ref() == Some(&left));
@@ -51,12 +45,10 @@ fn slow_a_registering_node_keeps_its_shard_and_withdraws_only_its_own_pin() {
 
 #[test]
 fn an_operator_pins_a_shard_and_is_told_about_a_pin_that_cannot_be_obeyed() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(2));
-    fleet.found();
+    let fleet = Fleet::founded(2);
     let run = |command: &str, shard: &str, node: &str| {
         let done = fleet.run(2, &["cluster", command, "--shard", shard, "--node", node]);
-        (done.status.success(), format!("{}{}", String::from_utf8_lossy(&done.stdout), errors(&done)))
+        (done.status.success(), both_outputs(&done))
     };
     for (shard, node, why) in [("1", "1", "there is no shard 1"), ("0", "9", "node 9 is not a member")] {
         let (is_done, said) = run("pin", shard, node);

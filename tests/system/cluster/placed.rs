@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
-use crate::processes::Place;
-use support::binary::{content, errors, json, run, write};
+use crate::cluster::fleet::Fleet;
+use support::background::Background;
+use support::binary::{
+    both_outputs, content, errors, exited, json, printed, reported, run, succeeded, write,
+};
 
 const SHARDS: u64 = 8;
 /// Size of each registered file in bytes.
@@ -42,21 +42,17 @@ pub fn holders(placement: &Value) -> BTreeMap<u64, BTreeSet<u64>> {
 
 /// Writer that registers files of all shards, each at a node that holds the shard.
 struct Load {
-    stop: Arc<AtomicBool>,
     /// Registered paths of each shard, with the seeds of their contents.
     registered: Arc<Mutex<Vec<(u64, u64)>>>,
-    writer: JoinHandle<()>,
+    writer: Background<()>,
 }
 
 impl Load {
     fn start(fleet: &Arc<Asked>, avoided: Arc<Mutex<Option<u64>>>) -> Self {
-        let (stop, registered) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<(u64, u64)>>>::default());
-        let (fleet, ended, done) = (Arc::clone(fleet), Arc::clone(&stop), Arc::clone(&registered));
-        let writer = thread::spawn(move || {
-            for number in 0.. {
-                if ended.load(Ordering::Relaxed) {
-                    return;
-                }
+        let registered = Arc::<Mutex<Vec<(u64, u64)>>>::default();
+        let (fleet, done) = (Arc::clone(fleet), Arc::clone(&registered));
+        let writer = Background::start(move |goes_on| {
+            for number in (0..).take_while(|_| goes_on()) {
                 let shard = number % SHARDS;
                 let avoided = *avoided.lock().expect("sound");
                 let asked = fleet.numbers().find(|node| Some(*node) != avoided).expect("some node runs");
@@ -73,31 +69,13 @@ impl Load {
                 }
             }
         });
-        Self { stop, registered, writer }
+        Self { registered, writer }
     }
 
     fn end(self) -> Vec<(u64, u64)> {
-        self.stop.store(true, Ordering::Relaxed);
-        self.writer.join().expect("it ends well");
+        self.writer.end();
         self.registered.lock().expect("sound").clone()
     }
-}
-
-/// Prepares five nodes, of which the first three found the cluster.
-fn fleet(place: &Place) -> Fleet {
-    let at = loopback(5);
-    let fleet = Fleet::new(&place.root, &at);
-    for node in 1..=5 {
-        let file = place.root.join(format!("node-{node}/node.toml"));
-        let mut text = fs::read_to_string(&file).expect("written").replace("shards = 1\n", "shards = 8\n");
-        if node <= 3 {
-            for later in 4..=5_usize {
-                text = text.replace(&format!("{later} = \"{}\"\n", at[later - 1]), "");
-            }
-        }
-        fs::write(&file, text).expect("written");
-    }
-    fleet
 }
 
 /// Waits until every shard has three complete copies and nobody waits for anything.
@@ -120,27 +98,21 @@ fn settled(fleet: &Asked, asked: u64, without: Option<u64>) -> BTreeMap<u64, BTr
 #[test]
 #[ignore = "CI tier"]
 fn slow_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
-    let place = Place::new();
-    let mut fleet = fleet(&place);
-    for node in 1..=3 {
-        fleet.launch_first(node, node == 1);
-    }
-    fleet.wait("three are ready", |fleet| (1..=3).all(|node| fleet.is_ready(node)));
+    let mut fleet = Fleet::temporary(5);
+    fleet.set_shards("8");
+    fleet.found_three();
     fleet.wait("the cluster has the level", |fleet| {
         fleet.status(1).is_some_and(|status| status["level"]["level"].as_u64() >= Some(6))
     });
     let avoided = Arc::<Mutex<Option<u64>>>::default();
     let load = Load::start(&fleet.asked(), Arc::clone(&avoided));
     // A busy machine may elect another leader meanwhile.
-    fleet.wait("the rules are committed", |fleet| {
-        fleet.run(2, &["cluster", "replicas", "3", "--replace-after", "5"]).status.success()
-    });
-    for node in 4..=5 {
+    fleet.retry("the rules are committed", 2, &["cluster", "replicas", "3", "--replace-after", "5"]);
+    for node in 4..=5_u64 {
         fleet.start(node);
-        let at = loopback_of(&fleet, node);
+        let at = fleet.listen[node as usize - 1].to_string();
         let number = node.to_string();
-        let added = fleet.run(1, &["members", "add", "--node", &number, "--address", &at, "--within", "0"]);
-        assert!(added.status.success(), "{}", errors(&added));
+        succeeded(&fleet.run(1, &["members", "add", "--node", &number, "--address", &at, "--within", "0"]));
     }
     fleet.wait("five are ready", |fleet| fleet.numbers().all(|node| fleet.is_ready(node)));
     fleet.wait("the new nodes hold shards", |fleet| {
@@ -183,19 +155,15 @@ fn slow_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
 }
 
 /// Prepares three nodes with 8 shards, of which each node holds some.
-pub fn partial(root: &std::path::Path, at: &[std::net::SocketAddr]) -> Fleet {
-    let fleet = Fleet::new(root, at);
-    for node in fleet.numbers() {
-        let file = root.join(format!("node-{node}/node.toml"));
-        let text = fs::read_to_string(&file).expect("written");
-        fs::write(&file, text.replace("shards = 1\n", "shards = 8\ncopies = 2\n")).expect("written");
-    }
+fn partial() -> Fleet {
+    let fleet = Fleet::temporary(3);
+    fleet.set_shards("8\ncopies = 2");
     fleet
 }
 
 /// Founds the cluster, and waits until each shard has two complete copies.
 #[track_caller]
-pub fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
+fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
     fleet.found();
     let mut found = BTreeMap::new();
     fleet.wait("each shard has two copies", |fleet| {
@@ -209,23 +177,28 @@ pub fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
 }
 
 /// Registers a file in each shard, at a node that holds it.
-pub fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
+fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
     for (shard, nodes) in placed {
         let (node, path) = (*nodes.first().expect("two"), format!("file-{shard}"));
         write(&segments(fleet, node, *shard), &path, &content(*shard, BYTES));
         let shard = shard.to_string();
-        let done = fleet.run(node, &["register", "--shard", &shard, "--durability", "all", &path]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&fleet.run(node, &["register", "--shard", &shard, "--durability", "all", &path]));
     }
+}
+
+/// Founds three such nodes, and registers a file in each shard. Returns the holders of each shard too.
+#[track_caller]
+pub fn filled() -> (Fleet, BTreeMap<u64, BTreeSet<u64>>) {
+    let mut fleet = partial();
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    (fleet, placed)
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
-    let (place, at) = (Place::new(), loopback(6));
-    let mut fleet = partial(&place.root.join("old"), &at[..3]);
-    let placed = found(&mut fleet);
-    fill(&fleet, &placed);
+    let (fleet, placed) = filled();
     // A shard, and a node without it.
     let (shard, nodes) = placed.iter().next().expect("a shard");
     let other = fleet.numbers().find(|node| !nodes.contains(node)).expect("there are three");
@@ -245,7 +218,7 @@ fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
     ];
     for args in refused {
         let answer = fleet.run(other, args);
-        let told = format!("{}{}", errors(&answer), String::from_utf8_lossy(&answer.stdout));
+        let told = both_outputs(&answer);
         assert!(!answer.status.success() && told.contains(&named), "{args:?}: {told}");
     }
     for args in [&["status", "-v"][..], &["sync"], &["scrub"], &["cluster"], &["members"], &["drain"]] {
@@ -255,16 +228,14 @@ fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
     assert!(fleet.run(other, &["drain", "--undo"]).status.success());
 
     // A backup has every shard, whichever node is asked.
-    let dir = place.root.join("backups");
+    let dir = fleet.root.join("backups");
     let dir = dir.to_str().expect("utf-8");
-    let created = fleet.run(other, &["backup", "create", dir, "-o", "json"]);
-    assert!(created.status.success(), "{}", errors(&created));
-    assert_eq!(json(&created)["files"], placed.len());
-    let said = String::from_utf8_lossy(&fleet.run(other, &["status"]).stdout).into_owned();
+    assert_eq!(reported(&fleet.run(other, &["backup", "create", dir, "-o", "json"]))["files"], placed.len());
+    let said = printed(&fleet.run(other, &["status"]));
     assert!(said.contains(" of 2 nodes") && !said.contains(" of 3 nodes"), "{said}");
 
     // Each node of the new cluster restores its own shards.
-    let mut new = partial(&place.root.join("new"), &at[3..]);
+    let mut new = partial();
     found(&mut new);
     let restore = |node: u64| {
         let config = new.root.join(format!("node-{node}/node.toml"));
@@ -285,10 +256,7 @@ fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
-    let place = Place::new();
-    let mut fleet = partial(&place.root, &loopback(3));
-    let placed = found(&mut fleet);
-    fill(&fleet, &placed);
+    let (fleet, _) = filled();
     let hold =
         |is_held: &str| assert!(fleet.run(1, &["cluster", "replicas", "--hold", is_held]).status.success());
     let leave = |node: u64| fleet.run(node, &["cluster", "leave", "--yes"]);
@@ -299,8 +267,7 @@ fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_remove
     hold("false");
     fleet
         .wait("node 3 knows of its end", |fleet| placement(fleet, 3).is_some_and(|now| now["held"] == false));
-    let left = leave(3);
-    assert!(left.status.success(), "{}", errors(&left));
+    succeeded(&leave(3));
     let after = holders(&placement(&fleet, 1).expect("it runs"));
     assert!(after.values().all(|nodes| *nodes == BTreeSet::from([1, 2])), "{after:?}");
     assert!(errors(&leave(2)).contains("each shard has 2 copies"));
@@ -312,11 +279,8 @@ fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_remove
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
-    let place = Place::new();
-    let mut fleet = partial(&place.root, &loopback(3));
-    let placed = found(&mut fleet);
-    fill(&fleet, &placed);
-    let dir = place.root.join("backups");
+    let (mut fleet, placed) = filled();
+    let dir = fleet.root.join("backups");
     let dir = dir.to_str().expect("utf-8");
     let create = |fleet: &Fleet, more: &[&str]| {
         let done = fleet.run(2, &[&["backup", "create", dir, "--keep", "1", "-o", "json"], more].concat());
@@ -331,9 +295,8 @@ fn slow_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
         report["missing"].as_array().expect("a list").iter().filter_map(|gap| gap["shard"].as_u64());
     assert_eq!((code, &missing.collect::<Vec<_>>()), (Some(9), &stuck), "{report}");
     assert_eq!(report["files"], placed.len() - stuck.len());
-    let to = place.root.join("restored");
-    let restored = run(&["backup", "restore", dir, "--to", to.to_str().expect("utf-8")]);
-    assert_eq!(restored.status.code(), Some(9), "{}", errors(&restored));
+    let to = fleet.root.join("restored");
+    exited(&run(&["backup", "restore", dir, "--to", to.to_str().expect("utf-8")]), 9);
     let (code, report) = create(&fleet, &["--allow-stale"]);
     assert_eq!((code, &report["stale"], &report["files"]), (Some(0), &stuck.into(), &placed.len().into()));
     assert_eq!(report["spared"][0]["backup"], complete["backup"]);
@@ -342,11 +305,10 @@ fn slow_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
-    let place = Place::new();
-    let path = |name: &str| place.root.join(name).to_str().expect("utf-8").to_owned();
-    let (old, new, plain, saved) = (path("old"), path("new"), path("plain"), content(1, 2_500_000));
-    let mut fleet = partial(&place.root, &loopback(3));
+    let mut fleet = partial();
     let holders = found(&mut fleet).remove(&0).expect("placed");
+    let path = |name: &str| fleet.root.join(name).to_str().expect("utf-8").to_owned();
+    let (old, new, plain, saved) = (path("old"), path("new"), path("plain"), content(1, 2_500_000));
     let other = fleet.numbers().find(|node| !holders.contains(node)).expect("two of three hold it");
     crate::nodes::back_up_growing(old.as_ref(), &saved);
     let restore =
@@ -356,8 +318,7 @@ fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_nod
         let done = restore(node);
         assert!(done.status.success(), "node {node}: {}", errors(&done));
     }
-    let created = fleet.run(other, &["backup", "create", &new]);
-    assert!(created.status.success(), "{}", errors(&created));
+    succeeded(&fleet.run(other, &["backup", "create", &new]));
     assert!(run(&["backup", "restore", &new, "--to", &plain]).status.success());
     assert!(fs::read(path("plain/shard-0000/wal")).expect("restored") == saved);
 }
@@ -366,11 +327,8 @@ fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_nod
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
-    let place = Place::new();
-    let mut fleet = partial(&place.root, &loopback(3));
-    let placed = found(&mut fleet);
-    fill(&fleet, &placed);
-    let dir = place.root.join("backups");
+    let (fleet, _) = filled();
+    let dir = fleet.root.join("backups");
     let create = |more: &[&str]| {
         let args = ["backup", "create", dir.to_str().expect("utf-8"), "--keep", "1", "-o", "json"];
         let done = json(&fleet.run(1, &[&args, more].concat()));
@@ -382,7 +340,7 @@ fn slow_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
     assert!(removed.is_empty(), "{removed:?}");
     let (later, removed) = create(&["--shard", "1"]);
     assert_eq!(removed, [part]);
-    let to = place.root.join("restored");
+    let to = fleet.root.join("restored");
     let restored =
         run(&["backup", "restore", dir.to_str().expect("utf-8"), "--to", to.to_str().expect("utf-8")]);
     assert!(errors(&restored).contains(full.as_str().expect("a name")), "{}", errors(&restored));
@@ -392,12 +350,9 @@ fn slow_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
-    let place = Place::new();
-    let mut fleet = partial(&place.root, &loopback(3));
-    let placed = found(&mut fleet);
-    fill(&fleet, &placed);
+    let (mut fleet, placed) = filled();
     (1..=3).for_each(|node| fleet.kill(node));
-    let config = place.root.join("node-1/node.toml");
+    let config = fleet.config(1);
     let recover =
         |more: &[&str]| run(&[&["recover", "--config", config.to_str().expect("utf-8")], more].concat());
     let alone = recover(&[]);
@@ -407,9 +362,8 @@ fn slow_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
         "{told}{}",
         errors(&alone)
     );
-    let other = place.root.join("node-2");
-    let done = recover(&["--root", other.to_str().expect("utf-8"), "--yes"]);
-    assert!(done.status.success(), "{}", errors(&done));
+    let other = fleet.root.join("node-2");
+    succeeded(&recover(&["--root", other.to_str().expect("utf-8"), "--yes"]));
     (1..=3).for_each(|node| fleet.start(node));
     fleet.wait("each shard has two copies again", |fleet| {
         let Some(placement) = placement(fleet, 1) else { return false };
@@ -423,8 +377,4 @@ fn slow_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
         let fetched = fleet.run(1, &["fetch", "--shard", &shard.to_string(), &format!("file-{shard}")]);
         assert!(fetched.stdout == content(*shard, BYTES), "{}", errors(&fetched));
     }
-}
-
-fn loopback_of(fleet: &Asked, node: u64) -> String {
-    crate::processes::setting(&fleet.root, node, "listen")
 }

@@ -3,18 +3,15 @@
 use std::fs;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
-use crate::cluster::metrics::get;
-use crate::processes::{Place, admin, config};
+use crate::cluster::fleet::Fleet;
+use crate::processes::{admin, edit_config, reconfigure};
 use support::binary::json;
+use support::http::request;
 
 /// Founds a cluster whose trash has room even if the machine's disk is nearly full.
-fn founded(place: &Place, nodes: u8) -> Fleet {
-    let mut fleet = Fleet::new(&place.root, &loopback(nodes));
-    for file in fleet.numbers().map(|number| config(&place.root, number)) {
-        let text = fs::read_to_string(&file).expect("there");
-        fs::write(&file, text + "[trash]\nfree_percent = 0\n").expect("written");
-    }
+fn founded(nodes: u8) -> Fleet {
+    let mut fleet = Fleet::temporary(nodes);
+    fleet.add_to_all("[trash]\nfree_percent = 0\n");
     fleet.found();
     fleet
 }
@@ -37,11 +34,11 @@ fn text(fleet: &Fleet, args: &[&str]) -> String {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
-    let place = Place::new();
-    let mut fleet = founded(&place, 3);
+    let mut fleet = founded(3);
     let lost = ["member_lost 3"];
     let sample = |count: u32| format!("ringway_problems{{kind=\"member_lost\"}} {count}\n");
-    let metrics = || get(&admin(&place.root, 1), "/metrics").1;
+    let endpoint = admin(&fleet.root, 1);
+    let metrics = || request(&endpoint, "GET /metrics").text();
     let is_on = |fleet: &Asked, number: usize, expected: &[&str]| {
         let report = json(&fleet.run(1, &["cluster", "-o", "json"]));
         let member = &report["members"][number - 1];
@@ -81,17 +78,14 @@ fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
 
 #[test]
 fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
-    let place = Place::new();
-    let mut fleet = founded(&place, 1);
-    let file = config(&place.root, 1);
-    let sound = fs::read_to_string(&file).expect("there");
-    fs::write(&file, format!("no such line\n{sound}")).expect("written");
+    let fleet = founded(1);
+    reconfigure(&fleet.root, 1, |sound| format!("no such line\n{sound}"));
     fleet.signal(1, libc::SIGHUP);
     fleet.wait("the node names the file", |fleet| own_kinds(fleet, 1) == ["config_not_in_force null"]);
     let status = text(&fleet, &["status"]);
     let lines: Vec<_> = status.lines().filter(|line| line.contains("node.toml")).collect();
     assert!(lines.len() == 1 && lines[0].ends_with("run `ringway reload`"), "{status}");
-    fs::write(&file, sound).expect("written");
+    edit_config(&fleet.root, 1, "no such line\n", "");
     assert!(fleet.run(1, &["reload"]).status.success());
     assert_eq!(own_kinds(&fleet, 1), [""; 0]);
 }
@@ -99,9 +93,8 @@ fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
 /// `fetch` once emptied its target before it asked the node.
 #[test]
 fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
-    let place = Place::new();
-    let fleet = founded(&place, 1);
-    let target = place.root.join("precious");
+    let fleet = founded(1);
+    let target = fleet.root.join("precious");
     fs::write(&target, "precious").expect("written");
     let fetched = fleet.run(1, &["fetch", "unknown", "--to", target.to_str().expect("utf-8")]);
     assert_eq!((fetched.status.code(), fs::read(&target).expect("there")), (Some(2), b"precious".to_vec()));
@@ -111,12 +104,9 @@ fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_was_removed_while_it_was_down_says_so() {
-    let place = Place::new();
-    let mut fleet = founded(&place, 3);
+    let mut fleet = founded(3);
     fleet.stop(3);
-    fleet.wait("node 3 is removed", |fleet| {
-        fleet.run(1, &["members", "remove", "--node", "3", "--yes"]).status.success()
-    });
+    fleet.retry("node 3 is removed", 1, &["members", "remove", "--node", "3", "--yes"]);
     fleet.start(3);
     fleet.wait("it says only that", |fleet| own_kinds(fleet, 3) == ["not_a_member null"]);
 }

@@ -6,20 +6,18 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cluster::fleet::{Fleet, loopback};
-use crate::cluster::placed::{BYTES, fill, found, partial, segments};
-use crate::processes::Place;
-use support::binary::{content, errors, json, run, write};
+use crate::cluster::fleet::Fleet;
+use crate::cluster::placed::{BYTES, filled, segments};
+use support::binary::{content, errors, json, run, succeeded, utf8, write};
 
 fn recover(fleet: &Fleet, node: u64, shard: u64, more: &[&str]) -> Output {
     fleet.run(node, &[&["cluster", "recover", "-o", "json", "--shard", &shard.to_string()], more].concat())
 }
 
 fn recover_cluster(fleet: &Fleet, node: u64, more: &[&str]) -> serde_json::Value {
-    let config = fleet.root.join(format!("node-{node}/node.toml"));
-    let config = config.to_str().expect("utf-8");
-    let done = run(&[&["recover", "--yes", "-o", "json", "--config", config], more].concat());
-    assert!(done.status.success(), "{}", errors(&done));
+    let done =
+        run(&[&["recover", "--yes", "-o", "json", "--config", utf8(&fleet.config(node))], more].concat());
+    succeeded(&done);
     json(&done)
 }
 
@@ -36,7 +34,7 @@ fn takes_write(fleet: &Fleet, node: u64, shard: u64, path: &str) {
     write(&segments(fleet, node, shard), path, path.as_bytes());
     let within = Duration::from_secs(5);
     fleet.wait("the shard takes a write", |fleet| {
-        fleet.register_in(node, (shard, path), "committed", within).is_ok()
+        fleet.register_in(node, shard, path, "committed", within).is_ok()
     });
 }
 
@@ -44,9 +42,7 @@ fn takes_write(fleet: &Fleet, node: u64, shard: u64, path: &str) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    fleet.found();
+    let mut fleet = Fleet::founded(3);
     write(&segments(&fleet, 2, 0), "file-0", &content(0, BYTES));
     assert!(fleet.run(2, &["register", "--durability", "all", "file-0"]).status.success());
     fleet.wait("the cluster has its level", |_| {
@@ -57,7 +53,7 @@ fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
         fleet.kill(node);
     }
     for node in [1, 2] {
-        fs::remove_dir_all(place.root.join(format!("node-{node}/shard-0000/raft"))).expect("it exists");
+        fs::remove_dir_all(fleet.root.join(format!("node-{node}/shard-0000/raft"))).expect("it exists");
         fleet.start(node);
     }
     fleet.wait("the command reports", |_| {
@@ -65,7 +61,7 @@ fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
         told.status.success() && json(&told)["without_log"] == json!([1, 2])
     });
     let done = recover(&fleet, 3, 0, &["--yes"]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&done);
     assert_eq!((&json(&done)["node"], &json(&done)["done"]), (&json!(3), &json!(true)));
     takes_write(&fleet, 1, 0, "after");
     fleet.all_ready();
@@ -76,10 +72,7 @@ fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
-    let place = Place::new();
-    let mut fleet = partial(&place.root, &loopback(3));
-    let placed = found(&mut fleet);
-    fill(&fleet, &placed);
+    let (mut fleet, placed) = filled();
     (1..=3).for_each(|node| fleet.kill(node));
     let waiting: Vec<u64> =
         placed.iter().filter(|(_, nodes)| !nodes.contains(&1)).map(|(shard, _)| *shard).collect();
@@ -88,8 +81,7 @@ fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
     let (empty, others) = waiting.split_first().expect("node 1 lacks shards");
     let refusal = || errors(&recover(&fleet, 1, *empty, &["--yes"]));
     fleet.wait("the shard has no survivor", |_| refusal().contains("--accept-loss"));
-    let done = recover(&fleet, 1, *empty, &["--yes", "--accept-loss"]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&recover(&fleet, 1, *empty, &["--yes", "--accept-loss"]));
     takes_write(&fleet, 1, *empty, "anew");
 
     fleet.start(2);
@@ -98,11 +90,10 @@ fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
             let told = recover(&fleet, 1, *shard, &[]);
             told.status.success() && json(&told)["node"] == 2
         });
-        let done = recover(&fleet, 1, *shard, &["--yes"]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&recover(&fleet, 1, *shard, &["--yes"]));
     }
     placed.keys().filter(|shard| *shard != empty).for_each(|shard| has_file(&fleet, 1, *shard));
-    let list = place.root.join(format!("node-2/only-here.shard-{empty:04}"));
+    let list = fleet.root.join(format!("node-2/only-here.shard-{empty:04}"));
     fleet.wait("node 2 lists its file", |_| {
         fs::read_to_string(&list).is_ok_and(|list| list == format!("file-{empty}\n"))
     });
@@ -113,15 +104,13 @@ fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
 /// A small file is acknowledged while node 1 is down. Only the log in a copy of another root has its content.
 #[test]
 fn a_recovery_lands_the_small_files_of_the_log_that_it_takes_over() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    fleet.found();
+    let mut fleet = Fleet::founded(3);
     let level = fleet.status(1).expect("it runs")["level"]["level"].as_u64();
     assert!(level > Some(1), "the founder is ready before small files travel in the log");
     fleet.kill(1);
     takes_write(&fleet, 2, 0, "small");
     (2..=3).for_each(|node| fleet.kill(node));
-    let other = place.root.join("node-2");
+    let other = fleet.root.join("node-2");
     fs::remove_dir_all(other.join("shard-0000/segments")).expect("it exists");
     recover_cluster(&fleet, 1, &["--root", other.to_str().expect("utf-8")]);
     assert_eq!(fs::read(segments(&fleet, 1, 0).join("small")).expect("it has landed"), b"small");

@@ -3,22 +3,20 @@
 use std::path::Path;
 use std::process::Output;
 
-use crate::processes::{Place, admin, ask, is_ready, node, segments_of, setting, start, up};
-use support::binary::{content, copy_tree, errors, files, json, run, write};
+use crate::processes::{
+    Place, admin, ask, config, import_one_shard, is_ready, node, run_at, segments, segments_of, setting,
+    start, status_of,
+};
+use support::binary::{
+    content, copy_tree, errors, files, json, refused, reported, run, succeeded, utf8, write,
+};
 use support::wait::{until, until_some};
-
-fn config(root: &Path, node: u64) -> String {
-    root.join(format!("node-{node}/node.toml")).to_str().expect("utf-8").to_owned()
-}
 
 /// Registers a new file on a node.
 #[track_caller]
 fn register(root: &Path, node: u64, path: &str) {
-    write(&root.join(format!("node-{node}/shard-0000/segments")), path, &content(node, 5000));
-    let secret = root.join("secret");
-    let secret = secret.to_str().expect("utf-8");
-    let done = run(&["register", "--endpoint", &admin(root, node), "--secret-file", secret, path]);
-    assert!(done.status.success(), "{}", errors(&done));
+    write(&segments(root, node), path, &content(node, 5000));
+    succeeded(&run_at(root, node, &["register", path]));
 }
 
 /// Returns the paths in a node's manifest of shard 0.
@@ -29,7 +27,7 @@ fn manifest(root: &Path, node: u64) -> Vec<String> {
 }
 
 fn recover(root: &Path, node: u64, more: &[&str]) -> Output {
-    run(&[&["recover", "--config", &config(root, node), "-o", "json"], more].concat())
+    run(&[&["recover", "--config", utf8(&config(root, node)), "-o", "json"], more].concat())
 }
 
 /// Nodes 2 and 3 have changes that node 1 lacks. They stop when they learn of the recovery, and join the cluster again
@@ -38,7 +36,7 @@ fn join_late(root: &Path) {
     let mut others = [start(root, 2), start(root, 3)];
     for (number, other) in (2..).zip(&mut others) {
         assert_eq!(other.wait().code(), Some(3));
-        let again = node(Path::new(&config(root, number)));
+        let again = node(&config(root, number));
         assert!(errors(&again).contains("`ringway recover --config FILE` lists them"), "{}", errors(&again));
         let listed = recover(root, number, &[]);
         assert_eq!(
@@ -55,15 +53,14 @@ fn join_late(root: &Path) {
 fn names_what_is_lost(root: &Path) {
     let mut first = start(root, 1);
     until("node 1 names what is lost, and the command that helps", || {
-        let status = ask(&["status", "--endpoint", &admin(root, 1)]);
+        let status = status_of(root, 1);
         let warnings = status["warnings"].as_array().expect("a list");
         warnings.iter().any(|warning| {
             let warning = warning.as_str().expect("text");
             warning.contains("lost their log: 2, 3") && warning.contains("ringway recover")
         })
     });
-    first.signal(15);
-    first.wait();
+    first.end(libc::SIGTERM);
 }
 
 #[test]
@@ -73,32 +70,25 @@ fn slow_a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority(
     for index in 0..4 {
         write(source, &format!("old-{index}"), &content(index, 3000));
     }
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    import_one_shard(root, source);
 
     // Two of three nodes are a majority. They commit changes that node 1 never receives.
     let mut others = [start(root, 2), start(root, 3)];
     until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
     register(root, 2, "theirs");
     register(root, 2, "both");
-    let refused = recover(root, 1, &["--yes"]);
-    assert_eq!(refused.status.code(), Some(1), "{}", errors(&refused));
-    assert!(errors(&refused).contains("nodes 2, 3 of the cluster still run"), "{}", errors(&refused));
+    refused(&recover(root, 1, &["--yes"]), 1, "nodes 2, 3 of the cluster still run");
     for other in &mut others {
-        other.signal(15);
-        other.wait();
+        other.end(libc::SIGTERM);
     }
 
     names_what_is_lost(root);
-    let plan = recover(root, 1, &[]);
-    assert!(plan.status.success(), "{}", errors(&plan));
-    let plan = json(&plan);
+    let plan = reported(&recover(root, 1, &[]));
     assert_eq!(
         (&plan["done"], &plan["generation"], &plan["silent"]),
         (&false.into(), &1.into(), &serde_json::json!([2, 3]))
     );
-    let done = recover(root, 1, &["--yes"]);
-    assert!(done.status.success(), "{}", errors(&done));
-    assert_eq!(json(&done)["groups"], plan["groups"]);
+    assert_eq!(reported(&recover(root, 1, &["--yes"]))["groups"], plan["groups"]);
     let _first = start(root, 1);
     until("node 1 is ready", || is_ready(root, 1));
     register(root, 1, "ours");
@@ -109,7 +99,7 @@ fn slow_a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority(
     let _others = [start(root, 2), start(root, 3)];
     until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
     until("three nodes vote", || {
-        let status = ask(&["status", "--endpoint", &admin(root, 1)]);
+        let status = status_of(root, 1);
         status["groups"]
             .as_array()
             .expect("a list")
@@ -137,7 +127,7 @@ fn slow_a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority(
 fn slow_every_node_names_the_command_that_helps() {
     let Place { root, source, .. } = &Place::new();
     write(source, "old", &content(1, 3000));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    import_one_shard(root, source);
     for node in [2, 3] {
         let folder = root.join(format!("node-{node}"));
         let text = std::fs::read(folder.join("node.toml")).expect("there");
@@ -148,7 +138,7 @@ fn slow_every_node_names_the_command_that_helps() {
     let _three = [1, 2, 3].map(|node| start(root, node));
 
     let names_it = |node: u64| {
-        let status = ask(&["status", "--endpoint", &admin(root, node)]);
+        let status = status_of(root, node);
         status["warnings"].to_string().contains("ringway recover --config FILE")
             && !status["not_ready"].to_string().contains("--bootstrap")
     };
@@ -161,18 +151,17 @@ fn slow_every_node_names_the_command_that_helps() {
 fn slow_a_node_that_has_less_takes_over_the_log_of_a_copied_root() {
     let Place { root, source, dir, .. } = &Place::new();
     write(source, "old", &content(1, 3000));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    import_one_shard(root, source);
     let mut others = [start(root, 2), start(root, 3)];
     until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
     register(root, 2, "late");
     for other in &mut others {
-        other.signal(15);
-        other.wait();
+        other.end(libc::SIGTERM);
     }
     let copy = dir.path().join("copy");
     copy_tree(&root.join("node-2"), &copy);
     let done = recover(root, 1, &["--yes", "--root", copy.to_str().expect("utf-8")]);
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&done);
     assert_eq!(json(&done)["groups"][1]["root"], copy.to_str().expect("utf-8"));
     let _three = [1, 2, 3].map(|node| start(root, node));
     until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
@@ -184,23 +173,19 @@ fn slow_a_node_that_has_less_takes_over_the_log_of_a_copied_root() {
 fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
     let Place { root, source, .. } = &Place::new();
     write(source, "old", &content(1, 3000));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    import_one_shard(root, source);
     let mut three = [1, 2, 3].map(|node| start(root, node));
     until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
-    let secret = root.join("secret");
-    let steer = ["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")];
-    ask(&[&["members", "role", "--node", "3", "--role", "non-voter"], &steer[..]].concat());
-    let founding = || ask(&["status", "--endpoint", &admin(root, 3)])["founding"].as_str().map(str::to_owned);
+    succeeded(&run_at(root, 1, &["members", "role", "--node", "3", "--role", "non-voter"]));
+    let founding = || status_of(root, 3)["founding"].as_str().map(str::to_owned);
     let before = until_some("node 3 knows the founding", founding);
     for node in &mut three {
-        node.signal(15);
-        node.wait();
+        node.end(libc::SIGTERM);
     }
     std::fs::rename(root.join("node-3"), root.join("lost")).expect("moved");
     copy_tree(&root.join("lost"), &root.join("node-3"));
-    assert_eq!(node(Path::new(&config(root, 3))).status.code(), Some(3), "a copy does not start");
-    let done = recover(root, 3, &["--yes"]);
-    assert!(done.status.success(), "{}", errors(&done));
+    assert_eq!(node(&config(root, 3)).status.code(), Some(3), "a copy does not start");
+    succeeded(&recover(root, 3, &["--yes"]));
     let _third = start(root, 3);
     until("node 3 is ready", || is_ready(root, 3));
     register(root, 3, "new");

@@ -7,9 +7,9 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::verdict::placed;
-use crate::processes::{Place, admin, config};
+use crate::processes::{add_config, admin, edit_config, reconfigure};
 use support::binary::{content, errors, json, ringway, write};
 use support::wait::{PATIENCE, until_or_tell};
 
@@ -45,32 +45,23 @@ fn ends_healthy(fleet: &Asked) {
     until_or_tell("the problem ends", is_healthy, || verdict(fleet));
 }
 
-#[track_caller]
-fn succeeds(fleet: &Asked, node: u64, line: &str) {
-    fleet.wait(line, |fleet| fleet.run(node, &Vec::from_iter(line.split(' '))).status.success());
-}
-
 /// Founds two nodes with two shards. Node 2 watches the directory of shard 1, which this returns.
-fn watching(place: &Place) -> (Fleet, std::path::PathBuf) {
-    let mut fleet = Fleet::new(&place.root, &loopback(2));
-    for (number, more) in [(1, ""), (2, "[register.1]\nquiet_seconds = 1\n")] {
-        let file = config(&place.root, number);
-        let text = fs::read_to_string(&file).expect("there").replace("shards = 1", "shards = 2");
-        fs::write(&file, text + "[trash]\nfree_percent = 0\n" + more).expect("written");
-    }
+fn watching() -> (Fleet, std::path::PathBuf) {
+    let mut fleet = Fleet::temporary(2);
+    fleet.set_shards("2");
+    fleet.add_to_all("[trash]\nfree_percent = 0\n");
+    add_config(&fleet.root, 2, "[register.1]\nquiet_seconds = 1\n");
     fleet.found();
-    (fleet, place.root.join("node-2/shard-0001/segments"))
+    let watched = fleet.root.join("node-2/shard-0001/segments");
+    (fleet, watched)
 }
 
 #[test]
 fn the_remedy_for_a_refused_configuration_works() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
-    let file = config(&place.root, 1);
-    let sound = fs::read_to_string(&file).expect("there");
-    fs::write(&file, format!("no such line\n{sound}")).expect("written");
+    let fleet = placed(1, 1, 1);
+    reconfigure(&fleet.root, 1, |sound| format!("no such line\n{sound}"));
     assert!(!fleet.run(1, &["reload"]).status.success());
-    fs::write(&file, sound).expect("written");
+    edit_config(&fleet.root, 1, "no such line\n", "");
     follow(&fleet, "ringway reload");
     ends_healthy(&fleet);
 }
@@ -78,9 +69,8 @@ fn the_remedy_for_a_refused_configuration_works() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedy_lowers_the_number_of_copies_to_that_of_the_nodes() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
-    succeeds(&fleet, 1, "cluster replicas 7 --yes");
+    let fleet = placed(1, 1, 1);
+    fleet.retry_line(1, "cluster replicas 7 --yes");
     follow(&fleet, "ringway cluster replicas");
     ends_healthy(&fleet);
 }
@@ -89,16 +79,15 @@ fn slow_the_remedy_lowers_the_number_of_copies_to_that_of_the_nodes() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedy_hands_the_lease_to_the_node_that_watches() {
-    let place = Place::new();
-    let (fleet, watched) = watching(&place);
+    let (fleet, watched) = watching();
     for (name, of_shard) in [("first", ""), ("second", " --shard 1")] {
-        succeeds(&fleet, 1, &format!("cluster lease writer --mode manual{of_shard}"));
-        succeeds(&fleet, 1, &format!("cluster hand-over writer --to 1{of_shard}"));
+        fleet.retry_line(1, &format!("cluster lease writer --mode manual{of_shard}"));
+        fleet.retry_line(1, &format!("cluster hand-over writer --to 1{of_shard}"));
         write(&watched, name, b"new");
         let line = follow(&fleet, "ringway cluster hand-over");
         assert_eq!(line, format!("ringway cluster hand-over writer{of_shard} --to 2"));
         fleet.wait("the file is copied", |_| {
-            place.root.join("node-1/shard-0001/segments").join(name).exists()
+            fleet.root.join("node-1/shard-0001/segments").join(name).exists()
         });
         ends_healthy(&fleet);
     }
@@ -107,14 +96,13 @@ fn slow_the_remedy_hands_the_lease_to_the_node_that_watches() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedies_for_another_node_ask_that_node_and_quote_their_paths() {
-    let place = Place::new();
-    let (fleet, watched) = watching(&place);
-    let copies = place.root.join("node-1/shard-0001/segments");
+    let (fleet, watched) = watching();
+    let copies = fleet.root.join("node-1/shard-0001/segments");
     for name in ["it's a $(name)", "-a`b c"] {
         write(&copies, name, b"first");
-        fleet.register_in(1, (1, name), "all", PATIENCE).expect("copied");
-        write(&place.root, "other", b"other bytes");
-        fs::rename(place.root.join("other"), watched.join(name)).expect("moved");
+        fleet.register_in(1, 1, name, "all", PATIENCE).expect("copied");
+        write(&fleet.root, "other", b"other bytes");
+        fs::rename(fleet.root.join("other"), watched.join(name)).expect("moved");
         follow(&fleet, "ringway repair");
         let is_updated = |segment: &Value| segment["path"] == name && segment["bytes"] == 11;
         let listed = json(&fleet.run(2, &["segments", "--shard", "1", "-o", "json"]));
@@ -132,7 +120,7 @@ fn slow_the_remedies_for_another_node_ask_that_node_and_quote_their_paths() {
     fleet.wait("the files are back", |_| names.iter().all(|name| watched.join(name).exists()));
     ends_healthy(&fleet);
 
-    succeeds(&fleet, 1, "cluster plan --node 2 --drained true");
+    fleet.retry_line(1, "cluster plan --node 2 --drained true");
     follow(&fleet, "ringway drain");
     ends_healthy(&fleet);
 }
@@ -140,9 +128,8 @@ fn slow_the_remedies_for_another_node_ask_that_node_and_quote_their_paths() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedy_removes_a_member_that_is_gone() {
-    let place = Place::new();
-    let mut fleet = placed(&place, 3, 1, 3);
-    succeeds(&fleet, 1, "cluster replicas all");
+    let mut fleet = placed(3, 1, 3);
+    fleet.retry_line(1, "cluster replicas all");
     fleet.kill(3);
     follow(&fleet, "ringway members remove");
     ends_healthy(&fleet);

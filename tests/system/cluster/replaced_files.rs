@@ -1,12 +1,12 @@
 //! Tests the commands that replace a file: a repeated import, and `fetch --to`.
 
-use std::fs::{self, File, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::process::Command;
 use std::time::UNIX_EPOCH;
 
 use crate::processes::{Cluster, Place, setting, up};
-use support::binary::{content, errors, program, write};
+use support::binary::{chmod, content, errors, program, succeeded, write};
 
 /// Regression test: an import took an equal size and time for equal content.
 #[test]
@@ -18,8 +18,7 @@ fn slow_a_repeated_import_notices_new_content_under_an_equal_size_and_time() {
         File::open(source.join(name)).and_then(|file| file.set_modified(UNIX_EPOCH)).expect("ours");
     };
     let import = || {
-        let done = up(root, &["--nodes", "2", "--shards", "1", "--import", source.to_str().expect("utf-8")]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&up(root, &["--nodes", "2", "--shards", "1", "--import", source.to_str().expect("utf-8")]));
         fs::metadata(root.join("node-1/shard-0000/segments/same")).expect("there").ino()
     };
     put("same", b"same");
@@ -60,7 +59,7 @@ fn a_fetch_replaces_its_target_in_one_step_and_keeps_its_mode() {
         command.arg(root.join("secret")).current_dir(&folder).output().expect("a shell")
     };
     write(&folder, "target", b"former");
-    fs::set_permissions(folder.join("target"), Permissions::from_mode(0o640)).expect("ours");
+    chmod(folder.join("target"), 0o640);
     symlink("target", folder.join("link")).expect("made");
     for to in ["link", "absent"] {
         assert_eq!(fetch("8", to).status.code(), None, "the limit kills it in the middle");

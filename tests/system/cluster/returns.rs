@@ -2,12 +2,11 @@
 //! gets either the right content or the answer that the node is behind, and never that a segment does not exist.
 
 use std::fs;
-use std::path::Path;
 use std::process::Output;
 
-use crate::cluster::fleet::{Fleet, loopback};
-use crate::processes::Place;
-use support::binary::{content, copy_tree, errors, write};
+use crate::cluster::fleet::Fleet;
+use crate::processes::has_segment;
+use support::binary::{content, copy_tree, errors, flip_bit, succeeded, write};
 use support::wait::PATIENCE;
 
 const BYTES: usize = 30_000;
@@ -34,15 +33,6 @@ fn write_segments(fleet: &Fleet, at: u64, numbers: std::ops::RangeInclusive<u64>
     }
 }
 
-/// Flips a bit, and puts the file's time back.
-fn rot(path: &Path) {
-    let modified = fs::metadata(path).and_then(|facts| facts.modified()).expect("there");
-    let mut bytes = fs::read(path).expect("there");
-    bytes[BYTES / 2] ^= 1;
-    fs::write(path, bytes).expect("written");
-    fs::File::options().write(true).open(path).and_then(|file| file.set_modified(modified)).expect("ours");
-}
-
 /// Checks what a reader on node 3 gets. Returns whether it is the content.
 #[track_caller]
 fn is_read(output: &Output, number: u64) -> bool {
@@ -57,40 +47,35 @@ fn is_read(output: &Output, number: u64) -> bool {
 }
 
 fn comes_back(disk: Disk) {
-    let place = Place::new();
-    let addresses = loopback(3);
-    let mut fleet = Fleet::new(&place.root, &addresses);
-    fleet.found();
-    let home = place.root.join("node-3");
+    let mut fleet = Fleet::founded(3);
+    let home = fleet.root.join("node-3");
     write_segments(&fleet, 1, 1..=60);
     if disk == Disk::Older {
         fleet.wait("node 3 has them", |fleet| fleet.segments(3).join(name(60)).exists());
         fleet.stop(3);
-        copy_tree(&home, &place.root.join("older"));
+        copy_tree(&home, &fleet.root.join("older"));
         fleet.start(3);
     }
     write_segments(&fleet, 1, 61..=100);
     fleet.wait("node 3 has them", |fleet| fleet.segments(3).join(name(100)).exists());
     fleet.kill(3);
-    let removed = fleet.run(1, &["members", "remove", "--node", "3"]);
-    assert!(removed.status.success(), "{}", errors(&removed));
+    succeeded(&fleet.run(1, &["members", "remove", "--node", "3"]));
     write_segments(&fleet, 1, 101..=125);
     // Another node leads from the middle on.
     let leader = fleet.wait_leader();
     let (to, group) = ((3 - leader).to_string(), "1");
-    let led = fleet.run(leader, &["transfer-leader", "--group", group, "--to", &to]);
-    assert!(led.status.success(), "{}", errors(&led));
+    succeeded(&fleet.run(leader, &["transfer-leader", "--group", group, "--to", &to]));
     write_segments(&fleet, 2, 126..=150);
 
     match disk {
         Disk::Kept => {}
-        Disk::Rotten => rot(&fleet.segments(3).join(name(50))),
+        Disk::Rotten => flip_bit(&fleet.segments(3).join(name(50)), BYTES as u64 / 2),
         Disk::Lost | Disk::Older => {
             let config = fs::read(home.join("node.toml")).expect("there");
             // A node knows a copy by an inode number, which the copy could inherit from a removed root.
-            fs::rename(&home, place.root.join("lost")).expect("renamed");
+            fs::rename(&home, fleet.root.join("lost")).expect("renamed");
             if disk == Disk::Older {
-                copy_tree(&place.root.join("older"), &home);
+                copy_tree(&fleet.root.join("older"), &home);
             }
             write(&home, "node.toml", &config);
         }
@@ -100,26 +85,23 @@ fn comes_back(disk: Disk) {
         // A node does not start on a copy of a root, which may run elsewhere.
         let mut adopt = fleet.command(3);
         adopt.args(["adopt", "--node", "3", "--config"]).arg(home.join("node.toml"));
-        let adopted = adopt.output().expect("it runs");
-        assert!(adopted.status.success(), "{}", errors(&adopted));
+        succeeded(&adopt.output().expect("it runs"));
     }
     fleet.start(3);
     is_read(&fleet.run(3, &["fetch", &name(125)]), 125);
-    let address = addresses[2].to_string();
+    let address = fleet.listen[2].to_string();
     let added = fleet.run(1, &["members", "add", "--node", "3", "--address", &address]);
     assert!(added.status.success(), "{disk:?}: {}\n{}", errors(&added), fleet.log(3));
     fleet.wait("a reader gets segment 125", |fleet| is_read(&fleet.run(3, &["fetch", &name(125)]), 125));
     fleet.wait("node 3 is ready", |fleet| fleet.is_ready(3));
     let scrubbed = fleet.run(3, &["scrub", "-q"]);
-    assert!(scrubbed.status.success(), "{}", errors(&scrubbed));
+    succeeded(&scrubbed);
     let told = String::from_utf8_lossy(&scrubbed.stdout);
     assert!(told.contains("read 150 segments"), "{told}");
     assert_eq!(told.contains("seg-050: 1 damaged chunk, repaired"), disk == Disk::Rotten, "{told}");
     for number in 1..=150 {
         assert!(is_read(&fleet.run(3, &["fetch", &name(number)]), number), "{number}");
-        assert!(
-            fs::read(fleet.segments(3).join(name(number))).is_ok_and(|found| found == content(number, BYTES))
-        );
+        assert!(has_segment(&fleet.root, 3, &name(number), &content(number, BYTES)));
     }
 }
 

@@ -1,14 +1,15 @@
 //! Tests `ringway run`, with shell scripts as engines.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use super::cuts::replace_marker;
 use super::fleet::{Fleet, loopback};
-use crate::processes::{Place, admin, config, finish};
-use support::binary::{Running, errors, program, refused, ringway, write};
+use crate::processes::{Place, admin, finish};
+use support::binary::{Running, appending, chmod, errors, program, refused, ringway};
 use support::wait::{until, until_or_tell};
 
 /// Engine that counts on from its marker, and notes each commit outside of the directory. SIGTERM adds a commit.
@@ -25,18 +26,13 @@ const STUBBORN: &str = r#"trap '' TERM; sleep 600 & echo $! >> "$ROOT/children";
 /// Starts nodes whose marker is `HEAD`. Node 1 has the first files, and makes the cuts.
 pub fn with_markers(root: &Path, count: u8) -> Fleet {
     let mut fleet = Fleet::new(root, &loopback(count));
-    for node in fleet.numbers() {
-        let text = fs::read_to_string(config(root, node)).expect("there");
-        let section = "[register.0]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n";
-        fs::write(config(root, node), text + section).expect("written");
-    }
+    fleet.add_to_all("[register.0]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n");
     fleet.found();
-    write(&fleet.segments(1), "HEAD.tmp", b"0\n");
-    fs::rename(fleet.segments(1).join("HEAD.tmp"), fleet.segments(1).join("HEAD")).expect("renamed");
-    fleet.wait("node 1 has made a cut", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
+    replace_marker(&fleet, 1, "0\n");
+    fleet.retry("node 1 has made a cut", 1, &["cuts", "wait"]);
     // On a busy machine, a failover could come at any time, and would lose commits.
     let manual = ["cluster", "lease", "writer", "--shard", "0", "--mode", "manual"];
-    fleet.wait("the lease stays", |fleet| fleet.run(1, &manual).status.success());
+    fleet.retry("the lease stays", 1, &manual);
     fleet
 }
 
@@ -52,7 +48,7 @@ pub(super) fn start(root: &Path, node: u64, stop_seconds: &str, script: &str) ->
 }
 
 pub(super) fn start_as(mut command: Command, root: &Path) -> Running {
-    command.stderr(fs::File::options().create(true).append(true).open(root.join("said")).expect("made"));
+    command.stderr(appending(root.join("said")));
     Running::start(command)
 }
 
@@ -83,14 +79,13 @@ fn slow_a_hand_over_and_a_clean_stop_of_the_node_lose_no_commit() {
     let mut second = start(root, 2, "60", COUNTER);
     until_said(root, "waiting: the node does not have the writer lease of shard 0");
     let hand_over = |to| ["cluster", "hand-over", "writer", "--shard", "0", "--to", to];
-    fleet.wait("the lease is handed over", |fleet| fleet.run(1, &hand_over("2")).status.success());
+    fleet.retry("the lease is handed over", 1, &hand_over("2"));
     fleet.wait("the engine commits at node 2", |_| commits_at(2));
     fleet.stop(2);
-    fleet.wait("the lease is handed back", |fleet| fleet.run(1, &hand_over("1")).status.success());
+    fleet.retry("the lease is handed back", 1, &hand_over("1"));
     fleet.wait("the engine commits at node 1 again", |_| commits_at(1));
     for runner in [&mut first, &mut second] {
-        runner.signal(libc::SIGTERM);
-        assert_eq!(runner.wait().code(), Some(0), "{}", text(root, "said"));
+        assert_eq!(runner.end(libc::SIGTERM).code(), Some(0), "{}", text(root, "said"));
     }
     let commits = text(root, "commits");
     assert!(commits.contains(" 2 last\n") && commits.ends_with(" 1 last\n"), "{commits}");
@@ -147,7 +142,7 @@ fn slow_the_runner_exits_with_the_code_of_its_engine_whichever_user_it_has() {
         // A file that this process has written could be busy in a child of another test.
         assert!(Command::new("cp").args([&program(), &copy]).status().expect("cp runs").success());
         for folder in fleet.segments(1).ancestors().take_while(|folder| folder.starts_with(dir.path())) {
-            fs::set_permissions(folder, fs::Permissions::from_mode(0o755)).expect("ours");
+            chmod(folder, 0o755);
         }
         let mut command = run_as(Command::new(copy), root, 1, &["--", "id", "-u"]);
         let output = finish(command.env("RINGWAY_SECRET_FILE", secret).uid(nobody).gid(nobody));

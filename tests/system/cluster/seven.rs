@@ -4,17 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::env;
 use std::fs;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::{holders, placement, segments};
-use crate::processes::Place;
-use support::binary::{content, errors, write};
+use support::binary::{content, succeeded, write};
 
 /// Size of each segment in bytes.
 const BYTES: usize = 20_000;
@@ -157,43 +155,30 @@ fn fill(fleet: &Asked, shards: u64, each: usize) {
             let shard = shard.to_string();
             let mut args = vec!["register", "--shard", &shard, "--timeout", "120"];
             args.extend(batch.iter().map(String::as_str));
-            let done = fleet.run(1, &args);
-            assert!(done.status.success(), "{}", errors(&done));
+            succeeded(&fleet.run(1, &args));
         }
     }
 }
 
 /// Founds a cluster of three nodes, which know nothing of the other four.
-fn found(root: &std::path::Path, at: &[SocketAddr], shards: u64) -> Fleet {
-    let mut fleet = Fleet::new(root, at);
-    for node in fleet.numbers() {
-        let file = root.join(format!("node-{node}/node.toml"));
-        let text = fs::read_to_string(&file).expect("written");
-        let mut text = text.replace("shards = 1\n", &format!("shards = {shards}\ncopies = {COPIES}\n"));
-        for later in (4..=7).filter(|later| node <= 3 && *later > 3) {
-            text = text.replace(&format!("{later} = \"{}\"\n", at[later as usize - 1]), "");
-        }
-        fs::write(&file, text).expect("written");
-    }
-    (1..=3).for_each(|node| fleet.launch_first(node, node == 1));
-    fleet.wait("three are ready", |fleet| (1..=3).all(|node| fleet.is_ready(node)));
+fn found(shards: u64) -> Fleet {
+    let mut fleet = Fleet::temporary(7);
+    fleet.set_shards(&format!("{shards}\ncopies = {COPIES}"));
+    fleet.found_three();
     settled(&fleet, &BTreeSet::new());
-    fleet.wait("a lost node is replaced soon", |fleet| {
-        fleet.run(1, &["cluster", "replicas", "3", "--replace-after", "10"]).status.success()
-    });
+    fleet.retry("a lost node is replaced soon", 1, &["cluster", "replicas", "3", "--replace-after", "10"]);
     (1..=3).for_each(|node| zone(&fleet, node));
     fleet
 }
 
 /// Adds the other four nodes, and waits until all seven hold shards and nothing moves.
-fn grow(fleet: &mut Fleet, at: &[SocketAddr]) -> BTreeMap<u64, BTreeSet<u64>> {
+fn grow(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
     let begun = Instant::now();
     for node in 4..=7 {
         fleet.start(node);
-        let (number, address) = (node.to_string(), at[node as usize - 1].to_string());
+        let (number, address) = (node.to_string(), fleet.listen[node as usize - 1].to_string());
         let args = ["members", "add", "--node", &number, "--address", &address, "--within", "0"];
-        let added = fleet.run(1, &args);
-        assert!(added.status.success(), "{}", errors(&added));
+        succeeded(&fleet.run(1, &args));
         zone(fleet, node);
     }
     let have_shards = || {
@@ -225,8 +210,7 @@ fn check_transfers(fleet: &Asked, sampler: &Sampler) {
 #[ignore = "long tier"]
 fn long_three_nodes_become_seven_and_lose_a_zone() {
     let (shards, count) = (number("RINGWAY_SHARDS", 64) as u64, number("RINGWAY_SEGMENTS", 10_000));
-    let (place, at) = (Place::new(), loopback(7));
-    let mut fleet = found(&place.root, &at, shards);
+    let mut fleet = found(shards);
     fill(&fleet, shards, count / shards as usize);
     fleet.wait("three are ready", |fleet| (1..=3).all(|node| fleet.is_ready(node)));
     let sampler = Arc::new(Sampler {
@@ -245,7 +229,7 @@ fn long_three_nodes_become_seven_and_lose_a_zone() {
     let loading = Arc::clone(&sampler);
     let loaded = thread::spawn(move || load(&loading.fleet, shards, &loading.lost, &loading.stop));
 
-    grow(&mut fleet, &at);
+    grow(&mut fleet);
     assert_eq!(sampler.next_phase(), COPIES, "a planned move takes no copy away");
     check_transfers(&fleet, &sampler);
 
@@ -279,7 +263,5 @@ fn long_three_nodes_become_seven_and_lose_a_zone() {
 /// Puts a node into one of three zones. Node 2 and node 5 are in the same one.
 fn zone(fleet: &Asked, node: u64) {
     let (number, zone) = (node.to_string(), format!("zone-{}", node % 3));
-    fleet.wait("the plan is committed", |fleet| {
-        fleet.run(1, &["cluster", "plan", "--node", &number, "--zone", &zone]).status.success()
-    });
+    fleet.retry("the plan is committed", 1, &["cluster", "plan", "--node", &number, "--zone", &zone]);
 }

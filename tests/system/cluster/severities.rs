@@ -12,8 +12,8 @@ use crate::cluster::placed::placement;
 use crate::cluster::stand_in::stand_in;
 use crate::cluster::verdict::{Mixed, overview, placed};
 use crate::disk::Disk;
-use crate::processes::{Place, config};
-use support::binary::{json, run};
+use crate::processes::{Place, edit_config};
+use support::binary::{json, printed, run};
 use support::wait::{until, until_or_tell};
 
 /// Flags of the checks, in the order of `codes`.
@@ -84,7 +84,7 @@ fn a_clock_that_differs_by_minutes_is_a_warning() {
         let mut text = String::new();
         until("the cluster is healthy", || {
             let checked = run(&["cluster", "--check", "--endpoint", &mixed.admin]);
-            text = String::from_utf8_lossy(&checked.stdout).into_owned();
+            text = printed(&checked);
             checked.status.success()
         });
         match warning {
@@ -98,9 +98,8 @@ fn a_clock_that_differs_by_minutes_is_a_warning() {
 
 #[test]
 fn a_status_is_checked_by_severity_and_finds_its_node_by_the_configuration() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
-    let (file, endpoint) = (config(&place.root, 1), crate::processes::admin(&place.root, 1));
+    let fleet = placed(1, 1, 1);
+    let (file, endpoint) = (fleet.config(1), crate::processes::admin(&fleet.root, 1));
     assert_eq!(codes("status", &endpoint), [0; 4]);
     let sound = fs::read_to_string(&file).expect("there");
     fs::write(&file, format!("admin_read_token = true\n{sound}")).expect("written");
@@ -118,8 +117,7 @@ fn a_status_is_checked_by_severity_and_finds_its_node_by_the_configuration() {
 /// The reports are those of a release without severities: three members, of which node 3 is silent in some cases.
 #[test]
 fn problems_without_severities_are_judged_and_grouped_by_their_fields() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
+    let fleet = placed(1, 1, 1);
     let (mut cluster, mut shards) =
         (overview(&fleet, 1)["cluster"].take(), placement(&fleet, 1).expect("it answers"));
     let member = cluster["members"][0].take();
@@ -186,8 +184,7 @@ fn problems_without_severities_are_judged_and_grouped_by_their_fields() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_two_of_five_nodes_that_are_down_are_one_cause_whose_remedy_is_to_start_them() {
-    let place = Place::new();
-    let mut fleet = placed(&place, 5, 4, 3);
+    let mut fleet = placed(5, 4, 3);
     let of_shard = |shard: &Value| {
         let nodes =
             shard["copies"].as_array().expect("a list").iter().filter_map(|copy| copy["node"].as_u64());
@@ -216,18 +213,11 @@ fn slow_a_full_disk_is_one_cause_and_critical_while_its_node_is_the_writer() {
     let place = Place::new();
     let Some(disk) = Disk::mount(&place.root.join("small"), 96) else { return };
     let mut fleet = Fleet::new(&place.root, &loopback(3));
-    for number in fleet.numbers() {
-        let file = config(&place.root, number);
-        let (text, root) = (fs::read_to_string(&file).expect("there"), "root = \".\"");
-        let text = text.replace(root, if number == 3 { "root = \"../small/root\"" } else { root });
-        fs::write(&file, text + "[trash]\nfree_percent = 0\n").expect("written");
-    }
+    edit_config(&place.root, 3, "root = \".\"", "root = \"../small/root\"");
+    fleet.add_to_all("[trash]\nfree_percent = 0\n");
     fleet.found();
-    let succeeds = |line: &str| {
-        fleet.wait(line, |fleet| fleet.run(1, &Vec::from_iter(line.split(' '))).status.success());
-    };
-    succeeds("cluster lease writer --mode manual");
-    succeeds("cluster hand-over writer --to 1");
+    fleet.retry_line(1, "cluster lease writer --mode manual");
+    fleet.retry_line(1, "cluster hand-over writer --to 1");
     disk.fill_but(1);
     let seen = one_cause(&fleet, &["degraded disk_full:"]);
     assert_eq!(seen["verdict"]["causes"][0]["cause"]["message"], "the disk of node 3 is full");
@@ -235,7 +225,7 @@ fn slow_a_full_disk_is_one_cause_and_critical_while_its_node_is_the_writer() {
     assert_eq!([&seen["nodes"][1]["is_full"], &seen["shards"][0]["is_full"]], [false, false]);
     assert!(fleet.run(3, &["status", "--check-at=critical"]).status.success());
 
-    succeeds("cluster hand-over writer --to 3");
+    fleet.retry_line(1, "cluster hand-over writer --to 3");
     let seen = one_cause(&fleet, &["critical disk_full: shard_full"]);
     assert!(seen["verdict"]["state"] == "critical" && seen["shards"][0]["is_full"] == true);
     fleet.wait("the writer says so itself", |fleet| {
@@ -243,5 +233,5 @@ fn slow_a_full_disk_is_one_cause_and_critical_while_its_node_is_the_writer() {
     });
     assert!(String::from_utf8_lossy(&fleet.run(1, &["cluster"]).stdout).contains("  disk full  "));
     disk.make_room();
-    succeeds("cluster --check");
+    fleet.retry_line(1, "cluster --check");
 }

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::cluster::stand_in::stand_in;
-use support::binary::{errors, refused, ringway, secret};
+use support::binary::{errors, refused, ringway, secret, succeeded};
 use support::wait::NEVER;
 
 /// Commands with a time limit, each up to the value of its flag.
@@ -107,5 +107,5 @@ fn without_a_limit_a_frozen_node_is_asked_once_and_a_busy_node_is_waited_for() {
         let asked = asked.lock().expect("sound");
         assert_eq!(asked.len(), 1, "{asked:?}");
     }
-    refused(&patient.wait_with_output().expect("it ends"), 0, "");
+    succeeded(&patient.wait_with_output().expect("it ends"));
 }

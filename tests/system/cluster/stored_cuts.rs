@@ -1,24 +1,23 @@
 //! Tests that backups and the trash give the files of a cut back under the engine's own names.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::processes::{Place, admin, ask, config, is_ready};
-use support::binary::{content, files, run};
+use crate::processes::{Place, ask, config, is_ready, run_at, segments};
+use support::binary::{appending, content, files, run, utf8};
 use support::wait::until;
 
-use super::attributes::{cluster, fill, put, text, tree, until_like};
-use super::mass_deletion::{problems_of, segments, steer};
+use super::attributes::{cluster, fill, put, tree, until_like};
+use super::mass_deletion::{problems_of, steer};
 
 const CUTS: &str = "[register.0]\nmarkers = ['MARKER']\nappended = ['log']\n";
 
 /// Appends to the log, replaces the marker, and waits until the second node has both.
 fn commit(root: &Path, record: &[u8]) {
     let ours = segments(root, 1);
-    let log = File::options().create(true).append(true).open(ours.join("log"));
-    log.and_then(|mut log| log.write_all(record)).expect("written");
+    appending(ours.join("log")).write_all(record).expect("written");
     put(&ours, "MARKER", record, 0o644);
     until_like(&tree(&ours), &segments(root, 2));
 }
@@ -33,10 +32,10 @@ fn slow_a_backup_of_a_cut_gives_the_engines_tree_and_a_cluster_that_goes_on() {
     fill(&ours);
     commit(root, &content(2, 9000));
     commit(root, b"second");
-    steer(root, &["backup", "create", text(&backups)]);
+    steer(root, &["backup", "create", utf8(&backups)]);
     drop(nodes);
-    let (mut expected, restore) = (tree(&ours), ["backup", "restore", text(&backups)]);
-    ask(&[&restore[..], &["--to", text(&whole)]].concat());
+    let (mut expected, restore) = (tree(&ours), ["backup", "restore", utf8(&backups)]);
+    ask(&[&restore[..], &["--to", utf8(&whole)]].concat());
     assert_eq!(tree(&whole.join("shard-0000")), expected);
     assert!(!whole.join("shard-0000/.ringway-cuts").exists());
     let time = |folder: &Path| fs::metadata(folder).and_then(|facts| facts.modified()).expect("there");
@@ -44,12 +43,9 @@ fn slow_a_backup_of_a_cut_gives_the_engines_tree_and_a_cluster_that_goes_on() {
 
     let (_nodes, first) = (cluster(&second, &[CUTS, CUTS]), config(&second, 1));
     until("the new cluster is ready", || is_ready(&second, 1));
-    let into_cluster = [&restore[..], &["--config", text(&first)]].concat();
-    let chosen =
-        ["cluster", "hand-over", "writer", "--shard", "0", "--to", "1", "--endpoint", &admin(&second, 1)];
-    until("node 1 gets the lease", || {
-        run(&[&chosen[..], &["--secret-file", text(&second.join("secret"))]].concat()).status.success()
-    });
+    let into_cluster = [&restore[..], &["--config", utf8(&first)]].concat();
+    let chosen = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "1"];
+    until("node 1 gets the lease", || run_at(&second, 1, &chosen).status.success());
     until("node 1 knows that, and takes the backup", || run(&into_cluster).status.success());
     (1..=2).for_each(|node| until_like(&expected, &segments(&second, node)));
     commit(&second, b"third");
@@ -60,7 +56,7 @@ fn slow_a_backup_of_a_cut_gives_the_engines_tree_and_a_cluster_that_goes_on() {
     fs::remove_file(backups.join(&piece))
         .and_then(|()| fs::write(backups.join(piece), content(3, 9000)))
         .expect("damaged");
-    let done = run(&[&restore[..], &["--to", text(&part), "--path", "data", "--path", "log"]].concat());
+    let done = run(&[&restore[..], &["--to", utf8(&part), "--path", "data", "--path", "log"]].concat());
     assert_eq!(done.status.code(), Some(7));
     expected.retain(|path, _| path.starts_with("data"));
     assert_eq!(tree(&part.join("shard-0000")), expected);
@@ -92,7 +88,7 @@ fn long_the_trash_has_the_deleted_files_of_cuts_under_their_paths_and_nothing_el
         listed().iter().any(|file| file["path"] == path && file["pending"] == false)
     });
     assert_eq!(listed().len(), 1, "{:?}", listed());
-    steer(root, &["trash", "restore", "data", "--to", text(dir.path())]);
+    steer(root, &["trash", "restore", "data", "--to", utf8(dir.path())]);
     steer(root, &["trash", "restore", "data"]);
     for top in [dir.path().join("shard-0000"), segments(root, 2)] {
         let is_back = |path| tree(&top).get(Path::new(path)) == before.get(Path::new(path));

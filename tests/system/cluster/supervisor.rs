@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 
 use super::fleet::{Fleet, loopback};
 use super::runner::{run_as, start_as, text, until_said, with_markers};
-use crate::processes::{Place, admin, config};
-use support::binary::{errors, program, ringway, secret, send_signal, write};
+use crate::processes::{Place, add_config, admin};
+use support::binary::{errors, printed, program, ringway, secret, send_signal, write};
 use support::wait::{until, until_or_tell};
 
 /// Engine that notes each signal, and ends at SIGTERM and SIGINT.
@@ -28,9 +28,7 @@ fn until_got(root: &Path, lines: &str) {
 fn the_engine_gets_the_signals_of_its_runner_and_the_stop_signal_of_its_preset() {
     let Place { root, .. } = &Place::new();
     let mut fleet = Fleet::new(root, &loopback(1));
-    let section = "[register.0]\nengine = 'postgres-archive'\n";
-    fs::write(config(root, 1), fs::read_to_string(config(root, 1)).expect("there") + section)
-        .expect("written");
+    add_config(root, 1, "[register.0]\nengine = 'postgres-archive'\n");
     fleet.found();
     write(&fleet.segments(1), "00000001.history", b"1");
     // A shell cannot trap a signal that it has inherited as ignored, as under nohup(1).
@@ -50,11 +48,9 @@ fn the_engine_gets_the_signals_of_its_runner_and_the_stop_signal_of_its_preset()
         got = format!("{got} {name}");
         until_got(root, &got);
     }
-    first.signal(libc::SIGTERM);
-    assert_eq!(first.wait().code(), Some(0), "{}", text(root, "said"));
+    assert_eq!(first.end(libc::SIGTERM).code(), Some(0), "{}", text(root, "said"));
     until_got(root, &format!("{got} INT up"));
-    standby.signal(libc::SIGINT);
-    assert_eq!(standby.wait().code(), Some(0), "{}", text(root, "said"));
+    assert_eq!(standby.end(libc::SIGINT).code(), Some(0), "{}", text(root, "said"));
     until_got(root, &format!("{got} INT up TERM"));
 }
 
@@ -132,7 +128,7 @@ fn slow_a_runner_warns_of_a_refused_token_and_takes_a_new_one() {
     until_said(root, "the engine will not start after a restart of the node");
     let status = |fleet: &super::asked::Asked| {
         let output = fleet.run(1, &["status"]);
-        String::from_utf8_lossy(&output.stdout).into_owned() + &errors(&output)
+        printed(&output) + &errors(&output)
     };
     until("the node names the file", || status(&fleet).contains("/token\" is refused"));
     fleet.stop(1);
@@ -146,7 +142,11 @@ fn slow_a_runner_warns_of_a_refused_token_and_takes_a_new_one() {
     });
 
     fs::copy(&old, &token).expect("copied");
-    runner.signal(libc::SIGTERM);
-    assert_eq!(runner.wait().code(), Some(0), "the last cut needs no token: {}", text(root, "said"));
+    assert_eq!(
+        runner.end(libc::SIGTERM).code(),
+        Some(0),
+        "the last cut needs no token: {}",
+        text(root, "said")
+    );
     assert_eq!(with_token("true").wait().code(), Some(4));
 }

@@ -3,52 +3,43 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Output;
 
 use serde_json::Value;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::{holders, placement};
 use crate::disk::Disk;
-use crate::processes::{Place, config};
-use support::binary::{content, errors, files, json, run, write};
+use crate::processes::{add_config, has_segment, watcher_knows};
+use support::binary::{appending, both_outputs, content, files, json, run, write};
 
 type Tree = BTreeMap<String, Vec<u8>>;
 
 const WATCHED: &str = "[register.0]\nquiet_seconds = 1\n";
 
 /// Founds a cluster with one node for each text, which follows `[trash]` at the end of its configuration.
-fn founded(place: &Place, more: &[&str]) -> Fleet {
-    let mut fleet = Fleet::new(&place.root, &loopback(u8::try_from(more.len()).expect("few")));
+fn founded(more: &[&str]) -> Fleet {
+    let mut fleet = Fleet::temporary(u8::try_from(more.len()).expect("few"));
     for (node, more) in (1..).zip(more) {
-        let path = config(&place.root, node);
         // The machine's own disk may be nearly full.
         let free = if more.contains("[segments]") { "" } else { "free_percent = 0\n" };
-        let text = fs::read_to_string(&path).expect("there");
-        fs::write(&path, format!("{text}[trash]\n{free}{more}")).expect("written");
+        add_config(&fleet.root, node, &format!("[trash]\n{free}{more}"));
     }
     fleet.found();
     fleet
-}
-
-#[track_caller]
-fn done(fleet: &Asked, node: u64, args: &[&str]) -> Value {
-    let output = fleet.run(node, &[args, &["-o", "json"]].concat());
-    assert!(output.status.success(), "{args:?}: {}", told(&output));
-    json(&output)
 }
 
 /// Runs a command that has to end with this code, and to say these words.
 #[track_caller]
 fn ends(fleet: &Asked, node: u64, args: &[&str], code: i32, words: &[&str]) {
     let output = fleet.run(node, args);
-    let says = words.iter().all(|words| told(&output).contains(words));
-    assert!(output.status.code() == Some(code) && says, "{args:?}: {}: {}", output.status, told(&output));
-}
-
-fn told(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), errors(output))
+    let says = words.iter().all(|words| both_outputs(&output).contains(words));
+    assert!(
+        output.status.code() == Some(code) && says,
+        "{args:?}: {}: {}",
+        output.status,
+        both_outputs(&output)
+    );
 }
 
 fn folder(fleet: &Asked, node: u64) -> PathBuf {
@@ -57,7 +48,7 @@ fn folder(fleet: &Asked, node: u64) -> PathBuf {
 
 /// Returns the paths of the files in the trash of a node.
 fn trashed(fleet: &Asked, node: u64) -> Vec<String> {
-    let listed = done(fleet, node, &["trash", "list"]);
+    let listed = fleet.told(node, &["trash", "list"]);
     let is_here = |file: &&Value| file["nodes"].as_array().expect("a list").contains(&node.into());
     let files = listed["files"].as_array().expect("a list").iter().filter(is_here);
     let mut paths: Vec<String> =
@@ -75,10 +66,9 @@ fn problem(fleet: &Asked, node: u64, kind: &str) -> Option<String> {
 #[track_caller]
 fn everywhere(fleet: &Asked, tree: &Tree) {
     fleet.wait("every node has every file", |fleet| {
-        let has = |node, (path, bytes): (&String, &Vec<u8>)| {
-            fs::read(fleet.segments(node).join(path)).is_ok_and(|found| found == *bytes)
-        };
-        fleet.numbers().all(|node| tree.iter().all(|file| has(node, file)))
+        fleet
+            .numbers()
+            .all(|node| tree.iter().all(|(path, bytes)| has_segment(&fleet.root, node, path, bytes)))
     });
 }
 
@@ -88,13 +78,13 @@ fn put(fleet: &Asked, path: &str, bytes: &[u8]) {
     let is_update = fs::remove_file(fleet.segments(1).join(path)).is_ok();
     write(&fleet.segments(1), path, bytes);
     let args = ["register", "--durability", "all", "--timeout", "60", path, "--update"];
-    done(fleet, 1, &args[..args.len() - usize::from(!is_update)]);
+    fleet.told(1, &args[..args.len() - usize::from(!is_update)]);
 }
 
 /// Deletes files as an engine on node 1 does.
 #[track_caller]
 fn delete(fleet: &Asked, paths: &[&str]) {
-    done(fleet, 1, &[&["delete"], paths].concat());
+    fleet.told(1, &[&["delete"], paths].concat());
     paths.iter().for_each(|path| fs::remove_file(fleet.segments(1).join(path)).expect("there"));
 }
 
@@ -115,12 +105,11 @@ fn removed_and_written(fleet: &Asked) -> Tree {
 #[test]
 #[ignore = "CI tier"]
 fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_deletion_is_held() {
-    let place = Place::new();
-    let fleet = founded(&place, &[WATCHED, "", ""]);
+    let fleet = founded(&[WATCHED, "", ""]);
     let tree = removed_and_written(&fleet);
     fleet.wait("the deletions are held", |fleet| problem(fleet, 1, "deletions_held").is_some());
     ends(&fleet, 2, &["trash", "restore", "--since", "1h"], 1, &["node 1 watches shard 0"]);
-    assert_eq!(done(&fleet, 1, &["trash", "restore", "--since", "1h"])["restored"], 6);
+    assert_eq!(fleet.told(1, &["trash", "restore", "--since", "1h"])["restored"], 6);
     everywhere(&fleet, &tree);
     fleet.wait("nothing is held", |fleet| problem(fleet, 1, "deletions_held").is_none());
 }
@@ -128,46 +117,41 @@ fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_de
 #[test]
 #[ignore = "CI tier"]
 fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_that_every_node_has_deleted() {
-    let place = Place::new();
-    let mut fleet = founded(&place, &[WATCHED, "", ""]);
+    let mut fleet = founded(&[WATCHED, "", ""]);
     let mut tree = removed_and_written(&fleet);
     fleet.wait("the deletions are held", |fleet| problem(fleet, 1, "deletions_held").is_some());
-    done(&fleet, 1, &["deletions", "confirm"]);
+    fleet.told(1, &["deletions", "confirm"]);
     fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 6));
     assert!(fleet.numbers().all(|node| !fleet.segments(node).join("db/0/2 ü.sst").exists()));
     fleet.kill(1);
     fleet.start(1);
     fleet.all_ready();
     ends(&fleet, 2, &["trash", "restore", "--since", "1h"], 1, &["node 1 registers the files"]);
-    assert_eq!(done(&fleet, 1, &["trash", "restore", "--since", "1h"])["restored"], 6);
+    assert_eq!(fleet.told(1, &["trash", "restore", "--since", "1h"])["restored"], 6);
     everywhere(&fleet, &tree);
-    let again = done(&fleet, 1, &["trash", "restore", "--since", "1h"]);
+    let again = fleet.told(1, &["trash", "restore", "--since", "1h"]);
     assert_eq!((&again["restored"], &again["present"]), (&0.into(), &6.into()));
 
     // The files are the engine's again, once the watcher has seen them. This deletion is too small to be held.
-    let seen = place.root.join("node-1/registered-0000.json");
-    fleet.wait("the watcher knows the file", |_| {
-        fs::read_to_string(&seen).is_ok_and(|all| all.contains("0/2 ü"))
-    });
+    fleet.wait("the watcher knows the file", |fleet| watcher_knows(&fleet.root, 1, "0/2 ü"));
     fs::remove_file(fleet.segments(1).join("db/0/2 ü.sst")).expect("there");
     fleet.wait("the file is deleted", |fleet| !fleet.segments(2).join("db/0/2 ü.sst").exists());
     write(&fleet.segments(1), "later", b"2");
     tree.insert("later".to_owned(), b"2".to_vec());
-    assert_eq!(done(&fleet, 1, &["trash", "restore", "./db/"])["restored"], 1);
+    assert_eq!(fleet.told(1, &["trash", "restore", "./db/"])["restored"], 1);
     everywhere(&fleet, &tree);
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
-    let place = Place::new();
-    let mut fleet = founded(&place, &["", "", ""]);
+    let mut fleet = founded(&["", "", ""]);
     let bytes = |seed| content(seed, (1 << 20) + 100);
     (0..).zip(["far", "rotten", "newer"]).for_each(|(seed, path)| put(&fleet, path, &bytes(seed)));
     delete(&fleet, &["far", "rotten", "newer"]);
     fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 3));
     put(&fleet, "newer", b"new");
-    assert_eq!(done(&fleet, 1, &["trash", "empty"])["files"], 3);
+    assert_eq!(fleet.told(1, &["trash", "empty"])["files"], 3);
     for (node, seeds) in [(2, 0..2), (3, 1..2)] {
         for (name, mut found) in files(&folder(&fleet, node)) {
             if seeds.clone().any(|seed| found == bytes(seed)) {
@@ -185,19 +169,19 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
     ends(&fleet, 1, &["trash", "restore"], 2, &["--since"]);
 
     // A token that only reads may copy files out, and may neither restore into the shard nor empty the trash.
-    let (secret, token) = (place.root.join("secret"), place.dir.path().join("token"));
+    let (secret, token) = (fleet.root.join("secret"), fleet.root.join("token"));
     let made = run(&["token", "--read-only", "--secret-file", secret.to_str().expect("utf-8"), "-o", "json"]);
     fs::copy(&secret, &token)
         .and_then(|_| fs::write(&token, json(&made)["token"].as_str().expect("a token")))
         .expect("written");
-    let (admin, to) = (crate::processes::admin(&place.root, 1), place.dir.path().join("to"));
+    let (admin, to) = (crate::processes::admin(&fleet.root, 1), fleet.root.join("to"));
     let of = ["--endpoint", &admin, "--secret-file", token.to_str().expect("utf-8")];
     for change in [&["trash", "empty"][..], &["trash", "restore", "newer", "--overwrite"]] {
-        assert!(told(&run(&[change, &of].concat())).contains("permits only to read"), "{change:?}");
+        assert!(both_outputs(&run(&[change, &of].concat())).contains("permits only to read"), "{change:?}");
     }
     let copied =
         run(&[&["trash", "restore", "newer", "--to", to.to_str().expect("utf-8")], &of[..]].concat());
-    assert!(copied.status.success(), "{}", told(&copied));
+    assert!(copied.status.success(), "{}", both_outputs(&copied));
     assert_eq!(files(&to), Tree::from([("shard-0000/newer".to_owned(), bytes(2))]));
 
     fleet.stop(3);
@@ -210,14 +194,13 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder_has_lost() {
-    let place = Place::new();
-    let fleet = founded(&place, &["", "", ""]);
+    let fleet = founded(&["", "", ""]);
     // An earlier version that was deleted does not hide the one that is lost.
     put(&fleet, "a/kept", b"earlier");
     delete(&fleet, &["a/kept"]);
     fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 1));
     put(&fleet, "a/kept", &content(1, 200_000));
-    done(&fleet, 1, &["cluster", "replicas", "1"]);
+    fleet.told(1, &["cluster", "replicas", "1"]);
     let mut holder = 0;
     fleet.wait("one node holds the shard, and the others have it in their trash", |fleet| {
         let nodes = placement(fleet, 1).and_then(|placed| holders(&placed).remove(&0)).unwrap_or_default();
@@ -232,14 +215,13 @@ fn slow_the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder
     fs::write(&file, content(2, 200_000)).and_then(|()| fs::remove_file(&file)).expect("destroyed");
     let _fails = fleet.run(holder, &["scrub", "--within", "1"]);
     fleet.wait("the file is lost", |fleet| problem(fleet, holder, "file_lost").is_some());
-    assert_eq!(done(&fleet, holder, &["trash", "restore", "--since", "1h"])["restored"], 1);
+    assert_eq!(fleet.told(holder, &["trash", "restore", "--since", "1h"])["restored"], 1);
     assert_eq!(fleet.run(holder, &["fetch", "a/kept"]).stdout, content(1, 200_000));
 }
 
 #[test]
 fn above_its_limit_the_trash_drops_replaced_versions_first_and_a_restore_names_the_rest() {
-    let place = Place::new();
-    let fleet = founded(&place, &["max_bytes = 350000\n"]);
+    let fleet = founded(&["max_bytes = 350000\n"]);
     (1..).zip(["a", "b", "c", "d", "v"]).for_each(|(seed, path)| put(&fleet, path, &content(seed, 100_000)));
     put(&fleet, "huge", &content(9, 400_000));
     delete(&fleet, &["a", "b"]);
@@ -266,8 +248,7 @@ fn above_its_limit_the_trash_drops_replaced_versions_first_and_a_restore_names_t
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
-    let place = Place::new();
-    let fleet = founded(&place, &["", "keep_seconds = 4\n"]);
+    let fleet = founded(&["", "keep_seconds = 4\n"]);
     fs::write(folder(&fleet, 1), "in the way").expect("written");
     put(&fleet, "a", &content(1, 100_000));
     delete(&fleet, &["a"]);
@@ -288,11 +269,11 @@ fn slow_a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_the_segments() {
-    let place = Place::new();
-    let small = place.dir.path().join("small");
+    let dir = tempfile::tempdir().expect("a directory");
+    let small = dir.path().join("small");
     let Some(disk) = Disk::mount(&small, 48) else { return };
     let apart = format!("max_percent = 50\n[segments]\n0 = {:?}\n", small.join("segments"));
-    let fleet = founded(&place, &["", &apart]);
+    let fleet = founded(&["", &apart]);
     let paths = ["1", "2", "3", "4", "5", "6"];
     (1..).zip(paths).for_each(|(seed, path)| put(&fleet, path, &content(seed, 2 << 20)));
     delete(&fleet, &paths);
@@ -309,8 +290,7 @@ fn slow_the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_t
 
     // Nothing but the engine writes now.
     fleet.wait("the engine's writes have emptied the trash", |fleet| {
-        let mut engine =
-            fs::File::options().create(true).append(true).open(small.join("engine")).expect("made");
+        let mut engine = appending(small.join("engine"));
         let _may_be_full = std::io::Write::write_all(&mut engine, &[1; 1 << 20]);
         trashed(fleet, 2).is_empty()
     });
@@ -323,8 +303,7 @@ fn slow_the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_t
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_by_time_or_folder_is_incomplete_while_a_trash_is_not_read() {
-    let place = Place::new();
-    let mut fleet = founded(&place, &["", "", ""]);
+    let mut fleet = founded(&["", "", ""]);
     put(&fleet, "d/a", b"a");
     delete(&fleet, &["d/a"]);
     fleet.wait("it is in the trash", |fleet| trashed(fleet, 1) == ["d/a"]);

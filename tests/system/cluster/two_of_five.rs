@@ -10,10 +10,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::{holders, placement, segments};
-use crate::processes::Place;
-use support::binary::{content, errors, json, write};
+use support::binary::{content, errors, json, succeeded, write};
 use support::wait::PATIENCE;
 
 const SHARDS: u64 = 16;
@@ -31,17 +30,11 @@ struct Written {
     after: Duration,
 }
 
-fn found(place: &Place) -> Fleet {
-    let mut fleet = Fleet::new(&place.root, &loopback(5));
-    for node in fleet.numbers() {
-        let file = place.root.join(format!("node-{node}/node.toml"));
-        let text = fs::read_to_string(&file).expect("written");
-        fs::write(&file, text.replace("shards = 1\n", &format!("shards = {SHARDS}\ncopies = 3\n")))
-            .expect("written");
-    }
+fn found() -> Fleet {
+    let mut fleet = Fleet::temporary(5);
+    fleet.set_shards(&format!("{SHARDS}\ncopies = 3"));
     fleet.found();
-    let on = fleet.run(1, &["cluster", "lease", "writer", "--mode", "automatic"]);
-    assert!(on.status.success(), "{}", errors(&on));
+    succeeded(&fleet.run(1, &["cluster", "lease", "writer", "--mode", "automatic"]));
     fleet
 }
 
@@ -72,8 +65,7 @@ fn write_to(fleet: &Asked, shard: u64, nodes: &BTreeSet<u64>, first: u64, since:
     for (number, node) in (first..).zip(nodes.iter().cycle()) {
         let (folder, path) = (segments(fleet, *node, shard), format!("file-{number}"));
         write(&folder, &path, &content(number, BYTES));
-        let Err(refusal) = fleet.register_in(*node, (shard, &path), "committed", Duration::from_secs(1))
-        else {
+        let Err(refusal) = fleet.register_in(*node, shard, &path, "committed", Duration::from_secs(1)) else {
             return Written { shard, number, after: since.elapsed() };
         };
         assert!(since.elapsed() < PATIENCE, "shard {shard} takes no write on {nodes:?}: {refusal:?}");
@@ -158,8 +150,7 @@ fn median_and_maximum(mut times: Vec<Duration>) -> String {
 #[test]
 #[ignore = "long tier"]
 fn long_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_takes_writes() {
-    let place = Place::new();
-    let mut fleet = found(&place);
+    let mut fleet = found();
     let (mut written, mut all, mut failed_over) = (Vec::new(), Vec::new(), Vec::new());
     let mut recoveries = Vec::new();
     let pairs = (1..=5).flat_map(|first| (first + 1..=5).map(move |second| [first, second]));

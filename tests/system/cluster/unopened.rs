@@ -1,23 +1,16 @@
 //! Tests the commands and routes of a node that does not have a shard open.
 
 use std::fs;
-use std::process::Output;
 
-use ringway::engine::{Builder, Engine, PlacementChange};
-use ringway::ids::{NodeId, ShardId};
-use ringway::testing::TestCluster;
+use ringway::engine::PlacementChange;
+use ringway::ids::ShardId;
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::segments;
-use crate::nodes::{CLUSTER, SECRET};
-use crate::processes::Place;
-use support::binary::{errors, json, run, write};
+use crate::processes::{add_config, watcher_knows};
+use support::binary::{both_outputs, json, run, write};
 use support::wait::{PATIENCE, until, until_some};
-
-fn told(answer: &Output) -> String {
-    format!("{}{}", errors(answer), String::from_utf8_lossy(&answer.stdout))
-}
 
 fn has_problem(fleet: &Asked, kind: &str, words: &str) -> bool {
     let problems = fleet.status(3).and_then(|status| status["problems"].as_array().cloned());
@@ -28,23 +21,18 @@ fn has_problem(fleet: &Asked, kind: &str, words: &str) -> bool {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard_is_back() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    let config = |node: u64| place.root.join(format!("node-{node}/node.toml"));
-    for node in 1..=3 {
-        let text = fs::read_to_string(config(node)).expect("written").replace("shards = 1\n", "shards = 2\n");
-        let watched = if node == 3 { "[register.0]\nquiet_seconds = 1\n" } else { "" };
-        fs::write(config(node), text + watched).expect("written");
-    }
+    let mut fleet = Fleet::temporary(3);
+    fleet.set_shards("2");
+    add_config(&fleet.root, 3, "[register.0]\nquiet_seconds = 1\n");
     fleet.found();
     write(&segments(&fleet, 3, 0), "before", b"x");
     fleet.wait("the file is registered", |fleet| segments(fleet, 1, 0).join("before").exists());
     fleet.stop(3);
-    fs::write(place.root.join("node-3/log-mark.shard-0000"), [0x55; 100]).expect("written");
+    fs::write(fleet.root.join("node-3/log-mark.shard-0000"), [0x55; 100]).expect("written");
     write(&segments(&fleet, 3, 0), "meanwhile", b"y");
     fleet.start(3);
     fleet.wait("the watcher tells", |fleet| has_problem(fleet, "not_registered", "cannot open the shard"));
-    let remedy = format!("rejoin --config {} --shard 0", config(3).display());
+    let remedy = format!("rejoin --config {} --shard 0", fleet.config(3).display());
     assert!(has_problem(&fleet, "shard_unopened", &remedy) && !fleet.is_ready(3));
 
     let refused: [&[&str]; 7] = [
@@ -59,18 +47,18 @@ fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard
     for args in refused {
         let answer = fleet.run(3, args);
         assert!(
-            !answer.status.success() && told(&answer).contains("cannot open the shard"),
+            !answer.status.success() && both_outputs(&answer).contains("cannot open the shard"),
             "{args:?}: {answer:?}"
         );
     }
     // The other holders answer for the shard.
     assert_eq!(fleet.run(3, &["fetch", "before"]).stdout, b"x");
-    let backups = place.root.join("backups");
+    let backups = fleet.root.join("backups");
     let backup = fleet.run(3, &["backup", "create", backups.to_str().expect("utf-8"), "-o", "json"]);
-    assert!(backup.status.success() && json(&backup)["files"] == 1, "{}", told(&backup));
+    assert!(backup.status.success() && json(&backup)["files"] == 1, "{}", both_outputs(&backup));
 
-    let rejoined = run(&["rejoin", "--shard", "0", "--config", config(3).to_str().expect("utf-8")]);
-    assert!(rejoined.status.success(), "{}", told(&rejoined));
+    let rejoined = run(&["rejoin", "--shard", "0", "--config", fleet.config(3).to_str().expect("utf-8")]);
+    assert!(rejoined.status.success(), "{}", both_outputs(&rejoined));
     fleet.all_ready();
     fleet.wait("the watcher goes on", |fleet| segments(fleet, 1, 0).join("meanwhile").exists());
     assert!(segments(&fleet, 1, 0).join("before").exists());
@@ -81,22 +69,18 @@ fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_watcher_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    let config = place.root.join("node-3/node.toml");
-    let text = fs::read_to_string(&config).expect("written");
-    fs::write(&config, text + "[register.0]\nquiet_seconds = 1\n").expect("written");
+    let mut fleet = Fleet::temporary(3);
+    add_config(&fleet.root, 3, "[register.0]\nquiet_seconds = 1\n");
     fleet.found();
     write(&segments(&fleet, 3, 0), "a", b"x");
-    let known = place.root.join("node-3/registered-0000.json");
-    until("the file is registered", || fs::read_to_string(&known).is_ok_and(|all| all.contains("\"a\"")));
+    until("the file is registered", || watcher_knows(&fleet.root, 3, "\"a\""));
     (1..=3).for_each(|node| fleet.kill(node));
     for node in [1, 2] {
-        fs::remove_dir_all(place.root.join(format!("node-{node}/shard-0000"))).expect("it exists");
+        fs::remove_dir_all(fleet.root.join(format!("node-{node}/shard-0000"))).expect("it exists");
         fleet.start(node);
     }
     let recover = ["cluster", "recover", "--shard", "0", "--yes", "--accept-loss"];
-    fleet.wait("the shard goes on empty", |fleet| fleet.run(1, &recover).status.success());
+    fleet.retry("the shard goes on empty", 1, &recover);
     fleet.start(3);
     fleet.wait("the file is registered again", |fleet| segments(fleet, 1, 0).join("a").exists());
 }
@@ -104,28 +88,20 @@ fn slow_a_watcher_registers_the_files_again_that_a_recovery_of_its_shard_has_los
 /// The commands said that a node "serves no requests", and not where the shard is.
 #[test]
 fn a_daemon_names_the_holders_of_a_shard_that_embedding_programs_hold() {
-    let (place, at) = (Place::new(), loopback(2));
-    let mut fleet = Fleet::new(&place.root, &at);
-    let config = place.root.join("node-1/node.toml");
-    let text = fs::read_to_string(&config).expect("written").replace("shards = 1\n", "shards = 4\n");
-    fs::write(&config, text.replace(&format!("{:032x}", 0xa5), &CLUSTER.to_string())).expect("written");
-    fs::write(place.root.join("secret"), SECRET).expect("written");
-    let nodes = TestCluster::unfounded(1, 4);
-    let members =
-        |builder: Builder| (1..).zip(&at).fold(builder, |all, (node, at)| all.member(NodeId(node), *at));
-    let builder = Engine::builder().cluster(CLUSTER).root(nodes.root(1)).shards(4).secret(SECRET);
-    let engine = members(builder).node(NodeId(2), at[1]).open().expect("it opens");
+    let mut fleet = Fleet::temporary(2);
+    fleet.set_shards("4");
+    let engine = fleet.embedded(2).shards(4).open().expect("it opens");
     fleet.launch_first(1, true);
     let mut change = PlacementChange::default();
     change.copies = Some(1);
     until("a leader takes the rules", || engine.set_placement(change, PATIENCE).wait().is_ok());
     let away = until_some("a shard has left the daemon", || {
-        (0..4).map(ShardId).find(|id| place.root.join(format!("node-1/shard-000{id}/elsewhere")).exists())
+        (0..4).map(ShardId).find(|id| fleet.root.join(format!("node-1/shard-000{id}/elsewhere")).exists())
     });
     let shard = away.to_string();
     for args in [&["segments"][..], &["follow", "wal", "--attempts", "1"], &["fetch", "a"]] {
         let answer = fleet.run(1, &[args, &["--shard", &shard]].concat());
-        let is_named = told(&answer).contains("the shard is elsewhere, on these nodes: 2");
+        let is_named = both_outputs(&answer).contains("the shard is elsewhere, on these nodes: 2");
         assert!(!answer.status.success() && is_named, "{args:?}: {answer:?}");
     }
 }

@@ -6,27 +6,23 @@ use std::{fs, thread};
 use serde_json::{Value, json};
 
 use crate::cluster::asked::Asked;
-use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::{holders, placement};
 use crate::cluster::stand_in::stand_in;
 use ringway::Engine;
 use ringway::testing::TestCluster;
 
 use crate::nodes::{CLUSTER, SECRET};
-use crate::processes::{Place, config};
-use support::binary::{Running, content, errors, json, refused, ringway, run, secret, write};
+use support::binary::{Running, content, errors, json, refused, ringway, run, secret, succeeded, write};
 use support::ports;
 use support::wait::{PATIENCE, until_or_tell, until_some};
 
 /// Founds a cluster with placement, and waits until it is healthy and no shard moves.
-pub fn placed(place: &Place, nodes: u8, shards: u32, copies: usize) -> Fleet {
-    let mut fleet = Fleet::new(&place.root, &loopback(nodes));
-    for file in fleet.numbers().map(|number| config(&place.root, number)) {
-        let keys = format!("shards = {shards}\ncopies = {copies}\n");
-        let text = fs::read_to_string(&file).expect("there").replace("shards = 1\n", &keys);
-        // The machine's disk may be nearly full.
-        fs::write(&file, text + "[trash]\nfree_percent = 0\n").expect("written");
-    }
+pub fn placed(nodes: u8, shards: u32, copies: usize) -> Fleet {
+    let mut fleet = Fleet::temporary(nodes);
+    fleet.set_shards(&format!("{shards}\ncopies = {copies}"));
+    // The machine's disk may be nearly full.
+    fleet.add_to_all("[trash]\nfree_percent = 0\n");
     fleet.found();
     let is_placed = |shard: &Value| shard["copies"].as_array().map(Vec::len) == Some(copies);
     fleet.wait("the shards are placed", |fleet| {
@@ -94,8 +90,7 @@ fn said(output: Output) -> (Option<i32>, String) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_any_node_judges_shards_that_it_does_not_hold() {
-    let place = Place::new();
-    let mut fleet = placed(&place, 3, 1, 2);
+    let mut fleet = placed(3, 1, 2);
     let (nodes, other) = holders_and_other(&fleet);
     write(&fleet.segments(nodes[0]), "file", &content(1, 300_000));
     fleet.register_to(nodes[0], "file", "all", PATIENCE).expect("copied");
@@ -109,7 +104,7 @@ fn slow_any_node_judges_shards_that_it_does_not_hold() {
         shard["copies"] == copies && shard["bytes"] == 300_000
     });
 
-    fleet.wait("the node is drained", |fleet| fleet.run(other, &["drain"]).status.success());
+    fleet.retry("the node is drained", other, &["drain"]);
     fleet.wait("a drained node is named, and is no problem", |fleet| {
         let (code, text) = said(fleet.run(nodes[0], &["cluster", "--check"]));
         let table = said(fleet.run(nodes[0], &["cluster"])).1;
@@ -133,8 +128,7 @@ fn slow_any_node_judges_shards_that_it_does_not_hold() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
+    let fleet = placed(1, 1, 1);
     let mut cluster = until_some("the cluster has a leader", || {
         Some(json(&fleet.run(1, &["cluster", "-o", "json"]))).filter(|report| report["leader"] == 1)
     });
@@ -179,8 +173,7 @@ fn slow_the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_li
 
 #[test]
 fn a_version_without_placement_has_every_shard_on_every_member() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 2, 1);
+    let fleet = placed(1, 2, 1);
     let (mut cluster, status) = (overview(&fleet, 1)["cluster"].take(), fleet.status(1).expect("it answers"));
     cluster["members"][0]["leads"] = json!([0, 1]);
     cluster["warnings"] = json!(["a\u{202e}b"]);
@@ -216,10 +209,8 @@ fn only_older_and_embedded_members_need_not_report_their_readiness() {
 
 #[test]
 fn more_copies_than_nodes_fail_the_check() {
-    let place = Place::new();
-    let fleet = placed(&place, 1, 1, 1);
-    let set = fleet.run(1, &["cluster", "replicas", "7", "--yes"]);
-    assert!(set.status.success(), "{}", errors(&set));
+    let fleet = placed(1, 1, 1);
+    succeeded(&fleet.run(1, &["cluster", "replicas", "7", "--yes"]));
     fleet.wait("the check fails", |fleet| {
         let (code, text) = said(fleet.run(1, &["cluster", "--check"]));
         code == Some(8) && text.contains("shard 0: 1 of 7 copies are ready; there are fewer nodes")
@@ -229,11 +220,10 @@ fn more_copies_than_nodes_fail_the_check() {
 /// `config check` said OK where `node` then refused the root.
 #[test]
 fn a_configuration_that_does_not_fit_its_root_fails_its_check() {
-    let place = Place::new();
-    let _fleet = placed(&place, 1, 1, 1);
-    let file = config(&place.root, 1);
+    let fleet = placed(1, 1, 1);
+    let file = fleet.config(1);
     let sound = fs::read_to_string(&file).expect("there");
-    write(&place.root, "copy/identity", &fs::read(place.root.join("node-1/identity")).expect("there"));
+    write(&fleet.root, "copy/identity", &fs::read(fleet.root.join("node-1/identity")).expect("there"));
     let cases = [
         ("", "", 0, ""),
         ("shards = 1", "shards = 4", 3, "made for 1 shards"),
@@ -247,7 +237,7 @@ fn a_configuration_that_does_not_fit_its_root_fails_its_check() {
         assert!(checked.status.code() == Some(code) && errors(&checked).contains(why), "{to}: {checked:?}");
     }
     // A restored root may get the same inode numbers. Only file systems with times of creation have `birth`.
-    let (birth, restored) = (place.root.join("node-1/birth"), place.root.join("restored"));
+    let (birth, restored) = (fleet.root.join("node-1/birth"), fleet.root.join("restored"));
     if birth.exists() {
         fs::copy(&birth, &restored).and_then(|_| fs::rename(&restored, &birth)).expect("replaced");
         fs::write(&file, sound).expect("written");

@@ -2,26 +2,20 @@
 //! files.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
-use crate::processes::{Place, start, up};
-use support::binary::{Running, content, ringway, write};
+use crate::processes::{
+    Place, add_config, config, edit_config, import_one_shard, node_command, segments, start, watcher_knows,
+};
+use support::binary::{Running, content, write};
 use support::wait::until;
-
-fn segments(root: &Path, node: u64) -> PathBuf {
-    root.join(format!("node-{node}/shard-0000/segments"))
-}
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_sealed_files_of_a_watched_directory_are_replicated_and_removed_ones_are_deleted() {
     let Place { root, source, .. } = &Place::new();
     write(source, "imported", &content(1, 1000));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
-    let config = root.join("node-1/node.toml");
-    let text = fs::read_to_string(&config).expect("there");
-    let rule = "\n[register.0]\nquiet_seconds = 1\nexclude = [\"*.tmp\"]\n";
-    fs::write(&config, text + rule).expect("written");
+    import_one_shard(root, source);
+    add_config(root, 1, "\n[register.0]\nquiet_seconds = 1\nexclude = [\"*.tmp\"]\n");
     let (ours, theirs) = (segments(root, 1), segments(root, 2));
     let is_there = |name: &str, bytes: &[u8]| fs::read(theirs.join(name)).is_ok_and(|found| found == bytes);
 
@@ -37,8 +31,7 @@ fn slow_sealed_files_of_a_watched_directory_are_replicated_and_removed_ones_are_
     until("and then it is gone", || !theirs.join("a.sst").exists());
 
     // Changes that happen while the node is down are registered at its next start.
-    first.signal(15);
-    first.wait();
+    first.end(libc::SIGTERM);
     write(&ours, "late", &content(5, 700));
     fs::remove_file(ours.join("imported")).expect("removed");
     let _first = start(root, 1);
@@ -59,18 +52,13 @@ fn slow_sealed_files_of_a_watched_directory_are_replicated_and_removed_ones_are_
 fn slow_files_of_other_nodes_are_looked_up_once() {
     let Place { root, source, dir, .. } = &Place::new();
     write(source, "imported", &content(1, 1000));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
-    let config = root.join("node-2/node.toml");
-    let text = fs::read_to_string(&config).expect("there");
-    fs::write(&config, text + "\n[register.0]\nquiet_seconds = 1\n").expect("written");
+    import_one_shard(root, source);
+    add_config(root, 2, "\n[register.0]\nquiet_seconds = 1\n");
     let _others = [start(root, 1), start(root, 3)];
     let log = dir.path().join("log");
-    let mut command = ringway();
-    command.arg("node").arg("--config").arg(&config).env("RUST_LOG", "ringway::daemon=debug");
-    let _watching = Running::start({
-        command.stderr(fs::File::create(&log).expect("made"));
-        command
-    });
+    let mut command = node_command(&config(root, 2));
+    command.env("RUST_LOG", "ringway::daemon=debug").stderr(fs::File::create(&log).expect("made"));
+    let _watching = Running::start(command);
     let count = || fs::read_to_string(&log).expect("there").matches("reads the manifest").count();
     until("the node has looked", || count() > 0);
     std::thread::sleep(std::time::Duration::from_secs(4));
@@ -87,26 +75,19 @@ fn a_node_that_starts_without_its_disk_deletes_nothing() {
     let Place { root, source, .. } = &Place::new();
     write(source, "small", &content(1, 1000));
     write(source, "large", &content(2, 12 << 20));
-    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
-    let config = root.join("node-1/node.toml");
-    let text = fs::read_to_string(&config).expect("there");
-    let rule = "\n[register.0]\nquiet_seconds = 1\n";
-    fs::write(&config, text.clone() + rule).expect("written");
+    import_one_shard(root, source);
+    add_config(root, 1, "\n[register.0]\nquiet_seconds = 1\n");
     let _others = [start(root, 2), start(root, 3)];
     let mut first = start(root, 1);
-    let known = root.join("node-1/registered-0000.json");
-    until("the node knows its files", || fs::read_to_string(&known).is_ok_and(|all| all.contains("large")));
-    first.signal(15);
-    first.wait();
+    until("the node knows its files", || watcher_knows(root, 1, "large"));
+    first.end(libc::SIGTERM);
 
     let (shard, elsewhere) = (root.join("node-1/shard-0000"), root.join("elsewhere"));
     fs::create_dir(&elsewhere).expect("made");
     for name in ["segments", ".ringway"] {
         fs::rename(shard.join(name), elsewhere.join(name)).expect("moved");
     }
-    let slow = text.replace("[transfer]", "[transfer]\nreceive_bytes_per_second = 2000000");
-    assert_ne!(slow, text);
-    fs::write(&config, slow + rule).expect("written");
+    edit_config(root, 1, "[transfer]", "[transfer]\nreceive_bytes_per_second = 2000000");
     let _first = start(root, 1);
     let is_at = |node: u64, name: &str| segments(root, node).join(name).exists();
     until("the small file is back", || is_at(1, "small"));

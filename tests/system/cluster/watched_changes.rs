@@ -3,21 +3,16 @@
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, UNIX_EPOCH};
 
 use crate::disk::Disk;
-use crate::processes::{Place, config, is_ready, start};
-use support::binary::{Running, content, ringway, write};
+use crate::processes::{Place, add_config, config, has_segment, is_ready, segments, start};
+use support::binary::{Running, content, overwrite, ringway, write};
 use support::wait::until;
 
-use super::mass_deletion::{listed, old, problems, segments, steer, watched};
-
-fn has(root: &Path, node: u64, path: &str, bytes: &[u8]) -> bool {
-    fs::read(segments(root, node).join(path)).is_ok_and(|found| found == bytes)
-}
+use super::mass_deletion::{listed, old, problems, steer, watched};
 
 /// Returns the paths that the first node names as not registered.
 fn named(root: &Path) -> Vec<String> {
@@ -25,27 +20,19 @@ fn named(root: &Path) -> Vec<String> {
     all.iter().map(|one| one["path"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
-/// Writes over a file, and gives it its time back, as `rsync --inplace --times` does.
-fn overwrite(file: &Path, bytes: &[u8]) {
-    let file = File::options().write(true).open(file).expect("there");
-    let time = file.metadata().and_then(|found| found.modified()).expect("readable");
-    file.write_all_at(bytes, 0).and_then(|()| file.set_modified(time)).expect("written");
-}
-
 /// Registers files at the second node, and waits until the first node's watcher has seen them.
 fn register_elsewhere(root: &Path, files: &[(&str, &[u8])]) {
     files.iter().for_each(|(path, bytes)| write(&segments(root, 2), path, bytes));
-    until("node 1 has the files", || files.iter().all(|(path, bytes)| has(root, 1, path, bytes)));
+    until("node 1 has the files", || files.iter().all(|(path, bytes)| has_segment(root, 1, path, bytes)));
     write(&segments(root, 1), "later", b"x");
-    until("node 1 has looked", || has(root, 2, "later", b"x"));
+    until("node 1 has looked", || has_segment(root, 2, "later", b"x"));
 }
 
 /// Starts two nodes that both watch their directories.
 fn two_watchers(root: &Path) -> Vec<Running> {
     let mut nodes = watched(root, 2, "");
     nodes[1].kill();
-    let text = fs::read_to_string(config(root, 2)).expect("there");
-    fs::write(config(root, 2), text + "\n[register.0]\nquiet_seconds = 1\n").expect("written");
+    add_config(root, 2, "\n[register.0]\nquiet_seconds = 1\n");
     nodes[1] = start(root, 2);
     nodes
 }
@@ -56,11 +43,11 @@ fn slow_new_content_under_the_old_size_and_time_is_replicated() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 2, ""), segments(root, 1));
     write(&ours, "small", b"first");
-    until("the small file is replicated", || has(root, 2, "small", b"first"));
-    overwrite(&ours.join("small"), b"other");
-    overwrite(&ours.join(old(0)), &content(9, 30_000));
+    until("the small file is replicated", || has_segment(root, 2, "small", b"first"));
+    overwrite(&ours.join("small"), 0, b"other");
+    overwrite(&ours.join(old(0)), 0, &content(9, 30_000));
     until("both are replicated", || {
-        has(root, 2, "small", b"other") && has(root, 2, &old(0), &content(9, 30_000))
+        has_segment(root, 2, "small", b"other") && has_segment(root, 2, &old(0), &content(9, 30_000))
     });
 }
 
@@ -76,7 +63,7 @@ fn a_file_from_before_1970_is_replicated() {
         File::open(dir.path().join(name)).and_then(|file| file.set_modified(time)).expect("dated");
         fs::rename(dir.path().join(name), ours.join(name)).expect("moved");
     }
-    until("both are replicated", || files.iter().all(|(name, bytes)| has(root, 2, name, bytes)));
+    until("both are replicated", || files.iter().all(|(name, bytes)| has_segment(root, 2, name, bytes)));
 }
 
 /// Every node deleted the files of a folder whose disk was unmounted, and took those below the disk for new content.
@@ -104,13 +91,13 @@ fn slow_a_folder_that_loses_its_disk_or_is_covered_by_one_changes_nothing_on_oth
     let below = format!("/proc/self/fd/{}", below.as_raw_fd());
     fs::write(Path::new(&below).join("same-name"), b"below the disk").expect("written");
     let is_kept =
-        || ["cold/same-name", "cold/only-on-the-disk"].map(|path| has(root, 2, path, b"on the disk"));
+        || ["cold/same-name", "cold/only-on-the-disk"].map(|path| has_segment(root, 2, path, b"on the disk"));
     until("the disk's files are replicated", || is_kept() == [true; 2]);
     let paths = listed(root);
     drop(mounted);
     until("the bare folder is named", || named(root) == ["cold"]);
     write(&ours, "other", b"x");
-    until("another file is replicated", || has(root, 2, "other", b"x"));
+    until("another file is replicated", || has_segment(root, 2, "other", b"x"));
     assert_eq!((is_kept(), listed(root).len()), ([true; 2], paths.len() + 1));
 
     let _mounted = mount();
@@ -145,29 +132,29 @@ fn slow_each_change_of_a_file_of_another_node_is_a_problem_until_it_is_undone() 
     write(dir.path(), "new", b"other");
     replace("new");
     ["replaced", "updated"].iter().for_each(|name| write(&ours, name, b"other"));
-    overwrite(&ours.join("overwritten"), b"other");
-    overwrite(&ours.join("touched"), b"first");
+    overwrite(&ours.join("overwritten"), 0, b"other");
+    overwrite(&ours.join("touched"), 0, b"first");
     fs::remove_file(segments(root, 2).join("deleted")).expect("removed");
     ["removed", "restored"].iter().for_each(|name| fs::remove_file(ours.join(name)).expect("removed"));
     until("the other node's deletion has come", || !listed(root).contains(&"deleted".into()));
     until("the changes are named", || {
         // After a minute, the node fetches a removed file again.
-        let is_changed = |name: &&str| !has(root, 1, name, b"first");
+        let is_changed = |name: &&str| !has_segment(root, 1, name, b"first");
         named(root) == names[1..].iter().copied().filter(is_changed).collect::<Vec<_>>()
     });
-    assert!(names[1..].iter().all(|name| has(root, 2, name, b"first")));
-    assert!(has(root, 1, "replaced", b"other"), "the engine's file stays");
+    assert!(names[1..].iter().all(|name| has_segment(root, 2, name, b"first")));
+    assert!(has_segment(root, 1, "replaced", b"other"), "the engine's file stays");
 
     replace("fetched");
-    overwrite(&ours.join("overwritten"), b"first");
+    overwrite(&ours.join("overwritten"), 0, b"first");
     steer(root, &["repair", "replaced", "--restore"]);
     steer(root, &["repair", "updated", "--update"]);
     steer(root, &["delete", "removed"]);
     steer(root, &["deletions", "discard"]);
     until("the problems end", || named(root).is_empty());
-    assert!(["replaced", "restored"].iter().all(|name| has(root, 1, name, b"first")));
+    assert!(["replaced", "restored"].iter().all(|name| has_segment(root, 1, name, b"first")));
     assert!(!listed(root).contains(&"removed".into()));
-    until("the update is replicated", || has(root, 2, "updated", b"other"));
+    until("the update is replicated", || has_segment(root, 2, "updated", b"other"));
 }
 
 #[test]
@@ -181,7 +168,7 @@ fn slow_an_idle_directory_is_seldom_read_and_a_change_without_a_notification_sti
     command.stderr(File::create(&log).expect("made"));
     nodes[0] = Running::start(command);
     write(&ours, "linked", b"first");
-    until("the file is replicated", || has(root, 2, "linked", b"first"));
+    until("the file is replicated", || has_segment(root, 2, "linked", b"first"));
     let walks = || fs::read_to_string(&log).expect("there").matches("reads the directory").count();
     // The mounts of other tests cause walks too.
     until("three seconds pass without a walk, although an excluded file changes", || {
@@ -193,5 +180,5 @@ fn slow_an_idle_directory_is_seldom_read_and_a_change_without_a_notification_sti
     // The kernel notifies only the folder of the name that was opened.
     fs::hard_link(ours.join("linked"), dir.path().join("second-name")).expect("linked");
     write(dir.path(), "second-name", b"through another name");
-    until("the change is replicated", || has(root, 2, "linked", b"through another name"));
+    until("the change is replicated", || has_segment(root, 2, "linked", b"through another name"));
 }

@@ -1,21 +1,17 @@
 //! Tests a watched directory that rots, whose node leaves, whose section moves, or that loses a folder.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-use std::path::Path;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
 
 use super::attributes::{cluster, fill, put, tree, until_like};
-use super::cuts::overwrite;
-use super::mass_deletion::{listed, problems_of, segments, steer};
-use crate::processes::{Place, config, is_ready, start};
-use support::binary::{content, write};
+use super::mass_deletion::{listed, problems_of, steer};
+use crate::processes::{
+    Place, add_config, has_segment, is_ready, reconfigure, segments, start, watcher_knows,
+};
+use support::binary::{chmod, content, overwrite, write};
 use support::wait::until;
 
 const PLAIN: &str = "[register.0]\nquiet_seconds = 1\n";
-
-fn has(root: &Path, node: u64, path: &str, bytes: &[u8]) -> bool {
-    fs::read(segments(root, node).join(path)).is_ok_and(|found| found == bytes)
-}
 
 #[test]
 #[ignore = "CI tier"]
@@ -27,18 +23,17 @@ fn slow_rot_is_repaired_and_not_registered_after_a_new_mode_or_a_new_inode() {
     (2..=3).for_each(|node| until_like(&tree(&ours), &segments(root, node)));
     let inode = |name: &str| fs::metadata(segments(root, 2).join(name)).expect("there").ino();
     assert!(inode("changed") != inode("moved") && inode("moved") != inode("sound"));
-    let known = root.join("node-1/registered-0000.json");
-    until("the node knows its files", || fs::read_to_string(&known).is_ok_and(|all| all.contains("sound")));
+    until("the node knows its files", || watcher_knows(root, 1, "sound"));
     nodes[0].kill();
     put(&ours, "moved", &bytes, 0o644);
-    names[..2].iter().for_each(|name| overwrite(&ours.join(name), b"rot"));
+    names[..2].iter().for_each(|name| overwrite(&ours.join(name), 0, b"rot"));
     for name in ["changed", "sound"] {
-        fs::set_permissions(ours.join(name), Permissions::from_mode(0o600)).expect("set");
+        chmod(ours.join(name), 0o600);
     }
     nodes[0] = start(root, 1);
     until("the files are repaired", || {
-        assert!(names.iter().all(|name| has(root, 2, name, &bytes)), "the rot has spread");
-        names.iter().all(|name| has(root, 1, name, &bytes))
+        assert!(names.iter().all(|name| has_segment(root, 2, name, &bytes)), "the rot has spread");
+        names.iter().all(|name| has_segment(root, 1, name, &bytes))
     });
     until("the new mode is replicated", || {
         fs::metadata(segments(root, 2).join("sound")).is_ok_and(|it| it.mode() & 0o777 == 0o600)
@@ -57,21 +52,20 @@ fn slow_a_node_that_leaves_registers_its_closed_files_and_the_next_watcher_owns_
     fill(&segments(root, 1));
     write(&segments(root, 1), "last", b"closed");
     steer(root, &["cluster", "leave", "--yes"]);
-    assert!(has(root, 2, "last", b"closed") || has(root, 3, "last", b"closed"));
+    assert!(has_segment(root, 2, "last", b"closed") || has_segment(root, 3, "last", b"closed"));
     until("node 2 has the files", || {
-        has(root, 2, "last", b"closed") && has(root, 2, "data/small", b"in the log")
+        has_segment(root, 2, "last", b"closed") && has_segment(root, 2, "data/small", b"in the log")
     });
 
     nodes[1].kill();
-    fs::write(config(root, 2), fs::read_to_string(config(root, 2)).expect("there") + PLAIN).expect("written");
+    add_config(root, 2, PLAIN);
     nodes[1] = start(root, 2);
     let theirs = segments(root, 2);
-    let known = root.join("node-2/registered-0000.json");
-    until("node 2 has taken them over", || fs::read_to_string(&known).is_ok_and(|all| all.contains("last")));
+    until("node 2 has taken them over", || watcher_knows(root, 2, "last"));
     write(&theirs, "last", b"changed");
     fs::remove_file(theirs.join("data/small")).expect("removed");
     until_like(&tree(&theirs), &segments(root, 3));
-    assert!(!theirs.join("data/small").exists() && has(root, 3, "last", b"changed"));
+    assert!(!theirs.join("data/small").exists() && has_segment(root, 3, "last", b"changed"));
 }
 
 #[test]
@@ -86,7 +80,7 @@ fn slow_a_folder_returns_from_the_trash_with_its_links_and_modes() {
         .expect("made");
     let modes = [("table", 0o750), ("table/part", 0o711), ("table/empty", 0o700)];
     for (path, mode) in modes {
-        fs::set_permissions(ours.join(path), Permissions::from_mode(mode)).expect("set");
+        chmod(ours.join(path), mode);
     }
     let whole = tree(&ours);
     until_like(&whole, &segments(root, 2));
@@ -115,14 +109,10 @@ fn slow_a_former_watcher_follows_the_deletions_of_the_next_one() {
     until_like(&tree(&ours), &theirs);
     for (node, section) in [(1, ""), (2, PLAIN)] {
         nodes[node as usize - 1].kill();
-        let text = fs::read_to_string(config(root, node)).expect("there").replace(PLAIN, "");
-        fs::write(config(root, node), text + section).expect("written");
+        reconfigure(root, node, |text| text.replace(PLAIN, "") + section);
         nodes[node as usize - 1] = start(root, node);
     }
-    let known = root.join("node-2/registered-0000.json");
-    until("node 2 has taken them over", || {
-        fs::read_to_string(&known).is_ok_and(|all| all.contains("nothing"))
-    });
+    until("node 2 has taken them over", || watcher_knows(root, 2, "nothing"));
     ["data/small", "current"].iter().for_each(|path| fs::remove_file(theirs.join(path)).expect("removed"));
     write(&theirs, "nothing", b"changed");
     let expected = tree(&theirs);

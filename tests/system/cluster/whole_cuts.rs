@@ -7,21 +7,17 @@ use std::path::Path;
 use std::process::Command;
 
 use super::cuts::{
-    SECTION, commit, configure, cut, overwrite, pinned, set_aside, steer, tree, until_same, with_sections,
+    SECTION, commit, configure, cut, pinned, set_aside, steer, tree, until_same, with_sections,
 };
 use super::fleet::Fleet;
 use super::mass_deletion::problems_of;
-use crate::processes::{Place, config};
-use support::binary::{content, errors, files, json, run, write};
+use crate::processes::{Place, add_config, config, has_segment};
+use support::binary::{content, errors, files, json, overwrite, run, succeeded, write};
 
 #[track_caller]
-fn refused(fleet: &Fleet, paths: &[&str], words: &str) {
+fn wait_fails(fleet: &Fleet, paths: &[&str], words: &str) {
     let done = fleet.run(1, &[&["cuts", "wait"], paths].concat());
     assert!(!done.status.success() && errors(&done).contains(words), "{paths:?}: {}", errors(&done));
-}
-
-fn has(fleet: &Fleet, node: u64, path: &str, bytes: &[u8]) -> bool {
-    fs::read(fleet.segments(node).join(path)).is_ok_and(|found| found == bytes)
 }
 
 /// Returns the files of a replica at the moment at which it has landed the writer's last cut.
@@ -57,18 +53,18 @@ fn slow_a_wait_has_open_files_and_unreported_writes_and_names_what_no_cut_has() 
     let name = dir.path().join("second-name");
     fs::hard_link(ours.join("HEAD"), &name).and_then(|()| fs::write(&name, "unreported")).expect("written");
     assert!(landed(&fleet, 2).contains(&("HEAD".to_owned(), "unreported".to_owned())));
-    overwrite(&name, b"UN");
-    refused(&fleet, &[], "\"HEAD\" has the size and the time");
+    overwrite(&name, 0, b"UN");
+    wait_fails(&fleet, &[], "\"HEAD\" has the size and the time");
     commit(&fleet, 1, "2");
 
     write(&ours, "left.tmp", b"12345");
-    refused(&fleet, &["left.tmp"], "exclude it");
-    refused(&fleet, &["absent"], "does not have it");
-    refused(&fleet, &["../elsewhere"], "is no file below");
+    wait_fails(&fleet, &["left.tmp"], "exclude it");
+    wait_fails(&fleet, &["absent"], "does not have it");
+    wait_fails(&fleet, &["../elsewhere"], "is no file below");
     let excluded = || fleet.status(1).map(|status| status["cuts"][0]["excluded_bytes"].clone());
     fleet.wait("the excluded file is counted", |_| excluded() == Some(5.into()));
     symlink(dir.path(), ours.join("cold")).expect("made");
-    refused(&fleet, &[], "\"cold\"");
+    wait_fails(&fleet, &[], "\"cold\"");
 }
 
 #[test]
@@ -94,10 +90,10 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
         copy(&ours.join(path), &ours.join("new"));
         fs::rename(ours.join("new"), ours.join(path)).expect("moved");
     }
-    overwrite(&ours.join("saved"), b"rot");
+    overwrite(&ours.join("saved"), 0, b"rot");
     fleet.start(1);
     cut(&fleet, 1);
-    assert!(tree(&ours) == whole && has(&fleet, 2, "saved", &bytes));
+    assert!(tree(&ours) == whole && has_segment(root, 2, "saved", &bytes));
     assert!(
         set_aside(&fleet, 1)
             .into_iter()
@@ -109,7 +105,7 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
     fleet.wait("a problem names the file", |_| is_named());
 
     // The writer's own copy of the old version is gone with this write.
-    fleet.wait("node 2 has the file", |_| has(&fleet, 2, "work", &bytes));
+    fleet.wait("node 2 has the file", |_| has_segment(root, 2, "work", &bytes));
     write(&ours, "late", &content(2, 50_000));
     cut(&fleet, 1);
     until_same(&fleet, 1);
@@ -118,10 +114,8 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
     let is_trashed =
         || json(&fleet.run(1, &["trash", "list", "-o", "json"]))["files"].to_string().contains("late");
     fleet.wait("the old version is in a trash", |_| is_trashed());
-    fleet.wait("it returns", |fleet| {
-        fleet.run(1, &["trash", "restore", "late", "--overwrite"]).status.success()
-    });
-    fleet.wait("node 3 has it", |_| has(&fleet, 3, "late", &content(2, 50_000)));
+    fleet.retry("it returns", 1, &["trash", "restore", "late", "--overwrite"]);
+    fleet.wait("node 3 has it", |_| has_segment(root, 3, "late", &content(2, 50_000)));
 }
 
 #[test]
@@ -129,7 +123,7 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
 fn slow_a_replica_rests_without_the_markers_of_a_former_table_and_without_a_gap_in_its_logs() {
     let Place { root, .. } = &Place::new();
     let mut fleet = with_sections(root, SECTION);
-    configure(&mut fleet, root, "[transfer]\ndelete_grace_millis = 600000\n");
+    configure(&mut fleet, "[transfer]\ndelete_grace_millis = 600000\n");
     let mut fleet = pinned(fleet);
     let ours = fleet.segments(1);
     let all =
@@ -175,9 +169,7 @@ fn slow_a_survivor_that_lacks_the_data_of_the_last_cut_goes_on_from_its_own() {
     until_same(&fleet, 1);
     let whole = tree(&fleet.segments(3));
     fleet.stop(3);
-    let slow = fs::read_to_string(config(root, 3)).expect("there")
-        + "[transfer]\nreceive_bytes_per_second = 1048576\n";
-    fs::write(config(root, 3), slow).expect("written");
+    add_config(root, 3, "[transfer]\nreceive_bytes_per_second = 1048576\n");
     fleet.start(3);
     write(&fleet.segments(1), "merged", &content(1, 60 << 20));
     fs::remove_file(fleet.segments(1).join("old")).expect("removed");
@@ -185,17 +177,14 @@ fn slow_a_survivor_that_lacks_the_data_of_the_last_cut_goes_on_from_its_own() {
     let last = |node| fleet.status(node).map(|status| status["cuts"][0]["last"].clone());
     fleet.wait("node 3 has the head", |_| last(3) == last(1));
     [3, 2, 1].into_iter().for_each(|node| fleet.kill(node));
-    let recovered = run(&["recover", "--yes", "--config", config(root, 3).to_str().expect("text")]);
-    assert!(recovered.status.success(), "{}", errors(&recovered));
+    succeeded(&run(&["recover", "--yes", "--config", config(root, 3).to_str().expect("text")]));
     for node in [1, 2] {
         let (text, home) = (fs::read(config(root, node)).expect("there"), root.join(format!("node-{node}")));
         fs::remove_dir_all(&home).expect("removed");
         write(&home, "node.toml", &text);
     }
     [3, 1, 2].into_iter().for_each(|node| fleet.start(node));
-    fleet.wait("node 3 is chosen", |fleet| {
-        fleet.run(3, &["cluster", "hand-over", "writer", "--shard", "0", "--to", "3"]).status.success()
-    });
+    fleet.retry("node 3 is chosen", 3, &["cluster", "hand-over", "writer", "--shard", "0", "--to", "3"]);
     cut(&fleet, 3);
     assert!(tree(&fleet.segments(3)) == whole);
     until_same(&fleet, 3);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::cluster::asked::Asked;
 use crate::processes::segments_of;
-use support::binary::{content, errors, run, write};
+use support::binary::{content, run, succeeded, write};
 use support::wait::until;
 
 /// Time limit for one registration, longer than a silent connection lasts.
@@ -109,8 +109,7 @@ impl Drop for Writers {
 /// Asserts that `ringway verify` finds no damage.
 #[track_caller]
 pub fn verified(root: &Path) {
-    let output = run(&["verify", "--root", root.to_str().expect("utf-8")]);
-    assert!(output.status.success(), "{}", errors(&output));
+    succeeded(&run(&["verify", "--root", root.to_str().expect("utf-8")]));
 }
 
 fn load(asked: &Asked, node: u64, stop: &AtomicBool, acknowledged: &AtomicU64) -> Vec<Written> {

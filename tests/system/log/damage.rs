@@ -1,7 +1,6 @@
 //! Rot in the files of a log: it is repaired from a sound copy, and never spread, sealed in, or taken for the end.
 
 use std::fs::{self, File};
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use ringway::engine::{LogError, LogPosition, ProblemKind, Shard, block_on};
@@ -9,6 +8,7 @@ use ringway::tail::{encode_log_record, log_path};
 use ringway::testing::TestCluster;
 
 use super::{NAME, START, append, open, options, read, record, replay};
+use support::binary::overwrite;
 use support::wait::{PATIENCE, until, until_some};
 
 /// Returns the file of a node that has a sound record, and the offset of that record.
@@ -26,10 +26,8 @@ fn find(shard: &Shard, number: u32) -> Option<(PathBuf, u64)> {
 /// Changes a byte of a record on one node. The time of the file stays, as it does with rot.
 fn rot(shard: &Shard, number: u32, byte: u64) {
     let (path, at) = until_some("the node has the record", || find(shard, number));
-    let file = File::options().write(true).open(path).expect("it is there");
-    let modified = file.metadata().and_then(|facts| facts.modified()).expect("it is there");
-    file.write_all_at(&[0xff], at + byte).and_then(|()| file.set_modified(modified)).expect("written");
-    file.sync_all().expect("flushed");
+    overwrite(&path, at + byte, &[0xff]);
+    File::open(path).and_then(|file| file.sync_all()).expect("flushed");
     assert_eq!(find(shard, number), None);
 }
 

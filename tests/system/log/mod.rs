@@ -19,7 +19,7 @@ use ringway::limits::TAIL_APPENDS_MAX;
 use ringway::tail::{encode_log_end, encode_log_record, log_path};
 use ringway::testing::TestCluster;
 
-use support::binary::{errors, run};
+use support::binary::{run, succeeded};
 use support::wait::{PATIENCE, until, until_some};
 
 const NAME: &str = "wal";
@@ -266,8 +266,7 @@ fn slow_appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are
 fn slow_a_log_follows_the_writer_lease_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");
-    let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]));
     let pem = |name: &str| fs::read(dir.path().join(name)).expect("it was made");
     let mut nodes = TestCluster::unfounded(3, 1);
     for node in 1..=3 {

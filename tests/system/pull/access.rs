@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use rustix::fs::{XattrFlags, getxattr, setxattr};
-use support::binary::{Running, content, pull, write};
+use support::binary::{Running, content, succeeded, write};
 use support::wait::until;
 
-use super::rig::{Rig, sh, succeeded};
+use super::rig::{Rig, sh};
 use super::staged;
 
 const ACCESS: &str = "system.posix_acl_access";
@@ -117,7 +117,7 @@ fn content_that_was_staged_for_another_folder_loses_the_acl_of_that_folder() {
     sh(rig.dir.path(), "mkdir -p dest/shared; chmod 640 source/shared/file");
     set_acl(&rig.dest.join("shared"), DEFAULT, [7; 5]);
     let (_server, address) = rig.serve();
-    let mut running = Running::start(pull(address, &rig.dest, &rig.secret, &["-q", "--limit", "100K"]));
+    let mut running = Running::start(rig.command(address, &["-q", "--limit", "100K"]));
     until("the pull has begun", || staged(&rig.dest) > 0);
     running.kill();
     sh(&rig.source, "mv shared/file .");

@@ -13,9 +13,9 @@ use support::binary::{Running, content, errors, pull, refused, write};
 use support::seeds::Seeds;
 use support::wait::until;
 
-use super::chance::Chance;
 use super::rig::{Rig, sh};
 use super::{LARGE, staged};
+use support::chance::Chance;
 
 /// Served directory and its copy.
 struct Scene {
@@ -260,8 +260,7 @@ fn slow_a_copy_follows_random_changes_of_kinds_in_read_only_folders() {
     let seeds = Seeds::one_of(1..=16);
     for seed in seeds.selected() {
         let _replay = seeds.guard(seed);
-        let (scene, mut chance) =
-            (Scene::new("touch file"), Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+        let (scene, mut chance) = (Scene::new("touch file"), Chance(seed));
         for _ in 0..8 {
             sh(&scene.rig.source, "chmod -R u+w .");
             change(&scene.rig.source, 0, &mut chance);

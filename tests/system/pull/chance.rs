@@ -14,24 +14,13 @@ use std::thread;
 use std::time::Duration;
 
 use super::pulled;
-use support::binary::{content, errors, same, secret, serve};
+use support::binary::{chmod, content, errors, same, secret, serve};
+use support::chance::Chance;
 use support::seeds::Seeds;
 
 const HISTORIES: u64 = 24;
 const ROUNDS: usize = 5;
 const NAMES: [&str; 9] = ["a", "b.log", "c:1", "CURRENT", "d/1", "d/2", "d/e/3", "wal/4", "wal/5"];
-
-/// Random numbers from a seed.
-pub struct Chance(pub u64);
-
-impl Chance {
-    pub fn below(&mut self, limit: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        usize::try_from(self.0 >> 33).expect("31 bits") % limit
-    }
-}
 
 /// Served directory, with the state of its random changes.
 struct Source {
@@ -77,7 +66,7 @@ impl Source {
             3 if is_file => self.rewrite_under_old_time(&path),
             4 if is_file => {
                 let mode = if self.chance.below(2) == 0 { 0o000 } else { 0o644 };
-                fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("ours");
+                chmod(path, mode);
             }
             5 => self.replace(name, |path, _| symlink("a", path).expect("made")),
             6 => {
@@ -140,8 +129,7 @@ fn history(seed: u64) {
     let dir = tempfile::tempdir().expect("a directory");
     let [root, outside, dest] = ["source", "outside", "dest"].map(|name| dir.path().join(name));
     fs::create_dir(&root).and_then(|()| fs::create_dir(&outside)).expect("made");
-    let chance = Chance(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    let mut source = Source { root: root.clone(), outside, chance, version: seed << 32 };
+    let mut source = Source { root: root.clone(), outside, chance: Chance(seed), version: seed << 32 };
     NAMES.iter().for_each(|name| source.replace_by_file(name));
     let secret = secret(dir.path(), "secret");
     let (_server, address) = serve(&root, &secret, &dir.path().join("cache"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::rig::Rig;
 use super::{pulled, staged};
-use support::binary::{Running, content, errors, json, pull, same, write};
+use support::binary::{Running, content, exited, json, pull, same, succeeded, write};
 use support::wait::until;
 
 /// Size of a large file. It exceeds the 64 MiB above which a pull uses several cores.
@@ -25,8 +25,8 @@ fn with_large(large: u64) -> Rig {
 fn slow_other_cores_of_a_pull_fetch_parts_of_large_files() {
     let rig = with_large(3);
     let (_server, address) = rig.serve();
-    let done = pulled(address, &rig.dest, &rig.secret, &["--cores", "3"]);
-    assert!(done.status.success(), "{}", errors(&done));
+    let done = rig.pull(address, &["--cores", "3"]);
+    succeeded(&done);
     same(&rig.source, &rig.dest);
     let report = json(&done);
     let bytes = |name: &str| report[name].as_u64().expect("a count");
@@ -34,7 +34,7 @@ fn slow_other_cores_of_a_pull_fetch_parts_of_large_files() {
     assert!(bytes("bytes_lent") > 0 && bytes("bytes_lent") <= bytes("bytes_fetched"), "{report}");
     // If this machine delays a core for seconds, the pull does not wait for it, and its part may be fetched twice.
     assert!(bytes("bytes_fetched") >= bytes("bytes"), "{report}");
-    let again = json(&pulled(address, &rig.dest, &rig.secret, &["--cores", "2"]));
+    let again = json(&rig.pull(address, &["--cores", "2"]));
     assert_eq!((&again["bytes_fetched"], &again["bytes_lent"]), (&0.into(), &0.into()), "it is believed");
 }
 
@@ -46,7 +46,7 @@ fn slow_a_pull_with_one_core_or_little_data_uses_no_other_core() {
     let lent = |dest: &str, cores: &str| {
         let dest = rig.dir.path().join(dest);
         let done = pulled(address, &dest, &rig.secret, &["--cores", cores]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&done);
         same(&rig.source, &dest);
         json(&done)["bytes_lent"].as_u64().expect("a count")
     };
@@ -58,8 +58,7 @@ fn slow_a_pull_with_one_core_or_little_data_uses_no_other_core() {
     let dest = rig.dir.path().join("little");
     let little = json(&pulled(address, &dest, &rig.secret, &["--cores", "3"]));
     assert_eq!((&little["bytes_lent"], &little["bytes_fetched"]), (&0.into(), &little["bytes"]));
-    let none = pulled(address, &dest, &rig.secret, &["--cores", "0"]);
-    assert_eq!(none.status.code(), Some(2), "{}", errors(&none));
+    exited(&pulled(address, &dest, &rig.secret, &["--cores", "0"]), 2);
 }
 
 /// An interrupted pull has complete chunks on disk, written by any of its cores. The next pull finds them.
@@ -75,10 +74,9 @@ fn slow_a_pull_of_several_cores_that_was_interrupted_ends_and_goes_on() {
         let mut running = Running::start(pull(address, &dest, &rig.secret, &["-q", "--cores", "3"]));
         until("the pull has begun", || staged(&dest) > 0 || dest.join("large-0").exists());
         thread::sleep(Duration::from_millis(pauses.next().expect("they repeat")));
-        running.signal(2);
-        let status = running.wait();
+        let status = running.end(libc::SIGINT);
         let done = pulled(address, &dest, &rig.secret, &["--cores", "3"]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&done);
         same(&rig.source, &dest);
         status.code() == Some(130) && json(&done)["bytes_reused"] != 0
     });

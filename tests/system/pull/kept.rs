@@ -1,43 +1,25 @@
 //! Checks that `pull --delete` deletes the files that the source no longer has, and nothing else.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::Write;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, JoinHandle};
 
-use super::pulled;
 use super::rig::Rig;
-use support::binary::{content, errors, files, json, ringway, same, write};
+use support::background::Background;
+use support::binary::{
+    appending, chmod, content, errors, files, json, refused, reported, ringway, same, succeeded, write,
+};
 
-/// Appends to a file without a pause until this value is dropped.
-struct Writer {
-    stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Writer {
-    fn start(path: &Path) -> Self {
-        let mut file = OpenOptions::new().append(true).open(path).expect("it exists");
-        let stop = Arc::new(AtomicBool::new(false));
-        let theirs = Arc::clone(&stop);
-        let thread = thread::spawn(move || {
-            while !theirs.load(Ordering::Relaxed) {
-                file.write_all(b"more").expect("written");
-            }
-        });
-        Self { stop, thread: Some(thread) }
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.take().expect("joined once").join().expect("it ends");
-    }
+/// Appends to a file without a pause until the work is ended.
+fn keep_appending(path: &Path) -> Background<()> {
+    let mut file = appending(path);
+    Background::start(move |goes_on| {
+        while goes_on() {
+            file.write_all(b"more").expect("written");
+        }
+    })
 }
 
 /// Creates these files at the source and pulls them once.
@@ -45,8 +27,7 @@ fn pulled_once(names: &[&str]) -> Rig {
     let rig = Rig::new();
     names.iter().for_each(|name| write(&rig.source, name, &content(name.len() as u64, 300_000)));
     let (_server, address) = rig.serve();
-    let first = pulled(address, &rig.dest, &rig.secret, &[]);
-    assert!(first.status.success(), "{}", errors(&first));
+    succeeded(&rig.pull(address, &[]));
     rig
 }
 
@@ -65,14 +46,14 @@ fn slow_a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_na
     symlink("kept", source.join("link")).expect("made");
     fs::rename(source.join("folder"), &outside).expect("moved");
     symlink(&outside, source.join("folder")).expect("made");
-    fs::set_permissions(source.join("secret"), fs::Permissions::from_mode(0o000)).expect("ours");
+    chmod(source.join("secret"), 0o000);
     let is_readable = fs::read(source.join("secret")).is_ok(); // root can read it
     let before = files(&rig.dest);
-    let writer = Writer::start(&source.join("busy.log"));
+    let writer = keep_appending(&source.join("busy.log"));
     let (_server, address) = rig.serve();
-    let done = pulled(address, &rig.dest, &rig.secret, &["--delete"]);
-    drop(writer);
-    assert!(done.status.success(), "{}", errors(&done));
+    let done = rig.pull(address, &["--delete"]);
+    writer.end();
+    succeeded(&done);
     let (report, mut expected) = (json(&done), before.clone());
     expected.remove("gone");
     assert_eq!(report["removed"], 1, "{report}");
@@ -103,17 +84,13 @@ fn slow_a_source_without_any_file_empties_no_replica_unless_told_to() {
     fs::rename(&rig.source, rig.dir.path().join("unmounted")).expect("moved");
     fs::create_dir(&rig.source).expect("made");
     let (_server, address) = rig.serve();
-    let refused = pulled(address, &rig.dest, &rig.secret, &["--delete"]);
-    assert_eq!(refused.status.code(), Some(1), "{}", errors(&refused));
-    assert!(errors(&refused).contains("--delete-all"), "{}", errors(&refused));
+    refused(&rig.pull(address, &["--delete"]), 1, "--delete-all");
     assert!(files(&rig.dest) == before, "nothing was deleted");
-    let kept = pulled(address, &rig.dest, &rig.secret, &[]);
+    let kept = rig.pull(address, &[]);
     assert!(kept.status.success() && files(&rig.dest) == before, "{}", errors(&kept));
-    let emptied = pulled(address, &rig.dest, &rig.secret, &["--delete-all"]);
-    assert!(emptied.status.success(), "{}", errors(&emptied));
-    assert_eq!(json(&emptied)["removed"], 2);
+    assert_eq!(reported(&rig.pull(address, &["--delete-all"]))["removed"], 2);
     same(&rig.source, &rig.dest);
-    let again = pulled(address, &rig.dest, &rig.secret, &["--delete"]);
+    let again = rig.pull(address, &["--delete"]);
     assert!(again.status.success(), "an empty replica has nothing to lose: {}", errors(&again));
 }
 
@@ -129,9 +106,7 @@ fn a_file_that_no_pull_created_is_updated_with_the_source_and_stays_when_the_sou
 
     let pull = |more: &[&str]| {
         let (_server, address) = rig.serve();
-        let done = pulled(address, &rig.dest, &rig.secret, more);
-        assert!(done.status.success(), "{}", errors(&done));
-        json(&done)
+        reported(&rig.pull(address, more))
     };
     assert_eq!(pull(&[])["bytes_fetched"], 300_000, "one file of three");
     assert_eq!(pull(&[])["bytes_fetched"], 0, "all are known now");

@@ -1,9 +1,8 @@
 //! Tests pulls with few descriptors, and into folders with quotas.
 
-use support::binary::{content, refused, same, write};
+use support::binary::{content, refused, same, succeeded, write};
 
-use super::pulled;
-use super::rig::{Rig, sh, succeeded};
+use super::rig::{Rig, sh};
 use crate::disk::Disk;
 
 /// Regression test: a pull kept 256 files and their folders open, whatever the limit was, and blamed the disk.
@@ -42,7 +41,7 @@ fn slow_files_count_for_the_project_quota_of_their_folder() {
                 write(&rig.source, path, &content(round, bytes));
             }
             sh(&rig.source, &format!("ln -sfn {round} sub/link; rm -f sub/old0; touch sub/old{round}"));
-            succeeded(&pulled(address, &rig.dest, &rig.secret, &["--archive", "--delete"]));
+            succeeded(&rig.pull(address, &["--archive", "--delete"]));
             sh(&rig.dest, &format!("diff -r --no-dereference -x .ringway . {}", rig.source.display()));
         }
         assert_eq!(sh(&rig.dest, "xfs_io -r -c lsproj sub/new/large"), format!("projid = {inner}"));

@@ -2,10 +2,9 @@
 
 use std::fs::{self, File};
 
-use super::pulled;
 use super::rig::Rig;
 use crate::disk::Disk;
-use support::binary::{errors, same, write};
+use support::binary::{same, succeeded, write};
 
 /// Writes to a page that was dirty when its file was hashed. Without a flush, such a write changes no time.
 fn a_second_write_arrives(rig: &Rig) {
@@ -19,8 +18,7 @@ fn a_second_write_arrives(rig: &Rig) {
     // A pull that gets the file flushes it by its direct read. One that finds the same content only has it hashed.
     for value in [1, 1, 2, 2, 3] {
         mapping[40_000] = value;
-        let done = pulled(address, &rig.dest, &rig.secret, &[]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&rig.pull(address, &[]));
         assert_eq!(fs::read(rig.dest.join("data")).expect("pulled")[40_000], value);
     }
     same(&rig.source, &rig.dest);

@@ -13,19 +13,23 @@ mod mapped;
 mod ordinary;
 mod plain;
 mod returned_names;
-mod rig;
+pub mod rig;
 mod switched;
 mod without_io_uring;
 
 use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Output;
 use std::thread;
 use std::time::Duration;
 
-use support::binary::{Running, awkward_tree, content, errors, json, pull, run, same, secret, serve, write};
+use rig::Rig;
+use support::binary::{
+    Running, awkward_tree, chmod, content, errors, exited, json, pull, refused, reported, run, same, secret,
+    serve, succeeded, write,
+};
 use support::ports;
 use support::wait::until;
 
@@ -54,50 +58,45 @@ fn kill_in_the_middle(address: SocketAddr, dest: &Path, secret: &Path) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    awkward_tree(&source, 500);
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let first = pulled(address, &dest, &secret, &[]);
-    assert!(first.status.success(), "{}", errors(&first));
-    same(&source, &dest);
+    let rig = Rig::new();
+    awkward_tree(&rig.source, 500);
+    let (_serve, address) = rig.serve();
+    let first = rig.pull(address, &[]);
+    succeeded(&first);
+    same(&rig.source, &rig.dest);
     let report = json(&first);
     assert_eq!(report["version"], 1);
     assert_eq!(report["segments"], 511);
     assert_eq!(report["bytes"], report["bytes_fetched"]);
-    let second = json(&pulled(address, &dest, &secret, &[]));
+    let second = json(&rig.pull(address, &[]));
     assert_eq!((&second["bytes_fetched"], &second["bytes_reused"]), (&0.into(), &report["bytes"]));
     let names: Vec<_> =
-        fs::read_dir(&dest).expect("readable").map(|e| e.expect("readable").file_name()).collect();
+        fs::read_dir(&rig.dest).expect("readable").map(|e| e.expect("readable").file_name()).collect();
     assert!(names.iter().any(|name| name == ".ringway"), "its state is in one place: {names:?}");
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_changes_are_copied_and_removed_files_are_deleted_only_on_request() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    let rig = Rig::new();
     for name in ["kept", "changed", "gone"] {
-        write(&source, name, &content(1, 3_000_000));
+        write(&rig.source, name, &content(1, 3_000_000));
     }
-    let secret = secret(dir.path(), "secret");
-    let cache = dir.path().join("cache");
-    let (mut server, address) = serve(&source, &secret, &cache);
-    assert!(pulled(address, &dest, &secret, &[]).status.success());
-    write(&dest, "mine", b"not from any pull");
+    let (mut server, address) = rig.serve();
+    assert!(rig.pull(address, &[]).status.success());
+    write(&rig.dest, "mine", b"not from any pull");
     server.kill();
     // The size stays the same, so that size alone does not show the change.
-    write(&source, "changed", &content(2, 3_000_000));
-    fs::remove_file(source.join("gone")).expect("removed");
-    let (_server, address) = serve(&source, &secret, &cache);
-    let report = json(&pulled(address, &dest, &secret, &[]));
+    write(&rig.source, "changed", &content(2, 3_000_000));
+    fs::remove_file(rig.source.join("gone")).expect("removed");
+    let (_server, address) = rig.serve();
+    let report = json(&rig.pull(address, &[]));
     assert_eq!(report["bytes_fetched"], 3_000_000);
-    assert_eq!(fs::read(dest.join("changed")).expect("there"), content(2, 3_000_000));
-    assert!(dest.join("gone").exists(), "nothing is removed unasked");
-    assert!(pulled(address, &dest, &secret, &["--delete"]).status.success());
-    assert!(!dest.join("gone").exists());
-    assert!(dest.join("mine").exists(), "what no pull brought is not its to remove");
+    assert_eq!(fs::read(rig.dest.join("changed")).expect("there"), content(2, 3_000_000));
+    assert!(rig.dest.join("gone").exists(), "nothing is removed unasked");
+    assert!(rig.pull(address, &["--delete"]).status.success());
+    assert!(!rig.dest.join("gone").exists());
+    assert!(rig.dest.join("mine").exists(), "what no pull brought is not its to remove");
 }
 
 /// Regression test: the old file or folder was removed only after everything had arrived. So each of the two kept the
@@ -105,85 +104,71 @@ fn slow_changes_are_copied_and_removed_files_are_deleted_only_on_request() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_became_a_folder_and_a_folder_that_became_a_file_are_taken_over_with_delete() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let secret = secret(dir.path(), "secret");
-    let cache = dir.path().join("cache");
-    write(&source, "one/deep/file", b"a folder");
-    write(&source, "two", b"a file");
-    let (mut server, address) = serve(&source, &secret, &cache);
-    assert!(pulled(address, &dest, &secret, &[]).status.success());
-    write(&dest, "one/empty/folder", b"goes");
-    fs::remove_file(dest.join("one/empty/folder")).expect("removed");
+    let rig = Rig::new();
+    write(&rig.source, "one/deep/file", b"a folder");
+    write(&rig.source, "two", b"a file");
+    let (mut server, address) = rig.serve();
+    assert!(rig.pull(address, &[]).status.success());
+    write(&rig.dest, "one/empty/folder", b"goes");
+    fs::remove_file(rig.dest.join("one/empty/folder")).expect("removed");
     server.kill();
-    fs::remove_dir_all(&source).expect("removed");
-    write(&source, "one", b"a file");
-    write(&source, "two/deep/file", b"a folder");
-    let (_server, address) = serve(&source, &secret, &cache);
-    let kept = pulled(address, &dest, &secret, &[]);
-    assert_eq!(kept.status.code(), Some(1), "{}", errors(&kept));
-    assert!(errors(&kept).contains("2 files could not be had"), "{}", errors(&kept));
-    assert!(dest.join("one/deep/file").is_file() && dest.join("two").is_file(), "nothing is removed unasked");
-    let report = pulled(address, &dest, &secret, &["--delete"]);
-    assert!(report.status.success(), "{}", errors(&report));
-    assert_eq!(json(&report)["removed"], 2);
-    same(&source, &dest);
+    fs::remove_dir_all(&rig.source).expect("removed");
+    write(&rig.source, "one", b"a file");
+    write(&rig.source, "two/deep/file", b"a folder");
+    let (_server, address) = rig.serve();
+    refused(&rig.pull(address, &[]), 1, "2 files could not be had");
+    assert!(
+        rig.dest.join("one/deep/file").is_file() && rig.dest.join("two").is_file(),
+        "nothing is removed unasked"
+    );
+    assert_eq!(reported(&rig.pull(address, &["--delete"]))["removed"], 2);
+    same(&rig.source, &rig.dest);
 }
 
 /// Regression test: a kill between two steps of an update leaves the old version in staging, under the new version's
 /// name. Another file with the same content was then reported as done, but never created.
 #[test]
 fn an_old_version_that_a_kill_left_in_staging_does_not_count_for_another_file() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let secret = secret(dir.path(), "secret");
-    let cache = dir.path().join("cache");
-    write(&source, "x", b"the same");
-    let (mut server, address) = serve(&source, &secret, &cache);
-    assert!(pulled(address, &dest, &secret, &[]).status.success());
+    let rig = Rig::new();
+    write(&rig.source, "x", b"the same");
+    let (mut server, address) = rig.serve();
+    assert!(rig.pull(address, &[]).status.success());
     server.kill();
-    let digest = run(&["digest", "-o", "json", source.join("x").to_str().expect("utf-8")]);
+    let digest = run(&["digest", "-o", "json", rig.source.join("x").to_str().expect("utf-8")]);
     let root = json(&digest)["digests"][0]["digest"].as_str().expect("it has one").to_owned();
-    write(&dest.join(".ringway/staging"), &format!("{:016x}-{:08x}-{root}", 1, 0), b"an older version");
-    write(&source, "y", b"the same");
-    let (_server, address) = serve(&source, &secret, &cache);
-    let report = pulled(address, &dest, &secret, &[]);
-    assert!(report.status.success(), "{}", errors(&report));
-    same(&source, &dest);
+    write(&rig.dest.join(".ringway/staging"), &format!("{:016x}-{:08x}-{root}", 1, 0), b"an older version");
+    write(&rig.source, "y", b"the same");
+    let (_server, address) = rig.serve();
+    succeeded(&rig.pull(address, &[]));
+    same(&rig.source, &rig.dest);
 }
 
 /// Regression test: if more files could not be fetched than a plan holds, a pull requested them forever.
 #[test]
 #[ignore = "CI tier"]
 fn slow_more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_of_the_others_away() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    let rig = Rig::new();
     for number in 0..1100 {
         let name = format!("blocked-{number:04}");
-        write(&source, &name, name.as_bytes());
-        write(&dest, &format!("{name}/mine"), b"a folder with a file that no pull created");
+        write(&rig.source, &name, name.as_bytes());
+        write(&rig.dest, &format!("{name}/mine"), b"a folder with a file that no pull created");
     }
-    write(&source, "sound", b"behind them all");
-    let secret = secret(dir.path(), "secret");
-    let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let ended = pulled(address, &dest, &secret, &[]);
-    assert_eq!(ended.status.code(), Some(1), "{}", errors(&ended));
-    assert!(errors(&ended).contains("1100 files could not be had"), "{}", errors(&ended));
-    assert_eq!(fs::read(dest.join("sound")).expect("it came"), b"behind them all");
+    write(&rig.source, "sound", b"behind them all");
+    let (_server, address) = rig.serve();
+    refused(&rig.pull(address, &[]), 1, "1100 files could not be had");
+    assert_eq!(fs::read(rig.dest.join("sound")).expect("it came"), b"behind them all");
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    write(&source, "large", &content(7, LARGE));
-    let secret = secret(dir.path(), "secret");
-    let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    kill_in_the_middle(address, &dest, &secret);
-    assert!(!dest.join("large").exists(), "nothing unfinished has a final name");
-    let report = json(&pulled(address, &dest, &secret, &[]));
-    same(&source, &dest);
+    let rig = Rig::new();
+    write(&rig.source, "large", &content(7, LARGE));
+    let (_server, address) = rig.serve();
+    kill_in_the_middle(address, &rig.dest, &rig.secret);
+    assert!(!rig.dest.join("large").exists(), "nothing unfinished has a final name");
+    let report = json(&rig.pull(address, &[]));
+    same(&rig.source, &rig.dest);
     let (fetched, reused) = (&report["bytes_fetched"], &report["bytes_reused"]);
     assert_eq!(fetched.as_u64().expect("a count") + reused.as_u64().expect("a count"), LARGE as u64);
 }
@@ -193,43 +178,37 @@ fn slow_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_leftovers_of_an_interrupted_pull_do_not_block_content_that_returns() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let source = dir.path().join("source");
+    let rig = Rig::new();
     let large = content(7, LARGE);
-    let secret = secret(dir.path(), "secret");
-    let cache = dir.path().join("cache");
 
-    write(&source, "file", &large);
-    let (mut server, address) = serve(&source, &secret, &cache);
-    let dest = dir.path().join("dest");
-    kill_in_the_middle(address, &dest, &secret);
-    assert!(staged(&dest) > 0 && !dest.join("file").exists());
+    write(&rig.source, "file", &large);
+    let (mut server, address) = rig.serve();
+    kill_in_the_middle(address, &rig.dest, &rig.secret);
+    assert!(staged(&rig.dest) > 0 && !rig.dest.join("file").exists());
     for bytes in [&content(8, 1000), &large] {
         server.kill();
-        write(&source, "file", bytes);
+        write(&rig.source, "file", bytes);
         let address;
-        (server, address) = serve(&source, &secret, &cache);
-        let done = pulled(address, &dest, &secret, &[]);
+        (server, address) = rig.serve();
+        let done = rig.pull(address, &[]);
         assert!(done.status.success(), "{} bytes: {}", bytes.len(), errors(&done));
-        same(&source, &dest);
-        assert_eq!(staged(&dest), 0, "nothing is left of what nobody wants");
+        same(&rig.source, &rig.dest);
+        assert_eq!(staged(&rig.dest), 0, "nothing is left of what nobody wants");
     }
 }
 
 #[test]
 fn files_that_cannot_be_copied_are_counted_and_named() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    write(&source, "file", b"carried");
-    write(&source, "bad\nname", b"a control character");
-    write(&source, ".ringway/state", b"ours");
-    symlink("/etc/passwd", source.join("link")).expect("made");
-    let secret = secret(dir.path(), "secret");
-    let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let output = pulled(address, &dest, &secret, &[]);
+    let rig = Rig::new();
+    write(&rig.source, "file", b"carried");
+    write(&rig.source, "bad\nname", b"a control character");
+    write(&rig.source, ".ringway/state", b"ours");
+    symlink("/etc/passwd", rig.source.join("link")).expect("made");
+    let (_server, address) = rig.serve();
+    let output = rig.pull(address, &[]);
     let report = json(&output);
     assert_eq!((&report["segments"], &report["skipped"]), (&1.into(), &2.into()));
-    assert!(!dest.join("link").exists() && !dest.join("bad\nname").exists());
+    assert!(!rig.dest.join("link").exists() && !rig.dest.join("bad\nname").exists());
 }
 
 #[test]
@@ -241,19 +220,19 @@ fn bad_input_gets_its_exit_code_and_a_clear_line() {
     let (_server, address) = serve(&source, &good, &dir.path().join("cache"));
     let other = secret(dir.path(), "other");
     let refused = pulled(address, &dest, &other, &[]);
-    assert_eq!(refused.status.code(), Some(4), "{}", errors(&refused));
+    exited(&refused, 4);
     assert!(errors(&refused).contains("authentication"), "{}", errors(&refused));
-    fs::set_permissions(&other, fs::Permissions::from_mode(0o644)).expect("changed");
+    chmod(&other, 0o644);
     let readable = pulled(address, &dest, &other, &[]);
-    assert_eq!(readable.status.code(), Some(3), "{}", errors(&readable));
+    exited(&readable, 3);
     assert!(errors(&readable).contains("0644"), "{}", errors(&readable));
     let missing = pulled(address, &dest, &dir.path().join("none"), &[]);
-    assert_eq!(missing.status.code(), Some(3), "{}", errors(&missing));
+    exited(&missing, 3);
     write(dir.path(), "plain", b"a file");
     let file = pulled(address, &dir.path().join("plain"), &good, &[]);
     assert!(!file.status.success() && errors(&file).contains("plain"), "{}", errors(&file));
     let nobody = pulled(ports::address(), &dest, &good, &[]);
-    assert_eq!(nobody.status.code(), Some(6), "{}", errors(&nobody));
+    exited(&nobody, 6);
     let usage = run(&["pull"]);
     assert_eq!(usage.status.code(), Some(2));
     let secret_text = fs::read_to_string(&good).expect("ours");

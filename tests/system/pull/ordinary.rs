@@ -2,20 +2,22 @@
 //! points.
 
 use std::fs::{self, File};
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::pulled;
 use super::rig::Rig;
-use support::binary::{content, copy_tree, errors, json, program, same, write};
+use support::binary::{
+    chmod, content, copy_tree, errors, json, printed, program, reported, same, succeeded, write,
+};
 
 /// Pulls, checks that the copy equals the source, and returns the report.
 #[track_caller]
 fn pull_all(rig: &Rig, address: std::net::SocketAddr) -> serde_json::Value {
-    let done = pulled(address, &rig.dest, &rig.secret, &[]);
-    assert!(done.status.success(), "{}", errors(&done));
+    let done = rig.pull(address, &[]);
+    succeeded(&done);
     same(&rig.source, &rig.dest);
     json(&done)
 }
@@ -54,7 +56,7 @@ fn modes_follow_the_umask_and_an_update_keeps_them() {
     let mode = |name: &str| fs::metadata(rig.dest.join(name)).expect("there").mode() & 0o777;
     assert!(pull().status.success());
     assert_eq!([mode("folder"), mode("folder/file")], [0o750, 0o640]);
-    fs::set_permissions(rig.dest.join("folder/file"), fs::Permissions::from_mode(0o604)).expect("ours");
+    chmod(rig.dest.join("folder/file"), 0o604);
     write(&rig.source, "folder/file", b"second");
     assert!(pull().status.success());
     same(&rig.source, &rig.dest);
@@ -90,9 +92,7 @@ fn slow_the_holes_of_a_file_of_the_largest_size_are_not_fetched() {
     places.iter().for_each(|at| file.write_all_at(b"data", *at).expect("written"));
     file.set_len(1 << 40).expect("ours");
     let (_server, address) = rig.serve();
-    let done = pulled(address, &rig.dest, &rig.secret, &[]);
-    assert!(done.status.success(), "{}", errors(&done));
-    assert_eq!(json(&done)["bytes_fetched"], 3 << 20);
+    assert_eq!(reported(&rig.pull(address, &[]))["bytes_fetched"], 3 << 20);
     let copy = File::open(rig.dest.join("disk")).expect("there");
     assert_eq!(copy.metadata().expect("there").len(), 1 << 40);
     for at in places {
@@ -114,8 +114,8 @@ fn a_folder_that_is_a_link_to_another_disk_is_filled() {
     symlink(&fast, rig.dest.join("wal")).expect("made");
     let (_server, address) = rig.serve();
     let pull = |more: &[&str]| {
-        let done = pulled(address, &rig.dest, &rig.secret, more);
-        assert!(done.status.success(), "{}", errors(&done));
+        let done = rig.pull(address, more);
+        succeeded(&done);
         same(&rig.source.join("wal"), &fast);
         same(&rig.source.join("data"), &rig.dest.join("data"));
         json(&done)
@@ -146,7 +146,7 @@ fn a_folder_that_is_a_mount_point_is_filled_and_served_on() {
         support::skip("this user may not mount");
         return;
     };
-    let said = String::from_utf8_lossy(&done.stdout).into_owned();
+    let said = printed(&done);
     assert!(done.status.success() && said.contains("on another disk"), "{said}{}", errors(&done));
 }
 
@@ -168,7 +168,7 @@ fn slow_a_replica_that_was_copied_is_recognised_by_its_content() {
         }
         write(&copy, "1", &content(77, 2_000_000));
         let done = pulled(address, &copy, &rig.secret, &[]);
-        assert!(done.status.success(), "{}", errors(&done));
+        succeeded(&done);
         same(&rig.source, &copy);
         assert_eq!(json(&done)["bytes_fetched"], 2_000_000, "{name}: the damaged file alone");
         let aside = fs::read_dir(copy.join(".ringway/quarantine")).expect("made").count();
@@ -213,9 +213,7 @@ fn a_destination_below_the_served_folder_is_left_out_and_reported() {
     let (_server, address) = rig.serve();
     let backup = rig.source.join("backup");
     for round in 0..3 {
-        let done = pulled(address, &backup, &rig.secret, &[]);
-        assert!(done.status.success(), "{}", errors(&done));
-        let report = json(&done);
+        let report = reported(&pulled(address, &backup, &rig.secret, &[]));
         assert_eq!(report["segments"], 1, "{report}");
         assert_eq!(report["skipped"], u32::from(round > 0), "{report}");
     }

@@ -3,17 +3,12 @@
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::Command;
 
+use super::rig::Rig;
 use crate::processes::{finish, finish_unread};
-use support::binary::{errors, json, refused, ringway, run, secret, serve, write};
+use support::binary::{chmod, errors, json, refused, ringway, run, secret, serve, succeeded, utf8, write};
 use support::wait::until;
-
-fn text(path: &Path) -> &str {
-    path.to_str().expect("utf-8")
-}
 
 /// Regression test: the error was only logged, and the command reported success.
 #[test]
@@ -22,7 +17,7 @@ fn unwritable_output_is_a_failure_and_a_closed_pipe_is_none() {
     write(dir.path(), "file", b"content");
     let file = dir.path().join("file");
     for args in
-        [&["digest", text(&file)][..], &["digest", "-o", "json", text(&file)], &["completions", "bash"]]
+        [&["digest", utf8(&file)][..], &["digest", "-o", "json", utf8(&file)], &["completions", "bash"]]
     {
         let full = OpenOptions::new().write(true).open("/dev/full").expect("it is there");
         refused(&finish_unread(ringway().args(args).stdout(full)), 5, "standard output");
@@ -39,8 +34,7 @@ fn unwritable_output_is_a_failure_and_a_closed_pipe_is_none() {
 fn every_command_has_a_manual_page() {
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("new/pages");
-    let output = finish_unread(ringway().arg("man").arg(&pages));
-    assert!(output.status.success(), "{}", errors(&output));
+    succeeded(&finish_unread(ringway().arg("man").arg(&pages)));
     let page = |name: &str| fs::read_to_string(pages.join(name)).expect(name);
     assert!(page("ringway.1").contains("ringway\\-up(1)"));
     assert!(page("ringway-members-add.1").contains("Address where the other nodes reach it"));
@@ -65,25 +59,23 @@ fn digest_goes_on_after_a_missing_or_irregular_file() {
     write(dir.path(), "a\\b\nc", b"content");
     let odd = dir.path().join("a\\b\nc");
     let theirs = Command::new("sha256sum").arg(&odd).output().expect("it runs");
-    assert_eq!(run(&["digest", "--flat", text(&odd)]).stdout, theirs.stdout);
+    assert_eq!(run(&["digest", "--flat", utf8(&odd)]).stdout, theirs.stdout);
 }
 
 #[test]
 fn names_are_looked_up_and_an_address_that_is_taken_is_refused_before_the_digesting() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    write(&source, "file", b"content");
-    let secret = secret(dir.path(), "secret");
-    let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
+    let rig = Rig::new();
+    write(&rig.source, "file", b"content");
+    let (_serve, address) = rig.serve();
     let name = format!("localhost:{}", address.port());
-    let pulled = run(&["pull", &name, text(&dest), "--secret-file", text(&secret), "-o", "json"]);
-    assert!(pulled.status.success(), "{}", errors(&pulled));
+    let pulled = run(&["pull", &name, utf8(&rig.dest), "--secret-file", utf8(&rig.secret), "-o", "json"]);
+    succeeded(&pulled);
     assert_eq!(json(&pulled)["segments"], 1);
     let taken = TcpListener::bind("127.0.0.1:0").expect("free");
     let listen = taken.local_addr().expect("bound").to_string();
-    let cache = dir.path().join("none");
+    let cache = rig.dir.path().join("none");
     let mut command = ringway();
-    command.args(["serve", text(&source), "--listen", &listen, "--secret-file", text(&secret)]);
+    command.args(["serve", utf8(&rig.source), "--listen", &listen, "--secret-file", utf8(&rig.secret)]);
     refused(&finish_unread(command.arg("--cache").arg(&cache)), 1, "cannot listen on");
     assert!(!cache.exists(), "nothing was digested");
     refused(&run(&["status", "--endpoint", "nowhere"]), 2, "not an address");
@@ -96,8 +88,8 @@ fn an_impossible_import_leaves_no_root() {
     let source = dir.path().join("source");
     write(&source, "file", b"content");
     let (beside, inside) = (dir.path().join("root"), source.join("root"));
-    refused(&run(&["up", "--root", text(&beside), "--import", "/nonexistent/source"]), 1, "/nonexistent");
-    refused(&run(&["up", "--root", text(&inside), "--import", text(&source)]), 2, "imported");
+    refused(&run(&["up", "--root", utf8(&beside), "--import", "/nonexistent/source"]), 1, "/nonexistent");
+    refused(&run(&["up", "--root", utf8(&inside), "--import", utf8(&source)]), 2, "imported");
     assert!(!beside.exists() && !inside.exists());
 }
 
@@ -105,20 +97,20 @@ fn an_impossible_import_leaves_no_root() {
 fn config_check_and_secret_new_say_that_it_went_well_and_a_short_secret_is_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("secret");
-    let made = run(&["secret", "new", text(&path), "-o", "json"]);
-    assert_eq!(json(&made), serde_json::json!({"version": 1, "secret_file": text(&path)}));
+    let made = run(&["secret", "new", utf8(&path), "-o", "json"]);
+    assert_eq!(json(&made), serde_json::json!({"version": 1, "secret_file": utf8(&path)}));
     let config = dir.path().join("node.toml");
     let lines = "cluster = \"000102030405060708090a0b0c0d0e0f\"\nnode = 1\nroot = \"data\"\n\
         listen = \"127.0.0.1:7001\"\nsecret_file = \"secret\"\nshards = 2\n[members]\n1 = \"127.0.0.1:7001\"\n";
     fs::write(&config, lines).expect("written");
-    let check = ["config", "check", "--config", text(&config)];
+    let check = ["config", "check", "--config", utf8(&config)];
     let said = String::from_utf8(run(&check).stdout).expect("utf-8");
     assert!(said.ends_with("OK (node 1 of 1 member, 2 shards)\n"), "{said:?}");
     let document = json(&run(&[&check[..], &["-o", "json"]].concat()));
     assert_eq!((&document["version"], &document["shards"]), (&1.into(), &2.into()));
     File::create(&path).expect("ours");
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("ours");
-    refused(&run(&check), 3, text(&path));
+    chmod(&path, 0o600);
+    refused(&run(&check), 3, utf8(&path));
 }
 
 #[test]
@@ -128,7 +120,7 @@ fn serve_without_a_home_keeps_no_digests_and_says_so() {
     write(&source, "file", b"content");
     let secret = secret(dir.path(), "secret");
     let mut command = ringway();
-    command.args(["serve", text(&source), "--listen", "localhost:0", "--secret-file", text(&secret)]);
+    command.args(["serve", utf8(&source), "--listen", "localhost:0", "--secret-file", utf8(&secret)]);
     command.env_remove("HOME").env_remove("XDG_CACHE_HOME").env("TMPDIR", dir.path());
     command.stderr(File::create(&log).expect("made"));
     let mut running = support::binary::Running::start(command);
@@ -136,24 +128,21 @@ fn serve_without_a_home_keeps_no_digests_and_says_so() {
     let said = fs::read_to_string(&log).expect("there");
     assert_eq!(said.matches("--cache").count(), 1, "{said}");
     assert!(!dir.path().join("ringway").exists());
-    running.signal(2);
-    assert_eq!(running.wait().code(), Some(0));
+    assert_eq!(running.end(libc::SIGINT).code(), Some(0));
 }
 
 /// Regression test: most of these starts failed. The kernel keeps the socket of a killed process for some milliseconds,
 /// as part of its ring.
 #[test]
 fn serve_listens_again_at_once_after_it_was_killed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let source = dir.path().join("source");
-    write(&source, "file", b"content");
-    let secret = secret(dir.path(), "secret");
-    let (mut running, address) = serve(&source, &secret, &dir.path().join("cache"));
+    let rig = Rig::new();
+    write(&rig.source, "file", b"content");
+    let (mut running, address) = rig.serve();
     for round in 0..10 {
         running.kill();
         let mut command = ringway();
-        command.args(["serve", text(&source), "--listen", &address.to_string(), "-q", "--secret-file"]);
-        command.arg(&secret).arg("--cache").arg(dir.path().join("cache"));
+        command.args(["serve", utf8(&rig.source), "--listen", &address.to_string(), "-q", "--secret-file"]);
+        command.arg(&rig.secret).arg("--cache").arg(rig.dir.path().join("cache"));
         running = support::binary::Running::start(command);
         assert_eq!(running.first_line(), format!("listening on {address}\n"), "round {round}");
     }
@@ -173,8 +162,7 @@ fn a_tilde_means_the_home_directory() {
         command.args(["pull", &address.to_string(), dest, "--secret-file", "~/secret", "-q"]);
         command.current_dir(dir.path()).env("HOME", &home).output().expect("it runs")
     };
-    let done = pull("~/dest");
-    assert!(done.status.success(), "{}", errors(&done));
+    succeeded(&pull("~/dest"));
     assert!(home.join("dest/file").exists() && !dir.path().join("~").exists());
     refused(&pull("~nobody/dest"), 2, "in full");
     fs::create_dir_all(dir.path().join("~/dest")).expect("made");

@@ -32,6 +32,16 @@ impl Rig {
         serve(&self.source, &self.secret, &self.dir.path().join("cache"))
     }
 
+    /// Runs a quiet pull into the destination until it ends.
+    pub fn pull(&self, address: SocketAddr, more: &[&str]) -> Output {
+        super::pulled(address, &self.dest, &self.secret, more)
+    }
+
+    /// Returns the command of a pull into the destination.
+    pub fn command(&self, address: SocketAddr, more: &[&str]) -> Command {
+        pull(address, &self.dest, &self.secret, more)
+    }
+
     /// Runs a pull at the end of a line of the shell, such as `umask 027; exec`.
     pub fn pull_after(&self, line: &str, address: SocketAddr, more: &[&str]) -> Output {
         let plain = pull(address, &self.dest, &self.secret, more);
@@ -50,10 +60,4 @@ pub fn sh(dir: &Path, script: &str) -> String {
     let done = Command::new("sh").args(["-ec", script]).current_dir(dir).output().expect("a shell");
     assert!(done.status.success(), "{script}: {}", errors(&done));
     String::from_utf8_lossy(&done.stdout).trim().to_owned()
-}
-
-/// Checks that a command has succeeded.
-#[track_caller]
-pub fn succeeded(done: &Output) {
-    assert!(done.status.success(), "{}", errors(done));
 }

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use support::binary::{refused, same, serve};
+use support::binary::{refused, same, serve, succeeded};
 
 use super::pulled;
-use super::rig::{Rig, sh, succeeded};
+use super::rig::{Rig, sh};
 
 /// Regression test: `serve` followed the links of its path once, and kept its list if it could not read the directory.
 /// Pulls succeeded with the old files.

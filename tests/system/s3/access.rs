@@ -6,7 +6,8 @@ use ring::hmac;
 
 use super::store::{SECRET, Store};
 use support::binary::json;
-use support::s3::{Request, exchange, hex};
+use support::http::exchange;
+use support::s3::{Request, hex};
 
 #[test]
 fn a_request_without_the_right_signature_or_key_changes_and_shows_nothing() {
@@ -85,7 +86,7 @@ fn only_a_bucket_fixes_the_shards_and_the_log_has_requests_as_text() {
     let fixed =
         |store: &Store| json(&store.fleet.run(1, &["cluster", "-o", "json"]))["bucket_shards"].to_string();
     store.fleet.stop(1);
-    store.configure("log_requests = true\n");
+    store.fleet.add_to_all("log_requests = true\n");
     store.fleet.start_with(1, |command| _ = command.env("RUST_LOG", "warn"));
     store.fleet.all_ready();
     assert_eq!(store.request(1, "GET /data/a%0Ab").send(b"").error(), "404 NoSuchBucket");

@@ -37,14 +37,14 @@ fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
 #[ignore = "CI tier"]
 fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
     let (mut store, bytes) = (Store::found(3, "1"), content(3, (5 << 20) + 9));
-    store.command("cluster lease writer --mode automatic");
-    store.command("cluster hand-over writer --to 1");
+    store.fleet.retry_line(2, "cluster lease writer --mode automatic");
+    store.fleet.retry_line(2, "cluster hand-over writer --to 1");
     store.done(2, "PUT /data", b"");
     let (line, parts) = upload(&store, 2, "/data/a", &[&bytes[..5 << 20], &bytes[5 << 20..]]);
     let (lost, lost_parts) = upload(&store, 2, "/data/b", &[b"b"]);
     let drained = store.fleet.run(1, &["drain", "--within", "3"]);
     assert!(errors(&drained).contains("clients of S3 still use"), "{}", errors(&drained));
-    store.command("cluster hand-over writer --to 3");
+    store.fleet.retry_line(2, "cluster hand-over writer --to 3");
     store.done(2, &line, &parts);
     assert!(store.done(1, "GET /data/a", b"").body == bytes);
     store.fleet.kill(1);

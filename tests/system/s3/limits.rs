@@ -6,7 +6,7 @@ use std::thread;
 
 use super::store::Store;
 use support::binary::content;
-use support::s3::exchange;
+use support::http::exchange;
 use support::wait::PATIENCE;
 
 /// Sends the beginning of a request on each of several connections.

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use std::{fs, thread};
 
 use super::store::Store;
-use crate::processes::{Cluster, Place};
+use crate::processes::{Cluster, Place, has_segment};
 use support::binary::{content, write};
 use support::s3::Request;
 use support::wait::until_some;
@@ -22,9 +22,7 @@ fn a_put_is_a_plain_file_on_every_node_and_a_deleted_bucket_takes_no_key() {
         (206, Some("<&>"), &bytes[699_997..])
     );
     store.fleet.wait("every node has the file", |fleet| {
-        fleet
-            .numbers()
-            .all(|node| fs::read(fleet.segments(node).join("data/a/b c")).is_ok_and(|found| found == bytes))
+        fleet.numbers().all(|node| has_segment(&fleet.root, node, "data/a/b c", &bytes))
     });
     for key in ["a", "a//b", ".ringway/b", "%EF%BF%BF"] {
         assert_eq!(store.request(1, &format!("PUT /data/{key}")).send(b"").error(), "400 InvalidArgument");

@@ -6,11 +6,12 @@ use std::thread;
 use std::time::SystemTime;
 
 use super::store::{SECRET, Store, upload};
+use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
 use crate::processes::{Place, config};
-use support::binary::{content, errors, json, run, write};
+use support::binary::{content, json, run, succeeded, write};
 use support::s3::Request;
-use support::wait::{PATIENCE, until};
+use support::wait::{PATIENCE, SetOnDrop, until};
 
 /// Returns the nodes that may have the only shard.
 fn holders(store: &Store) -> Vec<u64> {
@@ -21,12 +22,6 @@ fn holders(store: &Store) -> Vec<u64> {
 /// Does some work while a client creates keys through all nodes in turn. Checks each acknowledged key at the end.
 /// The work gets a function that waits for further acknowledgements.
 fn beside_a_client(store: &mut Store, work: impl FnOnce(&mut Store, &dyn Fn())) {
-    struct Stop<'a>(&'a AtomicBool);
-    impl Drop for Stop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
     let (addresses, is_over, count) = (store.addresses.clone(), AtomicBool::new(false), AtomicU64::new(0));
     let bytes = |key: u64| content(key, [10, 30_000, 600_000][key as usize % 3]);
     let client = || {
@@ -45,7 +40,7 @@ fn beside_a_client(store: &mut Store, work: impl FnOnce(&mut Store, &dyn Fn())) 
         }
     };
     thread::scope(|scope| {
-        let (_client, _stop) = (scope.spawn(client), Stop(&is_over));
+        let (_client, _stop) = (scope.spawn(client), SetOnDrop(&is_over));
         work(store, &|| {
             let wanted = count.load(Ordering::Relaxed) + 4;
             until("the client goes on", || count.load(Ordering::Relaxed) >= wanted);
@@ -60,7 +55,7 @@ fn beside_a_client(store: &mut Store, work: impl FnOnce(&mut Store, &dyn Fn())) 
 #[ignore = "CI tier"]
 fn slow_a_rolling_restart_of_the_writers_loses_no_put() {
     let mut store = Store::found(3, "1");
-    store.command("cluster lease writer --mode automatic");
+    store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.done(1, "PUT /data", b"");
     beside_a_client(&mut store, |store, go_on| {
         for node in 1..=3 {
@@ -83,7 +78,7 @@ fn slow_a_bucket_and_its_upload_go_on_while_the_shard_moves() {
     let (line, parts) = upload(&store, from, "/data/large", &[&bytes[..5 << 20], &bytes[5 << 20..]]);
     beside_a_client(&mut store, |store, go_on| {
         go_on();
-        store.command(&format!("cluster pin --shard 0 --node {}", from % 3 + 1));
+        store.fleet.retry_line(2, &format!("cluster pin --shard 0 --node {}", from % 3 + 1));
         until("the shard has moved", || holders(store) == [from % 3 + 1]);
         go_on();
     });
@@ -121,7 +116,7 @@ fn a_bucket_adopts_a_folder_only_by_its_setting_and_then_owns_its_files() {
     write(&store.fleet.segments(1), "data/old/a", b"one");
     assert!(store.fleet.register_by_command(1, "data/old/a", 60).status.success());
     assert_eq!(store.request(1, "PUT /data").send(b"").error(), "409 BucketAlreadyExists");
-    store.configure("adopt_folders = true\n");
+    store.fleet.add_to_all("adopt_folders = true\n");
     assert!(store.fleet.run(1, &["reload"]).status.success());
     store.done(1, "PUT /data", b"");
     assert_eq!(store.done(1, "GET /data/old/a", b"").text(), "one");
@@ -136,7 +131,7 @@ fn a_bucket_adopts_a_folder_only_by_its_setting_and_then_owns_its_files() {
 fn slow_a_shard_takes_puts_while_it_has_a_majority_and_refuses_them_without() {
     let mut store = Store::found(3, "1\ncopies = 1");
     until("one node has the shard", || holders(&store).len() == 1);
-    store.command("cluster lease writer --mode automatic");
+    store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.wait("it has a writer", |_| store.request(1, "PUT /data").send(b"").status == 200);
     let holder = holders(&store)[0];
     store.done(holder, "PUT /data/a", b"a");
@@ -158,7 +153,8 @@ fn slow_full_disks_refuse_puts_and_take_them_again_after_a_deletion() {
     let place = Place::new();
     let mount = |node| Disk::mount(&place.root.join(format!("node-{node}")), 96);
     let Some(disks) = (1..=3).map(mount).collect::<Option<Vec<_>>>() else { return };
-    let (mut store, bytes) = (Store::prepare(place, 3, "1"), |key| content(key, 4 << 20));
+    let (mut store, bytes) =
+        (Store::prepare(Fleet::new(&place.root, &loopback(3)), "1"), |key| content(key, 4 << 20));
     store.fleet.found();
     store.done(1, "PUT /data", b"");
     let put =
@@ -177,7 +173,7 @@ fn slow_full_disks_refuse_puts_and_take_them_again_after_a_deletion() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_buckets_and_watched_directories_keep_to_their_shards_through_a_recovery() {
-    let mut store = Store::prepare(Place::new(), 3, "3");
+    let mut store = Store::prepare(Fleet::temporary(3), "3");
     let (first, watch) =
         (config(&store.fleet.root, 1), |shard| format!("[register.{shard}]\nquiet_seconds = 1\n"));
     let text = fs::read_to_string(&first).expect("there");
@@ -191,8 +187,7 @@ fn slow_buckets_and_watched_directories_keep_to_their_shards_through_a_recovery(
     // Without the section, all three shards would be the default now.
     fs::write(&first, text + &watch(1)).expect("written");
     write(&store.fleet.root, "node-1/shard-0001/segments/stray", b"stray");
-    let recovered = run(&["recover", "--yes", "--config", &first.display().to_string()]);
-    assert!(recovered.status.success(), "{}", errors(&recovered));
+    succeeded(&run(&["recover", "--yes", "--config", &first.display().to_string()]));
     store.fleet.start(1);
     store.fleet.wait("the watcher is refused", |fleet| {
         fleet.status(1).is_some_and(|one| one["problems"].to_string().contains("the shard holds buckets"))

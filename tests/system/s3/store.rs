@@ -1,15 +1,14 @@
 //! Cluster with an endpoint on each node.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
-use crate::cluster::fleet::{Fleet, loopback};
-use crate::processes::{Place, config};
-use support::binary::write;
+use crate::cluster::fleet::Fleet;
+use crate::processes::add_config;
+use support::binary::{chmod, write};
+use support::http::Reply;
 use support::ports;
-use support::s3::{Reply, Request};
+use support::s3::Request;
 
 pub const SECRET: &str = "secret of all keys";
 const KEYS: &str = "[[key]]\nid = 'all'\nsecret = 'secret of all keys'\n";
@@ -17,48 +16,32 @@ const KEYS: &str = "[[key]]\nid = 'all'\nsecret = 'secret of all keys'\n";
 pub struct Store {
     pub fleet: Fleet,
     pub addresses: Vec<SocketAddr>,
-    _place: Place,
 }
 
 impl Store {
     /// Founds a cluster. `more` follows the number of shards in each configuration.
     pub fn found(nodes: u8, more: &str) -> Self {
-        let mut store = Self::prepare(Place::new(), nodes, more);
+        let mut store = Self::prepare(Fleet::temporary(nodes), more);
         store.fleet.found();
         store
     }
 
-    /// Writes the files of such a cluster.
-    pub fn prepare(place: Place, nodes: u8, more: &str) -> Self {
-        let (fleet, addresses) = (Fleet::new(&place.root, &loopback(nodes)), ports::addresses(nodes.into()));
+    /// Writes the files of such a cluster. Each configuration ends with its section `[s3]`.
+    pub fn prepare(fleet: Fleet, more: &str) -> Self {
+        let addresses = ports::addresses(fleet.listen.len());
+        fleet.set_shards(more);
         for (node, address) in fleet.numbers().zip(&addresses) {
-            let text = fs::read_to_string(config(&fleet.root, node)).expect("there");
-            let text = text.replace("shards = 1\n", &format!("shards = {more}\n"));
-            let section = format!("[s3]\nlisten = '{address}'\nkeys_file = '../keys'\n");
-            fs::write(config(&fleet.root, node), text + &section).expect("written");
+            add_config(&fleet.root, node, &format!("[s3]\nlisten = '{address}'\nkeys_file = '../keys'\n"));
         }
-        let store = Self { fleet, addresses, _place: place };
+        let store = Self { fleet, addresses };
         store.set_keys("");
         store
-    }
-
-    /// Adds lines to the section `[s3]` of each node, or further sections.
-    pub fn configure(&self, lines: &str) {
-        for file in self.fleet.numbers().map(|node| config(&self.fleet.root, node)) {
-            fs::write(&file, fs::read_to_string(&file).expect("there") + lines).expect("written");
-        }
-    }
-
-    /// Repeats a command at node 2 until it succeeds.
-    #[track_caller]
-    pub fn command(&self, line: &str) {
-        self.fleet.wait(line, |fleet| fleet.run(2, &Vec::from_iter(line.split(' '))).status.success());
     }
 
     /// Writes the file with the key `all`, and with further ones.
     pub fn set_keys(&self, more: &str) {
         write(&self.fleet.root, "keys", format!("{KEYS}{more}").as_bytes());
-        fs::set_permissions(self.fleet.root.join("keys"), fs::Permissions::from_mode(0o600)).expect("ours");
+        chmod(self.fleet.root.join("keys"), 0o600);
     }
 
     pub fn request<'a>(&self, node: u64, line: &'a str) -> Request<'a> {

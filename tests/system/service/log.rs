@@ -7,8 +7,9 @@ use std::thread;
 
 use rustix::fs::{OFlags, fcntl_setfl};
 
-use super::pair::{Pair, silent};
-use support::binary::{program, ringway};
+use super::pair::{replicate, silent};
+use crate::cluster::fleet::Fleet;
+use support::binary::{appending, program, ringway};
 use support::wait::until;
 
 fn full_pipe() -> (PipeReader, PipeWriter) {
@@ -26,7 +27,7 @@ fn writing_to(pipe: PipeWriter) -> Command {
     command
 }
 
-fn is_stalled(pair: &Pair) -> bool {
+fn is_stalled(pair: &Fleet) -> bool {
     let status = pair.told(1, &["status"]);
     status["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == "log_stalled")
 }
@@ -35,12 +36,12 @@ fn is_stalled(pair: &Pair) -> bool {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_later() {
-    let (mut pair, (mut reader, writer)) = (Pair::new(), full_pipe());
-    pair.start(1, &mut writing_to(writer));
-    pair.start(2, &mut silent());
-    pair.until_ready();
-    fs::write(pair.segment(1, "file"), "content").expect("written");
-    pair.replicate("file", b"content");
+    let (mut pair, (mut reader, writer)) = (Fleet::temporary(2), full_pipe());
+    pair.start_by(1, &mut writing_to(writer));
+    pair.start_by(2, &mut silent());
+    pair.all_ready();
+    fs::write(pair.segments(1).join("file"), "content").expect("written");
+    replicate(&pair, "file", b"content");
     until("the log is a problem", || is_stalled(&pair));
     let reading = thread::spawn(move || {
         let mut text = String::new();
@@ -55,10 +56,10 @@ fn slow_a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_lat
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_output_is_never_read_stops() {
-    let (mut pair, (_reader, writer)) = (Pair::new(), full_pipe());
-    pair.start(1, &mut writing_to(writer));
-    pair.start(2, &mut silent());
-    pair.until_ready();
+    let (mut pair, (_reader, writer)) = (Fleet::temporary(2), full_pipe());
+    pair.start_by(1, &mut writing_to(writer));
+    pair.start_by(2, &mut silent());
+    pair.all_ready();
     pair.stop(1);
 }
 
@@ -66,14 +67,14 @@ fn slow_a_node_whose_output_is_never_read_stops() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_log_has_no_space_works() {
-    let mut pair = Pair::new();
+    let mut pair = Fleet::temporary(2);
     let full = || fs::File::options().write(true).open("/dev/full").expect("Linux");
-    let long = fs::File::options().create(true).append(true).open(pair.dir.path().join("log")).expect("made");
+    let long = appending(pair.root.join("log"));
     long.set_len(1 << 30).expect("a hole");
     let limited = ["-c", r#"ulimit -f 1000000 && exec "$0" -v "$@""#];
-    pair.start(1, Command::new("sh").args(limited).arg(program()).stdout(full()).stderr(long));
-    pair.start(2, ringway().arg("-v").stdout(full()).stderr(full()));
-    pair.until_ready();
+    pair.start_by(1, Command::new("sh").args(limited).arg(program()).stdout(full()).stderr(long));
+    pair.start_by(2, ringway().arg("-v").stdout(full()).stderr(full()));
+    pair.all_ready();
     until("the log is a problem", || is_stalled(&pair));
     (1..=2).for_each(|node| pair.stop(node));
 }

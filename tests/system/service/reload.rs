@@ -2,15 +2,16 @@
 
 use std::fs;
 
-use super::pair::{Pair, silent};
-use support::binary::{errors, json, refused, ringway, run, secret};
+use super::pair::silent;
+use crate::cluster::fleet::Fleet;
+use support::binary::{json, refused, ringway, run, secret, succeeded};
 use support::wait::until;
 
 /// Regression test: the unit only sent a signal, so its reload succeeded before the node's, and also if that failed.
 #[test]
 fn a_reload_by_the_configuration_waits_for_the_result_also_with_a_new_secret() {
-    let mut pair = Pair::new();
-    let config = pair.dir.path().join("2.toml");
+    let mut pair = Fleet::temporary(2);
+    let config = pair.config(2);
     let first = fs::read_to_string(&config).expect("there");
     let reload = |text: &str| {
         fs::write(&config, text).expect("written");
@@ -18,11 +19,11 @@ fn a_reload_by_the_configuration_waits_for_the_result_also_with_a_new_secret() {
     };
     refused(&run(&["reload"]), 2, "--endpoint");
     refused(&reload(&first), 6, "does the node run?");
-    pair.start(2, &mut silent());
-    until("the node answers", || pair.ask(2, &["status"]).status.success());
+    pair.start_by(2, &mut silent());
+    until("the node answers", || pair.run_json(2, &["status"]).status.success());
     refused(&reload(&format!("colour = 1\n{first}")), 3, "colour");
-    secret(pair.dir.path(), "new");
-    let done = reload(&first.replace("secret_file", "secret_file = 'new'\nprevious_secret_file"));
-    assert!(done.status.success(), "{}", errors(&done));
+    secret(&pair.root, "new");
+    let done = reload(&first.replace("secret_file", "secret_file = '../new'\nprevious_secret_file"));
+    succeeded(&done);
     assert_eq!(json(&done)["changed"], serde_json::json!(["previous_secret_file", "secret_file"]));
 }

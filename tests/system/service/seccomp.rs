@@ -1,12 +1,13 @@
 //! Tests the seccomp profile of the package.
 
-use std::fs::{self, File};
+use std::fs;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use super::pair::Pair;
-use support::binary::{content, errors, program};
+use super::pair::replicate;
+use crate::cluster::fleet::Fleet;
+use support::binary::{appending, content, errors, program, succeeds};
 
 const PROFILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/package/seccomp.json");
 const LAUNCHER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/service/under_profile.py");
@@ -39,22 +40,22 @@ fn the_profile_allows_none_of_the_calls_that_containers_are_refused() {
 #[ignore = "CI tier"]
 fn slow_nodes_replicate_with_io_uring_under_the_profile() {
     let load = ["-c", "import ctypes; ctypes.CDLL('libseccomp.so.2')"];
-    if !Command::new("python3").args(load).output().is_ok_and(|done| done.status.success()) {
+    if !succeeds(Command::new("python3").args(load)) {
         return support::skip("python3 and libseccomp, for a filter");
     }
     let refused =
         filtered().args(["unshare", "--user", "true"]).env("LC_ALL", "C").output().expect("it runs");
     assert!(errors(&refused).contains("Operation not permitted"), "{}", errors(&refused));
-    let mut pair = Pair::new();
-    let log = pair.dir.path().join("log");
+    let mut pair = Fleet::temporary(2);
+    let log = pair.root.join("log");
     for node in 1..=2 {
-        let log = File::options().create(true).append(true).open(&log).expect("made");
-        pair.start(node, filtered().arg(program()).stdout(Stdio::null()).stderr(log));
+        let log = appending(&log);
+        pair.start_by(node, filtered().arg(program()).stdout(Stdio::null()).stderr(log));
     }
-    pair.until_ready();
+    pair.all_ready();
     for (path, bytes) in [("small", content(1, 100)), ("large", content(2, (2 << 20) + 1))] {
-        fs::write(pair.segment(1, path), &bytes).expect("written");
-        pair.replicate(path, &bytes);
+        fs::write(pair.segments(1).join(path), &bytes).expect("written");
+        replicate(&pair, path, &bytes);
     }
     pair.told(2, &["scrub"]);
     (1..=2).for_each(|node| pair.stop(node));

@@ -13,20 +13,22 @@ use ringway::engine::{Problem, ProblemKind};
 use ringway::testing::TestCluster;
 use serde_json::json;
 
-use super::pair::{Pair, silent};
-use support::binary::{Running, program, pull, refused, ringway, write};
+use super::pair::silent;
+use crate::cluster::fleet::Fleet;
+use crate::processes::edit_config;
+use support::binary::{Running, program, pull, refused, ringway, succeeded, warned, write};
 use support::ports;
 use support::wait::{PATIENCE, until, until_some};
 
-fn logging(pair: &Pair) -> Command {
+fn logging(pair: &Fleet) -> Command {
     let mut command = silent();
-    command.stderr(File::create(pair.dir.path().join("log")).expect("made"));
+    command.stderr(File::create(pair.root.join("log")).expect("made"));
     command
 }
 
 #[track_caller]
-fn until_logged(pair: &Pair, words: &str) {
-    until(words, || fs::read_to_string(pair.dir.path().join("log")).expect("there").contains(words));
+fn until_logged(pair: &Fleet, words: &str) {
+    until(words, || fs::read_to_string(pair.root.join("log")).expect("there").contains(words));
 }
 
 /// Returns the program after a line of the shell.
@@ -44,47 +46,47 @@ fn nameless() -> String {
 /// Regression test: the node ended with 3, after which systemd does not start it. An early SIGHUP killed it.
 #[test]
 fn a_node_waits_for_its_name_and_obeys_signals_meanwhile() {
-    let mut pair = Pair::new();
-    pair.edit(1, "listen =", &nameless());
-    pair.start(1, logging(&pair).arg("-q"));
+    let mut pair = Fleet::temporary(2);
+    edit_config(&pair.root, 1, "listen =", &nameless());
+    pair.start_by(1, logging(&pair).arg("-q"));
     until_logged(&pair, "the node waits for its own name");
     pair.stop(1);
     // The kernel drops SIGTTOU for an orphaned group, which that of the tests may be.
-    pair.start(1, logging(&pair).process_group(0));
+    pair.start_by(1, logging(&pair).process_group(0));
     until_logged(&pair, "the node waits for its own name");
     pair.signal(1, libc::SIGTTOU);
     pair.signal(1, libc::SIGUSR1);
     until_logged(&pair, "SIGUSR1 has no effect");
-    pair.edit(1, &nameless(), "listen =");
+    edit_config(&pair.root, 1, &nameless(), "listen =");
     pair.signal(1, libc::SIGHUP);
-    until("the node answers", || pair.ask(1, &["status"]).status.success());
+    until("the node answers", || pair.run_json(1, &["status"]).status.success());
 }
 
 #[test]
 fn a_joined_node_waits_for_its_name_too() {
-    let (pair, root, address) = (Pair::new(), "a\u{202e}b", ports::address().to_string());
-    pair.edit(1, "listen =", &nameless());
-    write(&pair.dir.path().join(root), "node.toml", &fs::read(pair.config(1)).expect("there"));
+    let (pair, root, address) = (Fleet::temporary(2), "a\u{202e}b", ports::address().to_string());
+    edit_config(&pair.root, 1, "listen =", &nameless());
+    write(&pair.root.join(root), "node.toml", &fs::read(pair.config(1)).expect("there"));
     let mut command = logging(&pair);
     command.args(["join", "--root", root, "--token-file", "none", "--seed", &address, "--listen", &address]);
-    command.current_dir(&pair.dir);
+    command.current_dir(&pair.root);
     let mut running = Running::start(command);
     until_logged(&pair, "the node waits for its own name");
     until_logged(&pair, r"a\u{202e}b");
-    running.signal(libc::SIGTERM);
-    assert_eq!(running.wait().code(), Some(0));
+    assert_eq!(running.end(libc::SIGTERM).code(), Some(0));
 }
 
 #[test]
 fn serve_goes_on_if_it_cannot_print_its_address() {
-    let (pair, address, mut command) = (Pair::new(), ports::address(), after("exec >/dev/full 2>log"));
-    let dir = pair.dir.path();
+    let (pair, address, mut command) =
+        (Fleet::temporary(2), ports::address(), after("exec >/dev/full 2>log"));
+    let dir = &pair.root;
     ["log", "source/file"].into_iter().for_each(|file| write(dir, file, b"content"));
     command.args(["serve", "source", "--cache", "cache", "--secret-file", "secret", "--listen"]);
     command.arg(address.to_string()).current_dir(dir);
     let _serve = Running::start(command);
     until_logged(&pair, &format!("listening on {address}, and cannot print that"));
-    refused(&pull(address, &dir.join("copy"), &dir.join("secret"), &[]).output().expect("it runs"), 0, "");
+    succeeded(&pull(address, &dir.join("copy"), &dir.join("secret"), &[]).output().expect("it runs"));
 }
 
 #[test]
@@ -101,8 +103,8 @@ fn a_problem_from_a_lack_of_descriptors_names_their_limit() {
 }
 
 /// Starts node 2 under a service manager, and returns the messages up to `STOPPING=1`.
-fn start_managed(pair: &mut Pair) -> Receiver<String> {
-    let path = pair.dir.path().join("notify");
+fn start_managed(pair: &mut Fleet) -> Receiver<String> {
+    let path = pair.root.join("notify");
     let (socket, (sender, messages)) = (UnixDatagram::bind(&path).expect("bound"), mpsc::channel());
     thread::spawn(move || {
         let mut bytes = [0; 999];
@@ -113,7 +115,7 @@ fn start_managed(pair: &mut Pair) -> Receiver<String> {
             }
         }
     });
-    pair.start(
+    pair.start_by(
         2,
         silent().env("NOTIFY_SOCKET", path).env("WATCHDOG_USEC", "90000").env_remove("WATCHDOG_PID"),
     );
@@ -124,12 +126,12 @@ fn start_managed(pair: &mut Pair) -> Receiver<String> {
 #[test]
 #[ignore = "long tier"]
 fn long_a_node_that_opens_again_feeds_the_watchdog_and_reports_one_start_and_one_stop() {
-    let mut pair = Pair::new();
-    (1..=2).for_each(|node| pair.start(node, &mut silent()));
-    pair.until_ready();
+    let mut pair = Fleet::temporary(2);
+    (1..=2).for_each(|node| _ = pair.start_by(node, &mut silent()));
+    pair.all_ready();
     (1..=2).for_each(|node| pair.stop(node));
     let recovered = ringway().args(["recover", "--yes", "--config"]).arg(pair.config(1)).output();
-    refused(&recovered.expect("it runs"), 0, "");
+    succeeded(&recovered.expect("it runs"));
     let messages = start_managed(&mut pair);
     let expect = |wanted: &str| {
         until(wanted, || {
@@ -140,68 +142,67 @@ fn long_a_node_that_opens_again_feeds_the_watchdog_and_reports_one_start_and_one
     };
     expect("READY=1");
     // The missing name holds node 2 between its two runs.
-    pair.edit(2, "listen =", &nameless());
-    pair.start(1, &mut silent());
+    edit_config(&pair.root, 2, "listen =", &nameless());
+    pair.start_by(1, &mut silent());
     ["STATUS=waiting", "WATCHDOG=1", "WATCHDOG=1"].into_iter().for_each(expect);
-    pair.edit(2, &nameless(), "listen =");
+    edit_config(&pair.root, 2, &nameless(), "listen =");
     pair.signal(2, libc::SIGHUP);
-    until("node 2 is open again", || pair.ask(2, &["status"]).status.success());
+    until("node 2 is open again", || pair.run_json(2, &["status"]).status.success());
     pair.stop(2);
     expect("STOPPING=1");
 }
 
 #[test]
 fn a_low_hard_limit_of_open_files_is_explained_and_a_low_soft_one_is_raised() {
-    let mut pair = Pair::new();
-    pair.edit(1, "shards = 1", "shards = 4");
+    let mut pair = Fleet::temporary(2);
+    edit_config(&pair.root, 1, "shards = 1", "shards = 4");
     let ended =
         after("ulimit -n 40").args(["node", "--config"]).arg(pair.config(1)).output().expect("it runs");
     refused(&ended, 1, "4 shards needs about 304 open files, and the limit is 40");
     refused(&ended, 1, "for each shard; raise the hard limit");
-    pair.start(1, after("ulimit -Sn 40").stderr(Stdio::null()));
-    until("the node answers", || pair.ask(1, &["status"]).status.success());
+    pair.start_by(1, after("ulimit -Sn 40").stderr(Stdio::null()));
+    until("the node answers", || pair.run_json(1, &["status"]).status.success());
 }
 
 /// Regression test: the handler panicked at its line, and the command went on. SIGHUP gave a pull no clean end.
 #[test]
 fn a_command_whose_standard_error_is_full_ends_cleanly_at_a_signal() {
     for (args, signal) in [(&["status", "--endpoint"][..], libc::SIGTERM), (&["pull"], libc::SIGHUP)] {
-        let (pair, mute) = (Pair::new(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        let (pair, mute) = (Fleet::temporary(2), TcpListener::bind("127.0.0.1:0").expect("a port"));
         // The tests themselves may run under nohup.
         let mut command = Command::new("env");
-        command.arg("--default-signal=HUP").arg(program()).current_dir(pair.dir.path());
+        command.arg("--default-signal=HUP").arg(program()).current_dir(&pair.root);
         command.args(args).arg(mute.local_addr().expect("bound").to_string());
         command.args((args == ["pull"]).then_some("dest")).args(["--secret-file", "secret"]);
         command.stderr(File::options().write(true).open("/dev/full").expect("Linux"));
         let mut running = Running::start(command);
         mute.set_nonblocking(true).expect("ours");
         let _connection = until_some("the command connects", || mute.accept().ok());
-        running.signal(signal);
-        assert_eq!(running.wait().code(), Some(130), "{args:?}");
+        assert_eq!(running.end(signal).code(), Some(130), "{args:?}");
     }
 }
 
 #[test]
 #[ignore = "long tier"]
 fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
-    let mut pair = Pair::new();
-    pair.edit(2, "shards", "log = 'warning'\nhealth.dead_millis = 60000\nshards");
-    (1..=2).for_each(|node| pair.start(node, &mut silent()));
-    pair.until_ready();
-    pair.edit(2, "dead_millis = 60000", "dead_millis = '1m'\nregister.0 = {}");
+    let mut pair = Fleet::temporary(2);
+    edit_config(&pair.root, 2, "shards", "log = 'warning'\nhealth.dead_millis = 60000\nshards");
+    (1..=2).for_each(|node| _ = pair.start_by(node, &mut silent()));
+    pair.all_ready();
+    edit_config(&pair.root, 2, "dead_millis = 60000", "dead_millis = '1m'\nregister.0 = {}");
     assert_eq!(pair.told(2, &["reload"])["needs_restart"], json!(["register.0"]));
     let replicas = ["cluster", "replicas", "7", "--yes", "--replace-after", "1.5h"];
     let set = until_some("the level permits it", || {
-        Some(pair.ask(2, &replicas)).filter(|set| set.status.success())
+        Some(pair.run_json(2, &replicas)).filter(|set| set.status.success())
     });
-    refused(&set, 0, "each shard has at most 2 until more nodes join");
+    warned(&set, "each shard has at most 2 until more nodes join");
     assert_eq!(pair.told(2, &["cluster", "shards"])["replace_after_seconds"], 5400);
     pair.stop(2);
-    pair.edit(2, "register.0 = {}", "copies = 2");
-    pair.start(2, &mut logging(&pair));
+    edit_config(&pair.root, 2, "register.0 = {}", "copies = 2");
+    pair.start_by(2, &mut logging(&pair));
     // The unknown word in `log` once switched all warnings off.
     until_logged(&pair, "`copies = 2` has no effect: the cluster has 7");
-    pair.edit(2, "shards = 1", "shards = 4");
+    edit_config(&pair.root, 2, "shards = 1", "shards = 4");
     let checked =
         ringway().args(["config", "check", "--config"]).arg(pair.config(2)).output().expect("it runs");
     refused(&checked, 3, "and 4 are configured");

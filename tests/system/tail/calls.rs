@@ -5,20 +5,14 @@ use std::time::Duration;
 
 use ringway::engine::{
     Change, ChangeError, Condition, Durability, FollowError, Follower, Holders, LeaseKind, LeaseMode,
-    LeaseRule, MemberError, NewSegment, PlacementChange, RemovalOptions, Shard, TailError, TailOptions,
-    block_on,
+    LeaseRule, MemberError, NewSegment, PlacementChange, RemovalOptions, TailError, TailOptions, block_on,
 };
 use ringway::ids::{NodeId, ShardId};
 use ringway::testing::TestCluster;
 
 use super::{Log, PATH, read_to};
-use crate::nodes::{patient, register, seal};
+use crate::nodes::{paths, patient, register, seal};
 use support::wait::{NEVER, PATIENCE, until, until_some};
-
-fn paths(shard: &Shard) -> Vec<String> {
-    let page = shard.segments(None, 1000).wait().expect("a page");
-    page.segments.into_iter().map(|segment| segment.path).collect()
-}
 
 fn named(holders: Holders) -> Vec<u64> {
     holders.nodes().map(|node| node.0).collect()

@@ -10,7 +10,7 @@ use ringway::testing::TestCluster;
 
 use super::{Durability, Log, PATH, patient, read_to, records};
 use crate::nodes::SECRET;
-use support::binary::{errors, run};
+use support::binary::{run, succeeded};
 use support::wait::{PATIENCE, until};
 
 /// Appends durable records until a condition holds.
@@ -76,8 +76,7 @@ fn slow_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
 fn a_growing_file_is_copied_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");
-    let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]));
     let read = |name: String| fs::read(dir.path().join(name)).expect("it was made");
     let mut nodes = TestCluster::unfounded(3, 1);
     for node in 1..=3 {

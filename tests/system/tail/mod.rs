@@ -17,7 +17,7 @@ use ringway::engine::{
 use ringway::ids::{NodeId, ShardId};
 use ringway::testing::TestCluster;
 
-use crate::nodes::patient;
+use crate::nodes::{fetched, patient};
 use support::wait::{PATIENCE, until, until_some};
 
 const PATH: &str = "wal/000001.log";
@@ -72,11 +72,6 @@ fn read_to(follower: &mut Follower, content: &mut Vec<u8>, len: u64) {
 
 fn records(numbers: std::ops::Range<u32>) -> Vec<u8> {
     numbers.flat_map(record).collect()
-}
-
-fn fetched(nodes: &TestCluster, node: usize) -> u64 {
-    let status = nodes.engine(node).status().wait().expect("it runs");
-    status.shards[0].bytes_fetched
 }
 
 #[test]

@@ -6,18 +6,14 @@ use std::time::Duration;
 
 use ringway::engine::{
     ActiveFile, ActiveFiles, CaptureMode, Change, ChangeError, CheckpointError, DirectoryAdapter, Durability,
-    Frozen, NewSegment, PlacementChange, SealRule, Shard, TailOptions, Ticket, block_on,
+    Frozen, NewSegment, PlacementChange, SealRule, TailOptions, Ticket, block_on,
 };
 use ringway::ids::NodeId;
 use ringway::testing::TestCluster;
 
 use super::{Log, PATH, read_to, records};
-use crate::nodes::{patient, seal, seal_in};
+use crate::nodes::{is_registered, patient, seal, seal_in};
 use support::wait::{PATIENCE, until};
-
-fn is_registered(shard: &Shard, path: &str) -> bool {
-    shard.are_registered(vec![path.to_owned()], PATIENCE).wait().expect("a leader")[0]
-}
 
 #[test]
 fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {

@@ -7,7 +7,7 @@ use ringway::engine::{Backups, Log, LogError, LogOptions, LogPosition, RestoreOp
 use ringway::testing::TestCluster;
 
 use super::{cluster_with, keep, open, scratch};
-use support::wait::{PATIENCE, until};
+use support::wait::{PATIENCE, SetOnDrop, until};
 
 fn opened(nodes: &TestCluster, node: usize) -> Log {
     let options = LogOptions::default().within(PATIENCE).calls_within(PATIENCE);
@@ -22,15 +22,6 @@ fn numbers(log: &Log) -> Vec<u64> {
     };
     let records = std::iter::from_fn(|| block_on(reader.next(PATIENCE)).expect("it is readable"));
     records.map(|record| u64::from_le_bytes(record.bytes.try_into().expect("a number"))).collect()
-}
-
-/// Stops the writer, also if the test fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
 }
 
 #[test]
@@ -50,7 +41,8 @@ fn slow_a_restored_log_has_no_hole_and_every_record_from_before_the_backup() {
                 }
             }
         });
-        let _stop = Stop(&is_over);
+        // Stops the writer, also if the test fails.
+        let _stop = SetOnDrop(&is_over);
         let back_up = |round: u64| {
             until("the log has gone on", || acknowledged.load(Ordering::SeqCst) > 7 * round);
             let (dir, before) = (scratch(), acknowledged.load(Ordering::SeqCst));

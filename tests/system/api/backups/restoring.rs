@@ -1,8 +1,8 @@
 //! Restores that stopped at the first damage, could not be repeated, or lost their backup.
 
 use std::collections::BTreeMap;
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::thread;
 
 use ringway::config::NodeConfig;
@@ -14,7 +14,7 @@ use ringway::ids::ShardId;
 
 use super::{back_up, cluster_with, document, edit, keep, open, partly, restored, scratch, stored};
 use crate::nodes::{patient, register, seal};
-use support::binary::{files, write};
+use support::binary::{chmod, files, write};
 use support::without::Forbidden;
 
 /// Makes this thread and its children lack the calls that network file systems often lack.
@@ -180,7 +180,7 @@ fn restored_files_belong_to_the_owner_of_the_directory_and_no_link_is_followed()
     if chown(shard.directory(), Some(65_534), Some(65_534)).is_err() {
         support::skip("only root can give a directory to another user");
     }
-    fs::set_permissions(shard.directory(), Permissions::from_mode(0o770)).expect("set");
+    chmod(shard.directory(), 0o770);
     symlink(outside.path(), shard.directory().join("linked")).expect("linked");
     write(shard.directory(), ".ringway/restoring-0", b"half of a file of a restore that was killed");
     let report = partly(open(dir.path()).restore(new.engine(1), &RestoreOptions::default()));

@@ -6,7 +6,7 @@
 mod node;
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
@@ -17,7 +17,8 @@ use ringway::tail::log_path;
 
 use super::NAME;
 use node::{Note, notes};
-use support::binary::Running;
+use support::binary::{Running, appending};
+use support::chance::Chance;
 use support::ports;
 use support::wait::{until, until_some};
 
@@ -28,7 +29,7 @@ struct Cluster {
     dir: PathBuf,
     addresses: Vec<SocketAddr>,
     nodes: Vec<Running>,
-    chance: u64,
+    chance: Chance,
 }
 
 impl Cluster {
@@ -37,7 +38,7 @@ impl Cluster {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
         println!("the files of the nodes are in {}, and stay after a failure", dir.display());
         let mut cluster =
-            Self { dir, addresses: ports::addresses(4), nodes: Vec::new(), chance: now.as_secs() };
+            Self { dir, addresses: ports::addresses(4), nodes: Vec::new(), chance: Chance(now.as_secs()) };
         cluster.nodes = (1..=4).map(|node| cluster.start(node)).collect();
         cluster
     }
@@ -45,22 +46,11 @@ impl Cluster {
     fn start(&self, node: usize) -> Running {
         ports::until_free(self.addresses[node - 1]);
         let addresses: Vec<String> = self.addresses.iter().map(ToString::to_string).collect();
-        let errors = File::options().create(true).append(true).open(self.dir.join(format!("errors-{node}")));
         let mut command = Command::new(std::env::current_exe().expect("it runs"));
         command.args(["--ignored", "--exact", "--nocapture", "log::kills::node::one_node"]);
         command.env("KILLS_NODE", node.to_string()).env("KILLS_ADDRESSES", addresses.join(","));
-        command.env("KILLS_DIR", &self.dir).stderr(errors.expect("created"));
+        command.env("KILLS_DIR", &self.dir).stderr(appending(self.dir.join(format!("errors-{node}"))));
         Running::start(command)
-    }
-
-    fn below(&mut self, end: usize) -> usize {
-        self.chance =
-            self.chance.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.chance >> 33) as usize % end
-    }
-
-    fn pause(&mut self, below_millis: usize) {
-        thread::sleep(Duration::from_millis(self.below(below_millis) as u64));
     }
 
     fn acknowledged(&self, node: usize) -> u64 {
@@ -90,13 +80,13 @@ impl Cluster {
         if is_wiped {
             fs::remove_dir_all(self.dir.join(node.to_string())).expect("it is there");
         }
-        self.pause(2500);
+        self.chance.sleep(2500);
         self.nodes[node - 1] = self.start(node);
     }
 
     /// Puts two holders into one zone, so that one of them gives its copy to the fourth node.
     fn begin_move(&mut self, holders: &[usize]) {
-        let first = self.below(3);
+        let first = self.chance.below(3);
         let pair = [holders[first] as u8, holders[(first + 1) % 3] as u8];
         node::replace(&self.dir.join("pair"), &pair);
         until("the zones are set", || !self.dir.join("pair").exists());
@@ -107,7 +97,8 @@ impl Cluster {
         let (moves, wipes) = (round % 3 == 1, round % 3 == 2);
         // One disk is lost at a time. A plain kill waits for nothing.
         let before = if moves || wipes { self.holders() } else { Vec::new() };
-        let wiped = wipes.then(|| if self.below(2) == 0 { self.writer() } else { before[self.below(3)] });
+        let wiped = wipes
+            .then(|| if self.chance.below(2) == 0 { self.writer() } else { before[self.chance.below(3)] });
         if moves {
             self.begin_move(&before);
         }
@@ -116,7 +107,7 @@ impl Cluster {
             self.restart(wiped, true);
         }
         let writer = wiped.filter(|_| is_writer_wiped).unwrap_or_else(|| self.writer());
-        self.pause(if moves { 500 } else { 1500 });
+        self.chance.sleep(if moves { 500 } else { 1500 });
         println!("kill {round}: node {writer}, holders {before:?}, moves {moves}, wiped {wiped:?}");
         self.restart(writer, is_writer_wiped);
         if moves {

@@ -15,6 +15,7 @@ use ringway::ids::{NodeId, ShardId};
 
 use crate::log::{NAME, START};
 use crate::nodes::{CLUSTER, SECRET};
+use support::binary::appending;
 use support::wait::{PATIENCE, until};
 
 /// Number of a record, and its position. The number is the time of the append, so it grows on every node.
@@ -41,7 +42,7 @@ pub fn notes(path: &Path) -> Vec<Note> {
     bytes.chunks_exact(NOTE_BYTES).map(note).collect()
 }
 
-fn encode((number, position): Note) -> Vec<u8> {
+fn encode(number: u64, position: LogPosition) -> Vec<u8> {
     [number, position.file, position.offset].map(u64::to_le_bytes).concat()
 }
 
@@ -88,7 +89,7 @@ impl Node {
 
     /// Opens a file of notes for appending. A kill may have left a part of one.
     fn notes_file(&self, name: &str) -> File {
-        let file = File::options().create(true).append(true).open(self.own(name)).expect("created");
+        let file = appending(self.own(name));
         let len = file.metadata().expect("it is there").len();
         file.set_len(len - len % NOTE_BYTES as u64).expect("cut");
         file
@@ -146,7 +147,7 @@ impl Node {
             if self.dir.join("founded").exists() {
                 let opened = self.shard.open_log(NAME, options).wait();
                 match opened.and_then(|log| self.append(&log, &mut acknowledged)) {
-                    Ok(end) => replace(&self.dir.join("end"), &encode((0, end))),
+                    Ok(end) => replace(&self.dir.join("end"), &encode(0, end)),
                     Err(LogError::Elsewhere(_)) => {}
                     Err(error @ LogError::Damaged { .. }) => panic!("{error}"),
                     Err(error) => tracing::info!(%error, "this node does not write"),
@@ -161,7 +162,7 @@ impl Node {
             let appends: Vec<_> = (0..10).map(|_| now()).map(|now| (now, log.append(&record(now)))).collect();
             for (number, append) in appends {
                 match append.wait() {
-                    Ok(position) => acknowledged.write_all(&encode((number, position))).expect("written"),
+                    Ok(position) => acknowledged.write_all(&encode(number, position)).expect("written"),
                     Err(LogError::TimedOut) => {}
                     Err(error) => return Err(error),
                 }
@@ -176,13 +177,13 @@ impl Node {
         let mut file = self.notes_file("read");
         let from = notes(&self.own("read")).last().map_or(START, |(_, position)| *position);
         self.read(from, |note| {
-            file.write_all(&encode(note)).expect("written");
+            file.write_all(&encode(note.0, note.1)).expect("written");
             if self.number == SLOW_NODE && note.1.file % 4 == 0 && note.1.offset < 120 {
                 thread::sleep(Duration::from_millis(500));
             }
         });
         let mut all = Vec::new();
-        self.read(START, |note| all.extend(encode(note)));
+        self.read(START, |note| all.extend(encode(note.0, note.1)));
         replace(&self.own("all"), &all);
     }
 

@@ -1,13 +1,13 @@
-//! Helpers for tests that run the built binary: processes that end with their test, and trees of files with known
-//! content.
+//! Commands of the binary, checks of their outputs, and processes that end with their test.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
+
+use crate::wait::until_some;
 
 /// Returns the path of a file that cargo has built with the profile of this test, such as `examples/wal`.
 ///
@@ -57,12 +57,69 @@ pub fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+/// Returns a command's standard output.
+pub fn printed(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Returns a command's standard output, followed by its standard error.
+pub fn both_outputs(output: &Output) -> String {
+    printed(output) + &errors(output)
+}
+
+/// Checks that a command ended with this code, and did not panic.
+#[track_caller]
+pub fn exited(output: &Output, code: i32) {
+    assert_eq!(output.status.code(), Some(code), "{}", errors(output));
+    assert!(!errors(output).contains("panicked"), "{}", errors(output));
+}
+
+/// Checks that a command succeeded.
+#[track_caller]
+pub fn succeeded(output: &Output) {
+    exited(output, 0);
+}
+
+/// Checks that a command succeeded, and returns its standard output as JSON.
+#[track_caller]
+pub fn reported(output: &Output) -> serde_json::Value {
+    succeeded(output);
+    json(output)
+}
+
+/// Checks that a command succeeded with these words in its standard error.
+#[track_caller]
+pub fn warned(output: &Output, words: &str) {
+    succeeded(output);
+    has_said(output, words);
+}
+
 /// Checks that a command failed with this code and these words, and did not panic.
 #[track_caller]
 pub fn refused(output: &Output, code: i32, words: &str) {
-    assert_eq!(output.status.code(), Some(code), "{}", errors(output));
+    assert_ne!(code, 0, "a refusal is no success");
+    exited(output, code);
+    has_said(output, words);
+}
+
+#[track_caller]
+fn has_said(output: &Output, words: &str) {
     assert!(errors(output).contains(words), "{words:?} is not in: {}", errors(output));
-    assert!(!errors(output).contains("panicked"), "{}", errors(output));
+}
+
+/// Runs a command, and returns whether it exists and succeeds.
+pub fn succeeds(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
+}
+
+/// Returns whether a program exists on this machine. Skips the test, or its part, if it does not.
+#[track_caller]
+pub fn has_program(program: &str) -> bool {
+    let found = succeeds(Command::new(program).arg("--version"));
+    if !found {
+        crate::skip(format!("{program} is missing"));
+    }
+    found
 }
 
 /// Process that is killed when the test drops this value.
@@ -73,8 +130,12 @@ pub struct Running {
 impl Running {
     /// Starts a command with its standard output piped.
     pub fn start(mut command: Command) -> Self {
-        let child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().expect("the binary starts");
-        Self { child }
+        Self::spawn(command.stdout(Stdio::piped()))
+    }
+
+    /// Starts a command with the outputs that it has.
+    pub fn spawn(command: &mut Command) -> Self {
+        Self { child: command.stdin(Stdio::null()).spawn().expect("the binary starts") }
     }
 
     /// Kills the process with SIGKILL and waits until it has ended.
@@ -83,13 +144,20 @@ impl Running {
         self.child.wait().expect("it can be waited for");
     }
 
+    /// Sends a signal, and waits until the process has ended.
+    #[track_caller]
+    pub fn end(&mut self, signal: i32) -> ExitStatus {
+        self.signal(signal);
+        until_some("the process ends", || self.child.try_wait().expect("a child"))
+    }
+
     /// Returns the process id.
     pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Waits until the process ends.
-    pub fn wait(&mut self) -> std::process::ExitStatus {
+    pub fn wait(&mut self) -> ExitStatus {
         self.child.wait().expect("it can be waited for")
     }
 
@@ -151,86 +219,7 @@ pub fn pull(address: SocketAddr, dest: &Path, secret: &Path, more: &[&str]) -> C
 /// Creates a secret file and checks its mode.
 pub fn secret(dir: &Path, name: &str) -> PathBuf {
     let path = dir.join(name);
-    let made = run(&["secret", "new", path.to_str().expect("utf-8")]);
-    assert!(made.status.success(), "{}", errors(&made));
+    succeeded(&run(&["secret", "new", super::utf8(&path)]));
     assert_eq!(fs::metadata(&path).expect("it is there").permissions().mode() & 0o777, 0o600);
     path
-}
-
-/// Returns pseudo-random bytes that differ for every seed.
-pub fn content(seed: u64, bytes: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut out = Vec::with_capacity(bytes + 8);
-    while out.len() < bytes {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        out.extend_from_slice(&state.to_le_bytes());
-    }
-    out.truncate(bytes);
-    out
-}
-
-/// Writes a file below `dir` and creates its parent directories.
-pub fn write(dir: &Path, path: &str, bytes: &[u8]) {
-    let path = dir.join(path);
-    fs::create_dir_all(path.parent().expect("a parent")).expect("made");
-    fs::File::create(&path).and_then(|mut file| file.write_all(bytes)).expect("written");
-}
-
-/// Copies a directory with its hard links, modes and times.
-#[track_caller]
-pub fn copy_tree(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
-}
-
-/// Creates a tree with the sizes and names that most often cause errors.
-pub fn awkward_tree(dir: &Path, small_files: usize) {
-    const MIB: usize = 1 << 20;
-    let sizes = [0, 1, 4095, 4096, 4097, MIB - 1, MIB, MIB + 1, 3 * MIB + 12345];
-    for (seed, bytes) in sizes.into_iter().enumerate() {
-        write(dir, &format!("size-{bytes}"), &content(seed as u64 + 1, bytes));
-    }
-    let deep: String = (0..20).map(|level| format!("level {level}/")).collect();
-    write(dir, &format!("{deep}file"), &content(100, 70_000));
-    write(dir, "with space/ü ñ 漢字.seg", &content(101, 5000));
-    for index in 0..small_files {
-        write(
-            dir,
-            &format!("small/{:02}/{index}", index % 100),
-            &content(1000 + index as u64, 10 + index % 3000),
-        );
-    }
-}
-
-/// Returns all regular files below `dir` except `.ringway`, by relative path.
-pub fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    let mut open = vec![dir.to_owned()];
-    while let Some(next) = open.pop() {
-        for entry in fs::read_dir(&next).expect("readable").map(|entry| entry.expect("readable")) {
-            let path = entry.path();
-            if path == dir.join(".ringway") {
-                continue;
-            }
-            let kind = entry.file_type().expect("known");
-            if kind.is_dir() {
-                open.push(path);
-            } else if kind.is_file() {
-                let relative = path.strip_prefix(dir).expect("below").to_str().expect("utf-8").to_owned();
-                found.insert(relative, fs::read(&path).expect("readable"));
-            }
-        }
-    }
-    found
-}
-
-/// Asserts that two directories hold the same files with the same content.
-pub fn same(one: &Path, other: &Path) {
-    let (one, other) = (files(one), files(other));
-    let names = |files: &BTreeMap<String, Vec<u8>>| files.keys().cloned().collect::<Vec<_>>();
-    assert_eq!(names(&one), names(&other));
-    for (path, bytes) in &one {
-        assert!(other[path] == *bytes, "{path} differs");
-    }
 }
