@@ -33,8 +33,10 @@ pub fn put(disk: &mut Disk, path: &str, thing: Thing) -> u64 {
 
 /// Lands a segment whose rename takes a second. `then` runs in the middle of it.
 fn landing(
-    (sim, node): (&mut Sim, NodeId),
-    (core, store): (&ringway::uring::Core, &ringway::segment::Store),
+    sim: &mut Sim,
+    node: NodeId,
+    core: &ringway::uring::Core,
+    store: &ringway::segment::Store,
     segment: &Segment,
     then: impl FnOnce(&mut Disk) + 'static,
 ) -> Result<Landed, LandError> {
@@ -77,7 +79,7 @@ fn a_foreign_file_that_takes_a_free_name_during_the_landing_is_set_aside() {
         let inode = std::rc::Rc::new(std::cell::Cell::new(0));
         let made = std::rc::Rc::clone(&inode);
         let then = move |disk: &mut Disk| made.set(put(disk, &file, thing));
-        let landed = landing((&mut sim, node), (&core, &store), &segment, then);
+        let landed = landing(&mut sim, node, &core, &store, &segment, then);
         assert!(landed.is_ok(), "{thing:?}: {landed:?}");
         stands(&sim, node, &segment);
         assert!(is_aside(&sim, node, inode.get()), "{thing:?}");
@@ -99,7 +101,7 @@ fn slow_a_foreign_file_that_replaces_the_previous_version_during_the_landing_is_
             disk.remove(&file);
             made.set(put(disk, &file, thing));
         };
-        let landed = landing((&mut sim, node), (&core, &store), &new, then);
+        let landed = landing(&mut sim, node, &core, &store, &new, then);
         assert!(landed.is_ok(), "{thing:?}: {landed:?}");
         stands(&sim, node, &new);
         assert!(is_aside(&sim, node, inode.get()), "{thing:?}");
@@ -117,7 +119,7 @@ fn a_foreign_file_under_the_name_is_set_aside_with_or_without_a_known_version() 
             sim.host(node).disk.remove(&new.file());
         }
         let inode = put(&mut sim.host(node).disk, &new.file(), thing);
-        let landed = landing((&mut sim, node), (&core, &store), &new, |_| {});
+        let landed = landing(&mut sim, node, &core, &store, &new, |_| {});
         assert!(landed.is_ok(), "{thing:?}: {landed:?}");
         stands(&sim, node, &new);
         assert!(is_aside(&sim, node, inode), "{thing:?}");
@@ -131,7 +133,7 @@ fn the_previous_version_may_vanish_during_the_landing() {
     let ours = store.clone();
     sim.block_on(&core, async move { land(&ours, &old).await });
     let file = new.file();
-    let landed = landing((&mut sim, node), (&core, &store), &new, move |disk: &mut Disk| disk.remove(&file));
+    let landed = landing(&mut sim, node, &core, &store, &new, move |disk: &mut Disk| disk.remove(&file));
     assert!(landed.is_ok(), "{landed:?}");
     stands(&sim, node, &new);
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine")).is_empty());
@@ -224,7 +226,7 @@ fn a_file_that_is_put_back_under_the_name_by_its_other_name_is_set_aside_once_mo
             disk.link((root, b"kept"), (root, b"a.seg"), &mut Rng::new(1)).expect("free");
         }
         let version = segment(1 + round, "a.seg", 1000);
-        let landed = landing((&mut sim, node), (&core, &store), &version, |_| {});
+        let landed = landing(&mut sim, node, &core, &store, &version, |_| {});
         assert!(landed.is_ok(), "{round}: {landed:?}");
         stands(&sim, node, &version);
         assert!(is_aside(&sim, node, inode));
@@ -244,7 +246,7 @@ fn a_directory_with_a_file_under_the_name_stays_and_the_landing_fails() {
         }
         sim.host(node).disk.plant_dir(&format!("{file}/below"));
         sim.host(node).disk.plant_file(&format!("{file}/below/work"), WORK);
-        let landed = landing((&mut sim, node), (&core, &store), &new, |_| {});
+        let landed = landing(&mut sim, node, &core, &store, &new, |_| {});
         let is_told = matches!(&landed, Err(LandError::Disk(error)) if error.errno == Errno::IS_A_DIRECTORY);
         assert!(is_told, "{landed:?}");
         assert!(sim.host(node).disk.paths(&file).contains(&format!("{file}/below/work")));
@@ -262,7 +264,7 @@ fn a_directory_without_a_file_under_the_name_gives_way() {
         ours.remove(again.want.id).await.expect("removed");
     });
     sim.host(node).disk.plant_dir(&format!("{}/empty", new.file()));
-    let landed = landing((&mut sim, node), (&core, &store), &new, |_| {});
+    let landed = landing(&mut sim, node, &core, &store, &new, |_| {});
     assert!(landed.is_ok(), "{landed:?}");
     stands(&sim, node, &new);
     // Then the segment below the folder returns. The folder is a new one, whose name has to be made durable again.
@@ -289,7 +291,7 @@ fn without_rename_flags_a_landing_checks_for_a_foreign_file_first() {
     let (old, new) = (segment(1, "a.seg", 1000), segment(2, "a.seg", 1000));
     let inode = put(&mut sim.host(node).disk, &old.file(), Thing::File);
     for segment in [&old, &new] {
-        let landed = landing((&mut sim, node), (&core, &store), segment, |_| {});
+        let landed = landing(&mut sim, node, &core, &store, segment, |_| {});
         assert!(landed.is_ok(), "{landed:?}");
         stands(&sim, node, segment);
     }

@@ -44,18 +44,7 @@ pub fn path(text: &str) -> RelativePath {
 
 /// Returns a segment of `len` bytes. Every index has different bytes.
 pub fn segment(index: u64, name: &str, len: usize) -> Segment {
-    let mut state = index.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let bytes: Vec<u8> = std::iter::repeat_with(|| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    })
-    .take(len.div_ceil(8))
-    .flatten()
-    .take(len)
-    .collect();
-    of_bytes(index, name, bytes)
+    of_bytes(index, name, support::binary::content(index, len))
 }
 
 pub fn of_bytes(index: u64, name: &str, bytes: Vec<u8>) -> Segment {

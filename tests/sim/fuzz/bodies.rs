@@ -10,7 +10,7 @@ use ringway::wire::{
     Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
-use crate::fuzz::chance::Chance;
+use support::chance::Chance;
 
 /// Buffers from which the bodies of one round borrow.
 pub struct Bodies {

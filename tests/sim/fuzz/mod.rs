@@ -10,14 +10,14 @@
 #![expect(clippy::unwrap_used, reason = "what panics in a test has failed")]
 
 mod bodies;
-mod chance;
 
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks, sidecar_decode, sidecar_encode};
 use ringway::ids::{Digest, GroupId, StreamId};
 use ringway::wire::{Body, CodecError, Envelope, FrameError, HEADER_BYTES, Header, Kind, Reader};
 
 use bodies::Bodies;
-use chance::{Chance, run};
+use support::chance::Chance;
+use support::seeds::Seeds;
 
 /// Checks that a body that decodes is encoded to the bytes from which it was read. Returns whether it decodes.
 fn assert_canonical(kind: Kind, bytes: &[u8]) -> bool {
@@ -26,6 +26,14 @@ fn assert_canonical(kind: Kind, bytes: &[u8]) -> bool {
     body.encode(&mut out).unwrap();
     assert_eq!(out, bytes, "{kind} decodes to a value that is written otherwise");
     true
+}
+
+/// Runs `rounds` rounds of a test, each with its own seed. `SEED` runs that one alone, `ROUNDS` replaces the number of
+/// rounds. The seed is printed when a round fails.
+fn run(rounds: u64, test: impl Fn(&mut Chance)) {
+    for seed in Seeds::all_of(0..rounds).counted_by("ROUNDS") {
+        test(&mut Chance(seed));
+    }
 }
 
 fn frame(chance: &mut Chance, body: &Body<'_>) -> (Header, Vec<u8>) {

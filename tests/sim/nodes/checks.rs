@@ -244,12 +244,7 @@ impl Watcher {
         if self.checks.borrow().reads_versions && self.cut_shard != Some(shard.id()) {
             shard.spawn_call(read_versions(self.node, shard.clone(), Rc::clone(&self.checks)));
         }
-        shard.spawn_call(watch_shard(
-            self.node,
-            (self.life, opening),
-            shard.clone(),
-            Rc::clone(&self.checks),
-        ));
+        shard.spawn_call(watch_shard(self.node, self.life, opening, shard.clone(), Rc::clone(&self.checks)));
     }
 }
 
@@ -381,7 +376,7 @@ fn watch_group<M: Machine>(core: &Core, node: NodeId, id: GroupId, group: Group<
     }));
 }
 
-async fn watch_shard(node: NodeId, (life, opening): (u32, u32), shard: Shard, checks: SharedChecks) {
+async fn watch_shard(node: NodeId, life: u32, opening: u32, shard: Shard, checks: SharedChecks) {
     loop {
         // A node deletes the segments of a shard that it has stopped and given up.
         if !shard.is_stopped() {

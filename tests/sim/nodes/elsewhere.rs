@@ -140,7 +140,7 @@ impl Cluster {
             if root != entry.root && kept.is_some_and(|bytes| root_of(bytes) == root) {
                 continue;
             }
-            let verdict = checks.older.visible((node, life), shard, path, entry.id.index, root);
+            let verdict = checks.older.visible(node, life, shard, path, entry.id.index, root);
             checks.hold("never_older", verdict);
         }
     }

@@ -67,7 +67,8 @@ fn insist(
 /// Makes a call on a follower that hears nothing from the leader. Returns the outcome of the call's repetition.
 fn repeat(
     cluster: &mut Cluster,
-    (node, leader): (NodeId, NodeId),
+    node: NodeId,
+    leader: NodeId,
     between: Between,
     call: Call<'_>,
 ) -> Result<Result<Committed, ChangeError>, Found> {
@@ -111,7 +112,7 @@ fn scene(seed: u64) -> Result<(), Found> {
             shard.apply_if([Condition::segment(old.as_str(), source.segments[0])], changes, options)
         };
         cluster.seal_bytes(node, SHARD, new.clone(), &bytes, false);
-        let again = repeat(&mut cluster, (node, leader), between, &|shard, change_options| {
+        let again = repeat(&mut cluster, node, leader, between, &|shard, change_options| {
             compact(shard, &new, change_options)
         })?;
         again.map_err(|error| found(format!("{between:?}: {error}")))?;
@@ -121,13 +122,14 @@ fn scene(seed: u64) -> Result<(), Found> {
                 insist(&mut cluster, node, &|shard, change_options| compact(shard, path, change_options))?;
             assert!(matches!(raced, Err(ChangeError::ConditionFailed { .. })), "{path}: {raced:?}");
         }
-        let (nodes, _) = pair(&mut cluster, &last)?;
+        let ((node, leader), _) = pair(&mut cluster, &last)?;
         let delete = |shard: &Shard, options| {
             let (condition, change) =
                 (Condition::registered(last.as_str()), Change::delete(last.as_str(), ""));
             shard.apply_once(&last, [condition], [change], options)
         };
-        repeat(&mut cluster, nodes, between, &delete)?.map_err(|error| found(format!("{last}: {error}")))?;
+        repeat(&mut cluster, node, leader, between, &delete)?
+            .map_err(|error| found(format!("{last}: {error}")))?;
     }
     Ok(())
 }

@@ -17,9 +17,8 @@ use super::duties::founded;
 use super::host::three;
 use super::ledger::{Wish, file};
 use super::registrar::handle;
-use super::seeds;
 use super::workload::content;
-use super::{millis, secs};
+use super::{millis, secs, seeds};
 
 /// Unit in which a disk loses or misdirects writes.
 const BLOCK: usize = 4096;
@@ -99,7 +98,7 @@ impl Cluster {
         let is_known = |name: &(ShardId, String)| {
             self.ledger.rotten.iter().any(|(_, of, path)| (of, path) == (&name.0, &name.1))
         };
-        if names.iter().any(|name| is_known(name) && self.sound_copies(node, name) < SOUND_MIN) {
+        if names.iter().any(|name| is_known(name) && self.sound_copies(node, name.0, &name.1) < SOUND_MIN) {
             return None;
         }
         let what = self.damage(node, &name)?;
@@ -174,7 +173,7 @@ impl Cluster {
             !self.ledger.kept.contains_key(&(node, shard, path.clone()))
                 && self.ledger.sealed.contains_key(&(shard, path.clone()))
                 && !wishes.iter().any(|wish| matches!(wish, Wish::Put { path: put, .. } if put == path))
-                && self.sound_copies(node, &(shard, path.clone())) >= SOUND_MIN
+                && self.sound_copies(node, shard, path) >= SOUND_MIN
         };
         let paths: Vec<String> = paths.into_iter().filter(is_safe).collect();
         let path = paths.get(self.sim.draw(paths.len().max(1) as u64) as usize)?.clone();
@@ -183,14 +182,14 @@ impl Cluster {
     }
 
     /// Returns the number of other nodes that hold a sound file of a segment.
-    fn sound_copies(&self, except: NodeId, (id, path): &(ShardId, String)) -> usize {
+    fn sound_copies(&self, except: NodeId, id: ShardId, path: &str) -> usize {
         let holds = |node: &NodeId| {
-            let Some(shard) = self.shard(*node, *id) else { return false };
+            let Some(shard) = self.shard(*node, id) else { return false };
             let machine = shard.group().machine();
             let machine = machine.borrow();
             let entry = machine.by_path(path);
             entry.is_some_and(|entry| shard.store().is_held(entry.id, entry.root))
-                && !self.ledger.rotten.contains(&(*node, *id, path.clone()))
+                && !self.ledger.rotten.contains(&(*node, id, path.to_owned()))
         };
         self.nodes().into_iter().filter(|node| *node != except).filter(holds).count()
     }

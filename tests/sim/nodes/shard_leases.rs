@@ -41,7 +41,7 @@ struct Run {
 
 impl Run {
     /// Founds a cluster whose builds have this level, or the newest.
-    fn found(seed: u64, (nodes, shards): (u64, u32), level: Option<Level>) -> Result<Self, Found> {
+    fn found(seed: u64, nodes: u64, shards: u32, level: Option<Level>) -> Result<Self, Found> {
         let cores = 1 + u16::from(seed.is_multiple_of(5));
         let snapshot_entries = if seed.is_multiple_of(4) { 30 } else { 1000 };
         let shape = Shape { nodes, shards, cores, snapshot_entries, has_placement: true, ..three() };
@@ -256,7 +256,7 @@ impl Run {
 #[ignore = "CI tier"]
 fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
     seeds::campaign(Seeds::one_of(1..=8), |seed| {
-        let mut run = Run::found(seed, (4, 4), None)?;
+        let mut run = Run::found(seed, 4, 4, None)?;
         let shards = run.cluster.shards();
         run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
         run.takes_writes(&shards)?;
@@ -310,7 +310,7 @@ fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
 #[ignore = "CI tier"]
 fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
-        let mut run = Run::found(seed, (5, 6), None)?;
+        let mut run = Run::found(seed, 5, 6, None)?;
         run.place(3)?;
         run.settle(&|_| {})?;
         run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
@@ -325,7 +325,7 @@ fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the
 #[ignore = "CI tier"]
 fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
-        let (mut run, shard) = (Run::found(seed, (3, 2), None)?, ShardId(1));
+        let (mut run, shard) = (Run::found(seed, 3, 2, None)?, ShardId(1));
         let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
         run.insist(&|engine| match seed % 2 {
             0 => engine.set_shard_lease(shard, WRITER, patient, secs(5)),
@@ -349,7 +349,7 @@ fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
 #[ignore = "CI tier"]
 fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let (mut run, shard) = (Run::found(seed, (3, 1), None)?, ShardId(0));
+        let (mut run, shard) = (Run::found(seed, 3, 1, None)?, ShardId(0));
         let hand_over =
             |run: &mut Run, kind, to| run.insist(&|engine| engine.hand_lease_over(kind, Some(to), secs(8)));
         let (first, second, mut taken) = (NodeId(1), NodeId(2), Vec::new());
@@ -388,7 +388,7 @@ fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
 #[ignore = "CI tier"]
 fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let mut run = Run::found(seed, (4, 4), Some(Level::GROWING))?;
+        let mut run = Run::found(seed, 4, 4, Some(Level::GROWING))?;
         run.place(3)?;
         run.settle(&|_| {})?;
         run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
@@ -411,7 +411,7 @@ fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_leve
 #[ignore = "CI tier"]
 fn slow_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
     seeds::campaign(Seeds::one_of([1]), |seed| {
-        let mut run = Run::found(seed, (5, 8), Some(Level::GROWING))?;
+        let mut run = Run::found(seed, 5, 8, Some(Level::GROWING))?;
         run.place(3)?;
         run.settle(&|_| {})?;
         run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
@@ -428,7 +428,7 @@ fn slow_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
 #[test]
 fn one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let mut run = Run::found(seed, (3, 2), None)?;
+        let mut run = Run::found(seed, 3, 2, None)?;
         let (shard, free, manual) = (ShardId(1), ShardId(0), rule(LeaseMode::Manual));
         run.insist(&|engine| engine.set_shard_lease(shard, LeaseKind::Compactor, manual, secs(5)))?;
         let holder =

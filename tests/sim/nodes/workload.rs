@@ -19,14 +19,7 @@ const LARGE: [usize; 4] = [CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 2 * CH
 
 /// Returns content that differs for each number.
 pub fn content(number: u64, len: usize) -> Rc<Vec<u8>> {
-    let mut state = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let words = std::iter::repeat_with(|| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    });
-    Rc::new(words.take(len.div_ceil(8)).flatten().take(len).collect())
+    Rc::new(support::binary::content(number, len))
 }
 
 impl Cluster {

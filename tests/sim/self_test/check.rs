@@ -100,13 +100,14 @@ fn a_version_that_reappears_or_replaces_a_newer_one_is_found() {
     let (old, new, own) = (Digest([1; 32]), Digest([2; 32]), Digest([3; 32]));
     check.committed(ShardId(0), LogIndex(5), "a", old);
     check.committed(ShardId(0), LogIndex(8), "a", new);
-    let mut shows = |who, held, content| check.visible(who, ShardId(0), "a", LogIndex(held), content);
-    assert_eq!(shows((ONE, 1), 5, old), Ok(()));
-    assert_eq!(shows((ONE, 1), 5, new), Ok(()), "it stands before its record does");
-    assert_eq!(shows((ONE, 1), 8, own), Ok(()), "what nobody has committed yet");
-    assert!(shows((ONE, 1), 5, old).is_err(), "it was newer before");
-    assert!(shows((TWO, 1), 8, old).is_err(), "the newer one is held");
-    assert_eq!(shows((ONE, 2), 5, old), Ok(()), "a power cut may have taken the newer one back");
+    let mut shows =
+        |node, life, held, content| check.visible(node, life, ShardId(0), "a", LogIndex(held), content);
+    assert_eq!(shows(ONE, 1, 5, old), Ok(()));
+    assert_eq!(shows(ONE, 1, 5, new), Ok(()), "it stands before its record does");
+    assert_eq!(shows(ONE, 1, 8, own), Ok(()), "what nobody has committed yet");
+    assert!(shows(ONE, 1, 5, old).is_err(), "it was newer before");
+    assert!(shows(TWO, 1, 8, old).is_err(), "the newer one is held");
+    assert_eq!(shows(ONE, 2, 5, old), Ok(()), "a power cut may have taken the newer one back");
 }
 
 #[test]

@@ -31,14 +31,8 @@ impl Rng {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         // splitmix64 spreads the seed, so that neighbouring seeds give unrelated sequences.
-        let mut state = seed;
-        Self(std::array::from_fn(|_| {
-            state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut word = state;
-            word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            word ^ (word >> 31)
-        }))
+        let mut spread = support::chance::Chance(seed);
+        Self(std::array::from_fn(|_| spread.u64()))
     }
 
     /// Returns 64 random bits.

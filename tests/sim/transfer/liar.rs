@@ -6,11 +6,11 @@ use ringway::ids::{Digest, Nanos, NodeId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::transfer::{Failure, Told};
 use ringway::transport::{Peer, Stream};
-use ringway::uring::{Buffer, Core, Priority};
+use ringway::uring::Buffer;
 use ringway::wire::{Body, Chunk, ChunkList, Fetch, Refusal};
 
 use super::shares::{fetch, share};
-use super::{PORT, Rig, transport, tree, whole};
+use super::{Rig, start_source, tree, whole};
 
 /// One answer of the lying source.
 #[derive(Clone)]
@@ -24,21 +24,8 @@ enum Said {
 
 /// Starts a source that answers every request with these messages.
 fn lie(rig: &mut Rig, said: Vec<Said>) -> Peer {
-    let node = rig.sim.node(9);
-    let core = rig.sim.core(node, 0);
-    let (transport, address) = (transport(&core, node), rig.sim.address(node, PORT));
-    let server = core.clone();
-    rig.sim.block_on(&core, async move {
-        let mut incoming = transport.incoming();
-        transport.listen(address).await.expect("free");
-        let accept = async move {
-            let (_transport, said) = (transport, Rc::new(said));
-            while let Some(next) = incoming.receive().await {
-                drop(Core::current().spawn(Priority::Bulk, answer(next.stream, Rc::clone(&said))));
-            }
-        };
-        drop(server.spawn(Priority::Urgent, accept));
-    });
+    let said = Rc::new(said);
+    let address = start_source(rig, NodeId(9), move |stream| answer(stream, Rc::clone(&said)));
     Peer { node: Some(NodeId(9)), address }
 }
 

@@ -31,7 +31,7 @@ use ringway::transfer::{
     Want, serve,
 };
 use ringway::transport::{Peer, Stream, Transport, TransportOptions};
-use ringway::uring::{Core, Dir, FirstName, Notify, OpenOptions, Priority, WriteScheduler};
+use ringway::uring::{Core, Dir, FirstName, Notify, OpenOptions, Priority};
 use ringway::wire::{Body, Class, Fetch, Purpose, Refusal};
 
 use crate::simulator::{Chance, NetOptions, Sim, SimOptions};
@@ -87,17 +87,7 @@ fn dest_options() -> StoreOptions {
     StoreOptions {
         segments_root: "/data/dest".to_owned(),
         private: "/data/dest".to_owned(),
-        ownership: Ownership::Ours,
-        direct: true,
-        kernel: Kernel::Ring,
-        scheduler: WriteScheduler::new(),
-        boot: [1; 16],
-        removes_engine_files: false,
-        is_owned: |_| false,
-        looks_first: usize::MAX,
-        may_have_engine: false,
-        keeps_replaced: false,
-        whole_files: None,
+        ..crate::crash::rig::options(Ownership::Ours, 1)
     }
 }
 

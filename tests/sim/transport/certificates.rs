@@ -35,10 +35,10 @@ impl Authority {
     }
 
     /// Returns the PEM text of a certificate and its key.
-    pub fn sign(&self, names: Vec<String>, (from, to): (i32, i32)) -> String {
+    pub fn sign(&self, names: Vec<String>, years: (i32, i32)) -> String {
         let mut params = CertificateParams::new(names).expect("names");
-        params.not_before = date_time_ymd(from, 1, 1);
-        params.not_after = date_time_ymd(to, 1, 1);
+        params.not_before = date_time_ymd(years.0, 1, 1);
+        params.not_after = date_time_ymd(years.1, 1, 1);
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate().expect("a key");

@@ -255,13 +255,8 @@ impl Run {
     }
 
     /// Returns whether a node's log may have a content. That of an object may be in the entry of a source.
-    pub fn may_have_logged(
-        &self,
-        node: NodeId,
-        shard: ShardId,
-        path: &str,
-        (id, root, bytes): &Segment,
-    ) -> bool {
+    pub fn may_have_logged(&self, node: NodeId, shard: ShardId, path: &str, segment: &Segment) -> bool {
+        let (id, root, bytes) = segment;
         let mut ids = self.copies.heirs.get(&(shard, *root)).into_iter().flatten().chain([id]);
         let has_entry = self.cluster.host(node).engine().is_none()
             || self
@@ -357,7 +352,8 @@ fn was_copy(name: &str) -> bool {
 }
 
 /// Returns whether a file may be the copy of a segment. The equal content of another segment repairs nothing.
-fn belongs(name: &str, path: &str, (id, root, bytes): &Segment) -> bool {
+fn belongs(name: &str, path: &str, segment: &Segment) -> bool {
+    let (id, root, bytes) = segment;
     let last = name.rsplit('/').next().unwrap_or(name);
     let is_for_other = || RelativePath::parse(path).is_ok_and(|path| !may_be_draft_for(last, &path));
     match (name.split_once("/segments/"), SegmentVersion::parse(last)) {

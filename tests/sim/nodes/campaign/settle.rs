@@ -78,7 +78,7 @@ impl Run {
             Ok(run
                 .problems()
                 .iter()
-                .find(|one| !run.may_stay(one))
+                .find(|(node, problem)| !run.may_stay(node, problem))
                 .map(|one| found("problems", format!("{one:?}"))))
         })?;
         if self.plan.has(Item::Store) { self.play_busy_store() } else { Ok(()) }
@@ -122,7 +122,7 @@ impl Run {
     }
 
     /// Returns whether a problem waits for an operator, after what has happened in this run.
-    fn may_stay(&self, (node, problem): &(NodeId, Problem)) -> bool {
+    fn may_stay(&self, node: &NodeId, problem: &Problem) -> bool {
         let is_copy = problem.path.as_ref().is_some_and(|path| path.rsplit('.').next() == Some("data"));
         (problem.kind == ProblemKind::AppendsSetAside && is_copy && self.without_records.contains(node))
             || ([ProblemKind::FilesOnlyHere, ProblemKind::AppendsSetAside].contains(&problem.kind)

@@ -196,9 +196,7 @@ impl cuts::Disk for Files {
 
     fn symlink(&mut self, target: &str, at: At<'_>) -> io::Result<()> {
         let (folder, name) = self.place(at)?;
-        self.change(|disk, now, rng| {
-            disk.make_named(Body::Symlink(target.into()), (folder, &name), now, rng)
-        })?;
+        self.change(|disk, now, rng| disk.make_named(Body::Symlink(target.into()), folder, &name, now, rng))?;
         self.notify(at, false)
     }
 

@@ -135,9 +135,10 @@ impl Markers {
                 Some(How::Kill) => cluster.sim.kill(node),
                 Some(How::PowerCut) => cluster.sim.power_cut(node),
                 None if runs => {
-                    let own = (cluster.host(node).engine().expect("the process runs"), &process.control);
+                    let (own, now) =
+                        (cluster.host(node).engine().expect("the process runs"), works.then_some(now));
                     process.stop =
-                        self.stops.step(process.stop, own, site.engine.is_some(), works.then_some(now));
+                        self.stops.step(process.stop, own, &process.control, site.engine.is_some(), now);
                     self.supervise(cluster, site, &mut process)?;
                     self.wait(cluster, site, &mut process)?;
                 }

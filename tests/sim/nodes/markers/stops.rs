@@ -46,7 +46,8 @@ impl Stops {
     pub(super) fn step(
         &mut self,
         stop: Option<Stop>,
-        (engine, control): (&Engine, &CutControl),
+        engine: &Engine,
+        control: &CutControl,
         has_engine: bool,
         now: Option<Nanos>,
     ) -> Option<Stop> {

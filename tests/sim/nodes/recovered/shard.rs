@@ -105,7 +105,8 @@ impl Scene {
         &mut self,
         node: NodeId,
         shard: ShardId,
-        (bytes, landed): (usize, u32),
+        bytes: usize,
+        landed: u32,
     ) -> Result<Option<Files>, Found> {
         self.next += 1;
         let (path, bytes) = (format!("file-{}", self.next), content(self.next, bytes).to_vec());
@@ -126,10 +127,11 @@ impl Scene {
         &mut self,
         nodes: &[NodeId],
         shard: ShardId,
-        size: (usize, u32),
+        bytes: usize,
+        landed: u32,
     ) -> Result<(NodeId, Files), Found> {
         for node in nodes.iter().cycle().take(40 * nodes.len()) {
-            match self.offer(*node, shard, size)? {
+            match self.offer(*node, shard, bytes, landed)? {
                 Some(written) => return Ok((*node, written)),
                 None => self.cluster.go_on(millis(100))?,
             }
@@ -205,7 +207,7 @@ impl Scene {
         if are_apart {
             self.cluster.go_on(secs(6))?;
             for node in old {
-                if self.offer(*node, SHARD, (SMALL, 1))?.is_some() {
+                if self.offer(*node, SHARD, SMALL, 1)?.is_some() {
                     return Err(found(format!("node {node} has taken a write in the old generation")));
                 }
                 self.reports(*node, ProblemKind::PlacementUnconfirmed)?;
@@ -288,7 +290,7 @@ impl Scene {
         let mut writer = old[0];
         for bytes in [SMALL, LARGE].into_iter().cycle().take(1 + self.cluster.sim.draw(24) as usize) {
             let written;
-            (writer, written) = self.write(old, SHARD, (bytes, 2))?;
+            (writer, written) = self.write(old, SHARD, bytes, 2)?;
             self.theirs.extend(written);
         }
         if self.cluster.sim.draw(2) == 0 {
@@ -302,9 +304,9 @@ fn scene(seed: u64) -> Result<(), Found> {
     let has_lease = seed.is_multiple_of(3);
     let mut scene = Scene::new(seed, 3, has_lease)?;
     let (all, holders) = (scene.cluster.nodes(), scene.settle(NodeId(1), 3)?);
-    let (writer, written) = scene.write(&holders, SHARD, (SMALL, 3))?;
+    let (writer, written) = scene.write(&holders, SHARD, SMALL, 3)?;
     scene.kept.extend(written);
-    let (origin, large) = scene.write(&holders, SHARD, (LARGE, 3))?;
+    let (origin, large) = scene.write(&holders, SHARD, LARGE, 3)?;
     scene.kept.extend(large.clone());
     scene.tail.0 = scene.append(writer, &[], 3)?;
     scene.tail.1 = scene.tail.0.clone();
@@ -336,9 +338,9 @@ fn scene(seed: u64) -> Result<(), Found> {
         return Err(found(format!("{told:?}")));
     }
     scene.recover_from(asked, survivor)?;
-    let (writer, written) = scene.write(&rest, SHARD, (LARGE, 1))?;
+    let (writer, written) = scene.write(&rest, SHARD, LARGE, 1)?;
     scene.kept.extend(written);
-    let (_, written) = scene.write(&rest, SHARD, (SMALL, 1))?;
+    let (_, written) = scene.write(&rest, SHARD, SMALL, 1)?;
     scene.kept.extend(written);
     scene.append(writer, &scene.tail.0.clone(), 1)?;
     if seed % 4 < 2 {
@@ -349,8 +351,8 @@ fn scene(seed: u64) -> Result<(), Found> {
     old.iter().try_for_each(|node| {
         scene.keeps_its_files(*node, !has_lease && scene.cluster.shape.snapshot_entries > 16)
     })?;
-    scene.write(&all, SHARD, (SMALL, 3))?;
-    scene.write(&all, OTHER, (SMALL, 3)).map(drop)
+    scene.write(&all, SHARD, SMALL, 3)?;
+    scene.write(&all, OTHER, SMALL, 3).map(drop)
 }
 
 /// Both holders of a shard are lost. The shard goes on empty, and only on the operator's word.
@@ -358,7 +360,7 @@ fn scene_without_survivor(seed: u64) -> Result<(), Found> {
     let mut scene = Scene::new(seed, 2, seed.is_multiple_of(3))?;
     let old = scene.settle(NodeId(1), 2)?;
     for bytes in [SMALL, LARGE] {
-        let (_, written) = scene.write(&old, SHARD, (bytes, 2))?;
+        let (_, written) = scene.write(&old, SHARD, bytes, 2)?;
         scene.theirs.extend(written);
     }
     let rest: Vec<NodeId> = scene.cluster.nodes().into_iter().filter(|node| !old.contains(node)).collect();
@@ -368,7 +370,7 @@ fn scene_without_survivor(seed: u64) -> Result<(), Found> {
         return Err(found(format!("{refused:?}")));
     }
     scene.recover(rest[0], true, true)?.map_err(|error| found(error.to_string()))?;
-    scene.kept = scene.write(&rest, SHARD, (LARGE, 1))?.1;
+    scene.kept = scene.write(&rest, SHARD, LARGE, 1)?.1;
     scene.return_together(&old, &rest, seed.is_multiple_of(2))?;
     scene.has_one_history(rest[0], 2)?;
     old.iter().try_for_each(|node| scene.keeps_its_files(*node, true))
@@ -378,14 +380,14 @@ fn scene_without_survivor(seed: u64) -> Result<(), Found> {
 fn scene_with_second_loss(seed: u64) -> Result<(), Found> {
     let mut scene = Scene::new(seed, 3, seed.is_multiple_of(3))?;
     let holders = scene.settle(NodeId(1), 3)?;
-    scene.kept = scene.write(&holders, SHARD, (LARGE, 3))?.1;
+    scene.kept = scene.write(&holders, SHARD, LARGE, 3)?.1;
     let (survivor, old) = (holders[0], &holders[1..]);
     let (engine, mut change) = (scene.engine(survivor)?, PlacementChange::default());
     change.held = Some(true);
     assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
     old.iter().for_each(|node| scene.cluster.power_cut(*node, secs(1000)));
     scene.recover(survivor, true, false)?.map_err(|error| found(error.to_string()))?;
-    scene.theirs = scene.write(&[survivor], SHARD, (LARGE, 1))?.1;
+    scene.theirs = scene.write(&[survivor], SHARD, LARGE, 1)?.1;
     scene.cluster.power_cut(survivor, secs(1000));
     scene.return_together(old, &[], false)?;
     old.iter().try_for_each(|node| scene.reports(*node, ProblemKind::RecoveryWaits))?;
@@ -406,7 +408,7 @@ fn scene_with_lost_update(seed: u64) -> Result<(), Found> {
     let mut scene = Scene::new(seed, 3, false)?;
     let holders = scene.settle(NodeId(1), 3)?;
     let (old, survivor) = (&holders[..2], holders[2]);
-    scene.kept = scene.write(&old[..1], SHARD, (LARGE, 3))?.1;
+    scene.kept = scene.write(&old[..1], SHARD, LARGE, 3)?.1;
     let (engine, mut change) = (scene.engine(survivor)?, PlacementChange::default());
     change.held = Some(true);
     assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
@@ -449,7 +451,7 @@ fn slow_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::new(seed, 3, false)?;
         let before = scene.settle(NodeId(1), 3)?;
-        let (_, written) = scene.write(&before, SHARD, (LARGE, 3))?;
+        let (_, written) = scene.write(&before, SHARD, LARGE, 3)?;
         // The pins of readers keep the logs on the nodes that give the shard up.
         let (path, mut pins) = (written.keys().next().expect("a file").as_str(), Vec::new());
         for node in &before {
@@ -468,7 +470,7 @@ fn slow_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given
         };
         scene.wait("two nodes have closed the shard", |scene| closed(scene).len() == 2)?;
         let (former, holders) = (closed(&scene)[0], scene.cluster.holders(SHARD));
-        scene.kept = scene.write(&holders, SHARD, (LARGE, 1))?.1;
+        scene.kept = scene.write(&holders, SHARD, LARGE, 1)?.1;
         scene.kept.extend(written);
         scene.cluster.go_on(secs(1))?;
 

@@ -27,7 +27,8 @@ impl NeverOlder {
     /// The content is older than the version that the node holds, or older than a version that this process has shown.
     pub fn visible(
         &mut self,
-        (node, life): (NodeId, u32),
+        node: NodeId,
+        life: u32,
         shard: ShardId,
         path: &str,
         held: LogIndex,

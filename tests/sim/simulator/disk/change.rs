@@ -303,7 +303,7 @@ impl Disk {
         now: UnixNanos,
         rng: &mut Rng,
     ) -> Result<Inode, Errno> {
-        self.make_named(Body::Directory(Names::default()), (dir, name), now, rng)
+        self.make_named(Body::Directory(Names::default()), dir, name, now, rng)
     }
 
     /// Makes a directory or a symbolic link.
@@ -313,7 +313,8 @@ impl Disk {
     pub fn make_named(
         &mut self,
         body: Body,
-        (dir, name): (Inode, &[u8]),
+        dir: Inode,
+        name: &[u8],
         now: UnixNanos,
         rng: &mut Rng,
     ) -> Result<Inode, Errno> {

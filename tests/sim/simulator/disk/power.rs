@@ -84,7 +84,8 @@ impl Disk {
     /// Cuts the power. All descriptors and locks end with it: the caller drops its own.
     pub fn power_cut(&mut self, loss: Loss, rng: &mut Rng) {
         self.starts += 1;
-        let dirs: Vec<Inode> = self.inodes.iter().filter(|(_, meta)| is_dir(&meta.body)).map(first).collect();
+        let dirs: Vec<Inode> =
+            self.inodes.iter().filter(|(_, meta)| is_dir(&meta.body)).map(|(inode, _)| *inode).collect();
         for dir in dirs {
             let pending = self.names_mut(dir).pending();
             let count = match loss {
@@ -175,8 +176,4 @@ impl Disk {
 
 fn is_dir(body: &Body) -> bool {
     matches!(body, Body::Directory(_))
-}
-
-fn first<T>((inode, _): (&Inode, T)) -> Inode {
-    *inode
 }

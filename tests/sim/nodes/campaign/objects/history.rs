@@ -92,7 +92,7 @@ impl History {
                 let doubtful = doubtful.map(|(call, _)| &self.doubtful[*call].1);
                 let mut known = self.acknowledged.get(index).into_iter().flatten().chain(doubtful);
                 if !known.any(|request| request.changes(path))
-                    && !self.assign((*index, path), &mut taken, &mut BTreeSet::new())
+                    && !self.assign(*index, path, &mut taken, &mut BTreeSet::new())
                 {
                     return Err(format!("no call explains {path}: {}", self.tell(*index)));
                 }
@@ -104,7 +104,8 @@ impl History {
     /// Finds a doubtful batch for a change. An earlier change gives its batch up if another one explains it too.
     fn assign<'a>(
         &self,
-        (index, path): (LogIndex, &'a String),
+        index: LogIndex,
+        path: &'a String,
         taken: &mut BTreeMap<usize, (LogIndex, &'a String)>,
         tried: &mut BTreeSet<usize>,
     ) -> bool {
@@ -112,7 +113,10 @@ impl History {
             let fits = *after < index && request.changes(path) && self.explains(request, index);
             if fits
                 && tried.insert(call)
-                && taken.get(&call).copied().is_none_or(|other| self.assign(other, taken, tried))
+                && taken
+                    .get(&call)
+                    .copied()
+                    .is_none_or(|(index, path)| self.assign(index, path, taken, tried))
             {
                 taken.insert(call, (index, path));
                 return true;
