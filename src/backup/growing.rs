@@ -16,8 +16,8 @@ use crate::digest::TreeAndFlat;
 use crate::host::digests::kernel;
 use crate::host::new_file::create_anew;
 use crate::ids::ShardId;
-use crate::shard::GrowingEnd;
 use crate::tail::TailPlace;
+use crate::types::tail::GrowingEnd;
 
 /// Reader of the growing files of one held shard.
 pub(super) struct GrowingReader<'a> {

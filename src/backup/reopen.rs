@@ -10,7 +10,7 @@ use crate::host::digests::{kernel, tree_digest};
 use crate::ids::{Digest, Nanos};
 use crate::limits::TAIL_SILENCE;
 use crate::manifest::SafePath;
-use crate::shard::{TailError, TailOptions, TailStatus};
+use crate::types::tail::{TailError, TailOptions, TailStatus};
 use crate::uring::block_on;
 
 /// Time-out of each step. All steps together end before a client of the admin endpoint gives the request up.

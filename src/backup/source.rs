@@ -8,12 +8,12 @@ use crate::handles::engine::Engine;
 use crate::handles::view::View;
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::limits::CHUNK_BYTES;
-use crate::shard::{GrowingEnd, TailBytes};
 use crate::tail::TailPlace;
 use crate::types::duties::ClusterReport;
 use crate::types::lookup::SegmentFilter;
 use crate::types::placement::PlacementReport;
 use crate::types::status::NodeStatus;
+use crate::types::tail::{GrowingEnd, TailBytes};
 use crate::uring::block_on;
 
 /// Time in which bytes become readable that the node has. A sealed file has to land first.

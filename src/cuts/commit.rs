@@ -21,7 +21,8 @@ use crate::host::paths::parent;
 use crate::ids::Nanos;
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::segment::CUTS_FOLDER;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Condition, Durability, NewSegment};
+use crate::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
+use crate::types::condition::Condition;
 use crate::types::error::LocateError;
 use crate::wire::encode_value;
 

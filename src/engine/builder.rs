@@ -22,9 +22,10 @@ use crate::node::state::request::Request;
 use crate::root::boot_id::boot_id;
 use crate::root::running::Running;
 use crate::segment::{TrashIndex, TrashRules};
-use crate::shard::{OwnData, OwnDataHook};
+use crate::shard::OwnDataHook;
 use crate::transfer::Resolver;
 use crate::types::error::OpenError;
+use crate::types::health::OwnData;
 use crate::types::reply::reply;
 use crate::uring::{
     Core, CoreThread, KernelOptions, MailReceiver, Priority, Ring, RingError, open_ring, spawn_core,

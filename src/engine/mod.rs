@@ -63,21 +63,15 @@ pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
 pub use crate::root::identity::IdentityError;
 pub use crate::segment::{TrashCause, TrashRules, TrashStatus};
-pub use crate::shard::{Absence, AbsentFile, MissingFiles};
-pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
-pub use crate::shard::{
-    FollowError, GrowingEnd, ShardTails, TailBytes, TailError, TailOptions, TailReader, TailReplica,
-    TailStatus,
-};
 pub use crate::stats::Sent;
 pub use crate::tail::{ParsePlaceError, TailPlace};
 pub use crate::trash::{TrashSelection, TrashSource};
+pub use crate::types::absence::{Absence, AbsentFile, MissingFiles};
 pub use crate::types::access::{Access, AccessStatus, PlainConnection};
 pub use crate::types::batch::Batch;
-pub use crate::types::change::{
-    Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment,
-};
+pub use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment};
 pub use crate::types::checkpoint::CheckpointError;
+pub use crate::types::condition::Condition;
 pub use crate::types::content::{Content, NewFile};
 pub use crate::types::copies::{CopyReport, FileAtRisk, RemovalOptions};
 pub use crate::types::duties::{
@@ -90,7 +84,8 @@ pub use crate::types::error::WaitError;
 pub use crate::types::error::{
     BootstrapError, EventsError, LocateError, NoSuchShard, OpenError, RatesError, TransferLeaderError,
 };
-pub use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
+pub use crate::types::event::{Event, EventCursor, EventKind, EventSegment, ParseCursorError};
+pub use crate::types::health::{DamagedSegment, OwnData, ScrubReport, ShardHealth};
 pub use crate::types::log::{LogError, LogOptions, LogPosition, LogRecord, ParsePositionError};
 #[doc(hidden)]
 pub use crate::types::lookup::{FindCursor, FoundSegments};
@@ -115,6 +110,10 @@ pub use crate::types::status_counters::{
     TransferStatus, TransportStatus, WalkStatus, WorkStatus,
 };
 pub use crate::types::sync::{AllSynced, Behind, SyncError, Synced};
+pub use crate::types::tail::{
+    FollowError, GrowingEnd, ShardTails, TailBytes, TailError, TailOptions, TailReader, TailReplica,
+    TailStatus,
+};
 pub use crate::types::trash::{
     NotRestored, TrashError, TrashListing, TrashRestored, TrashedFile, UnaskedNode,
 };

@@ -11,8 +11,7 @@ use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
 use crate::node::state::request::{Request, ask, ask_control, ask_shard, read_control};
 use crate::node::state::section::HandOverDelay;
-use crate::shard::BatchRequest;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, EngineStats, NotAllowed, PlanChange,
 };

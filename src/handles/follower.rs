@@ -2,9 +2,10 @@
 
 use super::shard::Shard;
 use crate::ids::Nanos;
-use crate::shard::{FollowError, FollowRequest, TailBytes};
+use crate::shard::FollowRequest;
 use crate::tail::TailPlace;
 use crate::types::reply::Reply;
+use crate::types::tail::{FollowError, TailBytes};
 
 /// Reader of a growing file, and of the segment that it becomes. It gets every byte once and in order.
 ///

@@ -12,7 +12,7 @@ use crate::node::calls::find::{Located, locate};
 use crate::node::calls::health::{bring, figures, scrub};
 use crate::node::state::request::from_now;
 use crate::segment::Identity;
-use crate::shard::MissingFiles;
+use crate::types::absence::MissingFiles;
 use crate::types::error::LocateError;
 use crate::types::health::{ScrubReport, ShardHealth};
 use crate::types::lookup::SegmentRef;

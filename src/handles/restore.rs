@@ -9,7 +9,8 @@ use crate::ids::{Nanos, SegmentId, UnixNanos};
 use crate::manifest::RESERVED_COMPONENT;
 use crate::node::calls::change::commit_error;
 use crate::types::batch::Batch;
-use crate::types::change::{ChangeError, Condition, NewSegment};
+use crate::types::change::{ChangeError, NewSegment};
+use crate::types::condition::Condition;
 use crate::types::content::{Content, NewFile};
 use crate::types::error::LocateError;
 

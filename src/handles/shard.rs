@@ -17,10 +17,12 @@ use crate::node::calls::find::{Located, are_registered, chunks, find, locate, se
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
-use crate::shard::{self, BatchRequest, Event, EventCursor, Pin};
+use crate::shard::{self, Pin};
 use crate::types::batch::EMPTY_TOKEN;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition};
+use crate::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed};
+use crate::types::condition::Condition;
 use crate::types::error::{EventsError, LocateError};
+use crate::types::event::{Event, EventCursor};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
 use crate::types::presence::{ShardError, ShardFailure, ShardPresence};
 use crate::types::reply::{NoAnswer, Replier, Reply};

@@ -10,10 +10,11 @@ use super::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::calls::tail::{may_write, seal};
 use crate::node::state::request::Need;
-use crate::shard::{Advanced, OpenedTail, ShardTails, TailError, TailOptions};
+use crate::shard::{Advanced, OpenedTail};
 use crate::tail::TailPlace;
 use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::reply::Reply;
+use crate::types::tail::{ShardTails, TailError, TailOptions};
 
 /// Growing file that this node's engine appends to, and that the other members copy meanwhile. Dropping the value ends
 /// the writer. The file and its copies stay, and any node may open it again.

@@ -12,9 +12,9 @@ use super::shard::Shard;
 use crate::limits::SEGMENT_BYTES_MAX;
 use crate::node::calls::change::change_error;
 use crate::node::state::request::Need;
-use crate::shard::{self, PrivateFile, ProposalError, PutContent};
+use crate::shard::{self, ProposalError};
 use crate::types::change::ChangeError;
-use crate::types::content::{Content, NewFile};
+use crate::types::content::{Content, NewFile, PrivateFile, PutContent};
 use crate::types::reply::Reply;
 
 /// Content of a put that is written in parts, for callers that must not block. Parts may be written at the same time,

@@ -11,10 +11,12 @@ use crate::ids::{LogIndex, Nanos};
 use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
 use crate::node::calls::read::Scope;
 use crate::node::state::request::from_now;
-use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
+use crate::shard::HeldVersion;
+use crate::types::absence::AbsentFile;
 use crate::types::error::{LocateError, ViewError};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
 use crate::types::reply::Reply;
+use crate::types::tail::GrowingEnd;
 
 /// Time in which a leader has to tell a backup what is committed. It covers an election.
 const LEADER_TIME: Nanos = Nanos::from_secs(5);

@@ -3,16 +3,14 @@
 
 use std::sync::Arc;
 
+use super::context::Shard;
 use crate::ids::Nanos;
 use crate::journal::{Change, Facts, NewSegment};
+use crate::shard::proposals::ProposalError;
 use crate::stats::CheckpointStats;
+use crate::types::change::{BatchRequest, Committed, Durability};
+use crate::types::sync::SyncError;
 use crate::uring::Core;
-
-use super::context::Shard;
-use super::proposals::durability::{Committed, Durability};
-use super::proposals::error::ProposalError;
-use super::proposals::propose::BatchRequest;
-use super::replication::sync::SyncError;
 
 /// Folder for the links and copies of a checkpoint. The shard begins no other checkpoint while this value exists.
 #[derive(Debug)]

@@ -6,29 +6,26 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
+use super::fencing::Fencing;
+use super::options::Addresses;
 use crate::ids::{Incarnation, LogIndex, NodeId, SegmentId, ShardId};
 use crate::manifest::{Entry, State};
 use crate::problems::Problems;
 use crate::raft::Group;
 use crate::segment::{RelativePath, Store, Want};
+use crate::shard::copies::Copies;
+use crate::shard::events::ShardEvents;
+use crate::shard::health::HealthState;
+use crate::shard::objects::Puts;
+use crate::shard::proposals::Proposals;
+use crate::shard::readers::{ReadableVersions, Reads};
+use crate::shard::registrar::ChangeQueue;
+use crate::shard::replication::{Replication, Watermarks};
+use crate::shard::tail::Tails;
 use crate::stats::CheckpointStats;
 use crate::transfer::ServeLimiter;
 use crate::transport::Transport;
 use crate::uring::{Dir, Notify, Reserve, Task, WriteScheduler};
-
-use super::copies::state::Copies;
-use super::events::ShardEvents;
-use super::fencing::Fencing;
-use super::health::state::HealthState;
-use super::objects::state::Puts;
-use super::options::Addresses;
-use super::proposals::state::Proposals;
-use super::readers::state::Reads;
-use super::readers::versions::ReadableVersions;
-use super::registrar::state::ChangeQueue;
-use super::replication::state::Replication;
-use super::replication::watermark::Watermarks;
-use super::tail::Tails;
 
 /// One shard on its core. Clones are the same shard.
 #[derive(Clone)]

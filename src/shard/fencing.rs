@@ -6,18 +6,15 @@
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
+use super::context::{Inner, Shard};
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId, SessionId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::manifest::{CommandV5, Fence, Outcome, Refusal, Right, State};
 use crate::raft::{CommandBytes, CommandFormat, GroupRole};
+use crate::shard::proposals::{Answered, ProposalError, ProposalId};
+use crate::shard::registrar::Registrar;
 use crate::uring::{Priority, deadline, timeout};
-
-use super::context::{Inner, Shard};
-use super::proposals::error::ProposalError;
-use super::proposals::propose::Answered;
-use super::proposals::session_numbers::ProposalId;
-use super::registrar::state::Registrar;
 
 /// Pause before the leader is looked for again.
 const RETRY: Nanos = Nanos::from_millis(100);

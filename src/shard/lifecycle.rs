@@ -14,30 +14,26 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::context::{Inner, Reserves, Shard, segment_want};
+use super::fencing::Fencing;
+use super::options::{ShardParts, StartError};
 use crate::ids::{LogIndex, NodeId, SegmentId};
 use crate::journal::Queue;
 use crate::manifest::{Entry, State};
 use crate::raft::{Applied, Group, Hook};
 use crate::segment::{ATTRIBUTES_LABEL, Attributes, Store, Want as SegmentWant};
+use crate::shard::copies::Copies;
+use crate::shard::events::ShardEvents;
+use crate::shard::health::{HealthState, load_times};
+use crate::shard::objects::Puts;
+use crate::shard::proposals::{Proposals, load};
+use crate::shard::readers::{Reads, load_readable, restore_readable};
+use crate::shard::registrar::ChangeQueue;
+use crate::shard::replication::{Replication, ReplicationOptions};
+use crate::shard::tail::Tails;
 use crate::transfer::{Driver, Failure, Fetcher};
 use crate::transport::Peer;
 use crate::uring::{Core, Notify, Priority, Reserve};
-
-use super::context::{Inner, Reserves, Shard, segment_want};
-use super::copies::state::Copies;
-use super::events::ShardEvents;
-use super::fencing::Fencing;
-use super::health::scrub::load_times;
-use super::health::state::HealthState;
-use super::objects::state::Puts;
-use super::options::{ShardParts, StartError};
-use super::proposals::session::load;
-use super::proposals::state::Proposals;
-use super::readers::record;
-use super::readers::state::Reads;
-use super::registrar::state::ChangeQueue;
-use super::replication::state::{Replication, ReplicationOptions};
-use super::tail::Tails;
 
 impl Shard {
     /// Opens a shard. It waits for its group until [`start`](Self::start) is called.
@@ -53,13 +49,13 @@ impl Shard {
             ReplicationOptions { delete_grace, spread, helpers, neighbours, resolver, pacer, serving };
         let events = ShardEvents::open(&journal).await.map_err(|errno| StartError::Events { errno })?;
         let health = HealthState::new(health, load_times(&journal).await);
-        let readable = record::load(&journal).await;
+        let readable = load_readable(&journal).await;
         let was_readable = readable.is_some();
         if readable.as_ref().is_some_and(|readable| !readable.retired.is_empty()) {
             // The files that readers still need may have nothing but their pins.
             store.list_pins().await.map_err(StartError::Segments)?;
         }
-        let readers = readable.map(|readable| record::restore(readable, &store)).unwrap_or_default();
+        let readers = readable.map(|readable| restore_readable(readable, &store)).unwrap_or_default();
         let replication = Replication::new(derive_page, options, problems.reporter());
         let awaited = Rc::clone(&replication.awaited);
         store.find_awaited_by(move |root| awaited.borrow().has(root));

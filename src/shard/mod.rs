@@ -36,36 +36,18 @@ mod status;
 mod tail;
 mod tasks;
 
-pub use checkpoint::{Captured, CheckpointPlace};
+pub use checkpoint::Captured;
 pub use context::Shard;
-pub(crate) use copies::question::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
-pub use events::{
-    Event, EventCursor, EventKind, EventSegment, EventsGone, ParseCursorError, decode_event, encode_event,
+pub(crate) use copies::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
+pub use events::{EventsGone, decode_event, encode_event};
+pub use health::{HealthOptions, OwnDataHook};
+pub(crate) use objects::CommitError;
+pub use options::{Addresses, ShardParts};
+pub use proposals::{Attempt, ProposalError, Recognition};
+pub use readers::{
+    ChunkCache, HeldVersion, ObjectVersion, Unread, VersionPage, decode_readable, encode_readable,
 };
-pub use fencing::OnFence;
-pub use health::missing_files::MissingFiles;
-pub use health::state::{Finding, HealthFigures, HealthOptions, OwnData, OwnDataHook};
-pub(crate) use objects::request::{CommitError, CommitRequest, PrivateFile, PutContent, Step};
-pub use options::{Addresses, ShardBehind, ShardParts, StartError, Transfers};
-pub use proposals::attempt::Attempt;
-pub use proposals::condition::Condition;
-pub use proposals::durability::{Committed, Durability};
-pub use proposals::error::ProposalError;
-pub use proposals::propose::BatchRequest;
-pub use proposals::repetition::Recognition;
-pub use readers::chunk_cache::ChunkCache;
-pub use readers::object::{ObjectVersion, Unread};
-pub use readers::record::{decode_readable, encode_readable};
-pub use readers::versions::HeldVersion;
-pub use readers::view::VersionPage;
-pub use registrar::status::{EnqueueError, RegistrarStatus};
-pub use replication::absence::{Absence, AbsentFile};
-pub use replication::delete_files::{LeftPins, Pin};
-pub(crate) use replication::stopped_log::land_logged_files;
-pub use replication::sync::{Behind, SyncError, Synced};
-pub use replication::watermark::{Installed, MissingSegment, ReplicationLag, Watermarks};
+pub(crate) use replication::land_logged_files;
+pub use replication::{LeftPins, Pin};
 pub(crate) use tail::sealed_history;
-pub use tail::{
-    Advanced, CheckedLog, FollowError, FollowRequest, GrowingEnd, LogUnchecked, MayWrite, OpenedTail,
-    Sealing, ShardTails, TAIL_LABEL, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,
-};
+pub use tail::{Advanced, CheckedLog, FollowRequest, LogUnchecked, MayWrite, OpenedTail};

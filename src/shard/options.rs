@@ -10,12 +10,11 @@ use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
 use crate::journal::{QueueFileError, SessionFileError};
 use crate::problems::Problems;
 use crate::segment::{DiskError, Store};
-use crate::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter, Unavailable};
+use crate::shard::health::HealthOptions;
+use crate::shard::readers::ChunkCache;
+use crate::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter};
 use crate::transport::Transport;
 use crate::uring::{Dir, Errno, WriteScheduler};
-
-use super::health::state::HealthOptions;
-use super::readers::chunk_cache::ChunkCache;
 
 /// Addresses of the nodes. All shards of a core share them, and the cluster group keeps them up to date.
 pub type Addresses = Rc<RefCell<BTreeMap<NodeId, SocketAddr>>>;
@@ -92,35 +91,6 @@ pub struct ShardBehind {
     pub due: LogIndex,
     /// Number of these segments that are not installed.
     pub missing: u64,
-}
-
-/// State of a shard's fetches.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Transfers {
-    /// Segments of the manifest that are not installed here.
-    pub missing: u64,
-    /// Segments that are installed here and damaged.
-    pub damaged: u64,
-    /// Missing segments that a walk through the manifest has found, and how many of these no source could serve yet.
-    pub catching_up: (u64, u64),
-    /// Bytes of the missing segments.
-    pub missing_bytes: u64,
-    /// Time since which the oldest missing segment is missing.
-    pub missing_since: Option<Nanos>,
-    /// Fetches in progress.
-    pub in_flight: u64,
-    /// Fetches in progress that catch up, and are not live.
-    pub in_flight_behind: u64,
-    /// Planned fetches that wait for their turn or for a source.
-    pub queued: u64,
-    /// Segments that no source could serve yet.
-    pub unavailable_count: u64,
-    /// Time since which the first of them is unavailable.
-    pub unavailable_since: Option<Nanos>,
-    /// Details of some unavailable segments.
-    pub unavailable: Vec<Unavailable>,
-    /// Whether all fetches wait for free space on the disk.
-    pub paused: bool,
 }
 
 impl StartError {

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::context::Inner;
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, SegmentId};
 use crate::manifest::{Change, Effect, Entry};
+use crate::shard::events::Local;
+use crate::shard::replication::MissingSegment;
 use crate::transfer::Failure;
+use crate::types::event::EventKind;
 use crate::uring::Core;
-
-use super::context::Inner;
-use super::events::{EventKind, Local};
-use super::replication::watermark::MissingSegment;
 
 impl Inner {
     /// Reacts to an applied log entry. Takes O(changes) time and does no I/O.

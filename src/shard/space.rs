@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use super::context::{Inner, Shard};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
+use crate::shard::proposals::FullDisks;
 use crate::uring::{Core, Grant, Reach, Room};
-
-use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::error::FullDisks;
 
 /// Time for which a file that did not fit makes the node count as full. The file is tried again before that.
 const REFUSAL_LASTS: Nanos = Nanos::from_secs(3);

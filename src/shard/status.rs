@@ -2,13 +2,12 @@
 
 use std::rc::Rc;
 
+use super::context::Shard;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::stats::{ProposalStats, TransferStats};
 use crate::transfer::{Announced, Driver};
+use crate::types::status_counters::Transfers;
 use crate::uring::{Core, Semaphore};
-
-use super::context::Shard;
-use super::options::Transfers;
 
 impl Shard {
     /// Returns the counters of the shard's transfers.

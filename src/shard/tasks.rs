@@ -3,9 +3,8 @@
 //! A task that holds a closed shard keeps its files open and its store locked, so the node could not open the shard
 //! again. Every task that may wait for long is therefore begun here, and ends when the shard is closed.
 
-use crate::uring::{Core, Priority, Task};
-
 use super::context::{Inner, Shard};
+use crate::uring::{Core, Priority, Task};
 
 impl Shard {
     /// Runs work for a caller, until it ends or the shard is closed.

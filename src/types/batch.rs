@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::change::{Change, ChangeError, Condition, Durability, NewSegment};
-use super::content::Content;
+use super::change::{ChangeError, Durability};
+use super::condition::Condition;
+use super::content::{Content, PutContent};
 use crate::ids::{Digest, UnixNanos};
-use crate::shard::{CommitRequest, Step};
+use crate::journal::{Change, NewSegment};
 
 /// Reason why an empty token is refused.
 pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a token of its own";
@@ -151,5 +152,77 @@ impl FromIterator<Change> for Batch {
             Change::Register(file) | Change::Update(file) => batch.register(file),
             Change::Delete { path, reason } => batch.delete(path).reason(reason),
         })
+    }
+}
+
+/// Steps that are committed together or not at all.
+#[derive(Debug, Default)]
+pub(crate) struct CommitRequest {
+    pub(crate) steps: Vec<Step>,
+    /// Content of each put, in order.
+    pub(crate) contents: Vec<PutContent>,
+    /// Positions of the puts that restore an object, in order, each with the time of that object.
+    pub(crate) times: Vec<(usize, UnixNanos)>,
+    /// Cell for the root of the first put's content.
+    pub(crate) root: Option<Arc<OnceLock<Digest>>>,
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) token: Option<String>,
+    pub(crate) compacts: bool,
+    /// Durability to wait for after the commit. `None` is a majority.
+    pub(crate) durability: Option<Durability>,
+}
+
+/// One step. It sees the results of the steps before it.
+#[derive(Debug)]
+pub(crate) enum Step {
+    Put(NewSegment),
+    Register(NewSegment),
+    Copy { from: String, to: NewSegment, has_labels: bool },
+    Rename { from: String, to: NewSegment },
+    Delete { path: String, reason: String },
+}
+
+impl CommitRequest {
+    /// Returns the path of each operation, with whether the operation gives it a file.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.steps.iter().flat_map(|step| {
+            let left = step.renamed().map(|from| (from, false));
+            left.into_iter().chain([(step.path(), step.target().is_some())])
+        })
+    }
+
+    /// Returns whether any step gives a path a file. Only such a batch needs level 13.
+    pub(crate) fn has_files(&self) -> bool {
+        self.steps.iter().any(|step| step.target().is_some())
+    }
+}
+
+impl Step {
+    /// Returns the file that the step makes.
+    pub(crate) fn target(&self) -> Option<&NewSegment> {
+        match self {
+            Self::Put(to) | Self::Register(to) | Self::Copy { to, .. } | Self::Rename { to, .. } => Some(to),
+            Self::Delete { .. } => None,
+        }
+    }
+
+    /// Returns the path of the target, or the deleted one.
+    pub(crate) fn path(&self) -> &str {
+        match self {
+            Self::Put(to) | Self::Register(to) | Self::Copy { to, .. } | Self::Rename { to, .. } => &to.path,
+            Self::Delete { path, .. } => path,
+        }
+    }
+
+    pub(crate) fn source(&self) -> Option<&str> {
+        match self {
+            Self::Copy { from, .. } | Self::Rename { from, .. } => Some(from),
+            Self::Put(_) | Self::Register(_) | Self::Delete { .. } => None,
+        }
+    }
+
+    /// Returns the path that a rename frees. A rename onto itself frees none.
+    pub(crate) fn renamed(&self) -> Option<&str> {
+        self.source().filter(|from| matches!(self, Self::Rename { .. }) && *from != self.path())
     }
 }

@@ -1,15 +1,60 @@
 //! Changes of a shard's manifest: what an embedder requests, how durable it has to be, and the outcome.
 
+use super::condition::Condition;
 use super::error::{OUTCOME_UNKNOWN, no_leader};
-use super::placement::Holders;
 use super::reply::NoAnswer;
-use crate::ids::{Digest, Nanos, NodeId};
+use crate::cluster::Holders;
+use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::segment::{ATTRIBUTES_LABEL, Attributes};
-use crate::shard::BatchRequest;
 
 pub use crate::journal::{Change, NewSegment};
-pub use crate::shard::{Committed, Condition, Durability};
+
+/// Point at which a change counts as done for its caller.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Durability {
+    /// The entry is committed: a majority has it in its log. The bytes may still exist on the origin only.
+    #[default]
+    Committed,
+    /// This many nodes store the bytes, verified and durable. The origin counts. With fewer replicas, all of them
+    /// suffice.
+    Landed(u32),
+    /// A majority of the shard's voters stores the bytes, verified and durable.
+    LandedQuorum,
+}
+
+/// Outcome of a committed change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Committed {
+    /// Index of the entry in the shard's log. It is the manifest's version from then on.
+    pub index: LogIndex,
+    /// Ids of the registered and updated segments, in the order of the batch. A registration that is repeated keeps its
+    /// id.
+    pub segments: Vec<SegmentId>,
+    /// Number of nodes that are known to store the bytes, the origin included.
+    pub landed: u32,
+    /// Number of replicas of the shard.
+    pub replicas: u32,
+    /// Whether the requested durability was reached. If not, the change is committed all the same: do not repeat it.
+    pub reached: bool,
+}
+
+/// Batch of changes that is to be applied.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BatchRequest {
+    /// Conditions on the manifest. The batch is applied only if all of them hold.
+    pub conditions: Vec<Condition>,
+    /// Changes, in order.
+    pub changes: Vec<Change>,
+    /// Names of a checkpoint's files, from which the first changes take their content.
+    pub captured: Vec<String>,
+    /// Durability to wait for.
+    pub durability: Durability,
+    /// Time-out, which begins when the files have been read.
+    pub timeout: Nanos,
+    /// Whether the batch is a compaction, which needs no right to write.
+    pub compacts: bool,
+}
 
 /// Options of a change: its durability and its time-out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

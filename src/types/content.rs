@@ -2,9 +2,10 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::{fs, mem};
 
 use super::change::ChangeError;
-use crate::shard::{PrivateFile, PutContent};
 
 /// Content of a put. Bytes, texts and a [`NewFile`] convert into it.
 #[derive(Debug)]
@@ -92,5 +93,58 @@ impl From<String> for Content {
 impl From<&str> for Content {
     fn from(text: &str) -> Self {
         text.as_bytes().into()
+    }
+}
+
+/// Content of a put.
+pub(crate) enum PutContent {
+    Bytes(Vec<u8>),
+    File(PrivateFile),
+}
+
+/// Name of a private file. Dropping the value removes the file.
+#[derive(Debug)]
+pub(crate) struct PrivateFile {
+    pub(crate) folder: String,
+    pub(crate) name: String,
+}
+
+impl PutContent {
+    pub(crate) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::File(_) => 0,
+        }
+    }
+}
+
+impl std::fmt::Debug for PutContent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Bytes(bytes) => write!(f, "{} bytes", bytes.len()),
+            Self::File(file) => write!(f, "{}", file.path().display()),
+        }
+    }
+}
+
+impl PrivateFile {
+    pub(crate) fn path(&self) -> PathBuf {
+        Path::new(&self.folder).join(&self.name)
+    }
+
+    /// Returns the name, which the caller has to remove. A core does that without blocking.
+    pub(crate) fn into_name(mut self) -> String {
+        mem::take(&mut self.name)
+    }
+}
+
+impl Drop for PrivateFile {
+    fn drop(&mut self) {
+        if !self.name.is_empty()
+            && let Err(error) = fs::remove_file(self.path())
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, name = %self.name, "the private file of a put is removed at the next start");
+        }
     }
 }

@@ -3,9 +3,8 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::error::{OUTCOME_UNKNOWN, no_leader};
-use super::placement::Holders;
 use super::reply::{NODE_STOPPED, NoAnswer, Replier};
-use crate::cluster::{Capability, Duty, LeaseId, LeaseKind, LeaseRule, MoveReason, ReplicaState};
+use crate::cluster::{Capability, Duty, Holders, LeaseId, LeaseKind, LeaseRule, MoveReason, ReplicaState};
 use crate::ids::{NodeId, ShardId};
 use crate::problems::Problem;
 

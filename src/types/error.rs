@@ -3,13 +3,15 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::placement::Holders;
+use super::absence::Absence;
+use super::event::EventCursor;
 use super::reply::{NODE_STOPPED, NoAnswer};
 use super::sync::SyncError;
+use super::tail::{FollowError, TailError};
+use crate::cluster::Holders;
 use crate::config::ConfigError;
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::raft;
-use crate::shard::{Absence, EventCursor, FollowError, TailError};
 use crate::uring::Errno;
 
 /// Message for a change whose time-out passed after it was sent.
@@ -403,5 +405,13 @@ impl From<NoAnswer> for FollowError {
             NoAnswer::Stopped => Self::Stopped,
             NoAnswer::Busy => Self::Busy,
         }
+    }
+}
+
+/// Writes the text of a change or an append that needs the writer lease.
+pub(super) fn not_the_writer(holder: &Option<NodeId>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match holder {
+        Some(holder) => write!(f, "node {holder} holds the writer lease"),
+        None => f.write_str("this node does not hold the writer lease"),
     }
 }

@@ -1,5 +1,7 @@
 //! Health of a shard's segments on one node, as scrubs, repairs and comparisons report it.
 
+use crate::ids::{NodeId, ShardId};
+
 /// Health of a shard on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -56,4 +58,14 @@ pub struct ScrubReport {
     pub unread: u64,
     /// Segments that were found damaged meanwhile, at most `limits::FINDINGS_MAX`.
     pub damaged: Vec<DamagedSegment>,
+}
+
+/// Engine's part in the comparison of replicas. Its methods run on the threads of the node's cores and must not block.
+pub trait OwnData: Send + Sync {
+    /// Returns what the engine wants the other replicas to know of its own data of a shard, such as digests of ranges
+    /// of keys. At most `limits::SUMMARY_BYTES_MAX` bytes are sent.
+    fn summary(&self, shard: ShardId) -> Vec<u8>;
+
+    /// Takes the summary of another replica. If it differs, the engine repairs its data in its own way.
+    fn compare(&self, shard: ShardId, node: NodeId, summary: &[u8]);
 }

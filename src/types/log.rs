@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use super::change::ChangeError;
 use super::reply::NoAnswer;
+use super::tail::TailError;
 use crate::cluster::Holders;
 use crate::ids::Nanos;
 use crate::limits::{PROPOSE_TIMEOUT, WAL_FILE_BYTES, WAL_OPEN_TIMEOUT, WAL_RECORD_BYTES_MAX};
-use crate::shard::TailError;
 
 /// Options of the writer of a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,8 +1,8 @@
 //! Placement of the shards, as one node knows it, and changes of its rules.
 
-pub use crate::cluster::Holders;
-
 use crate::ids::{NodeId, ShardId};
+
+pub use crate::cluster::Holders;
 
 /// Change of the rules of placement. Values that are `None` stay as they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -10,10 +10,12 @@ use super::change::ChangeError;
 use super::checkpoint::CheckpointError;
 use super::error::{EventsError, LocateError, ViewError, WaitError};
 use super::log::LogError;
+use super::registrar::EnqueueError;
 use super::reply::NoAnswer;
+use super::sync::SyncError;
+use super::tail::{FollowError, TailError};
 use crate::cluster::Holders;
 use crate::ids::{LogIndex, ShardId};
-use crate::shard::{EnqueueError, FollowError, SyncError, TailError};
 
 /// Error of a call to a shard that has no errors of its own. [`Reply::or_elsewhere`](crate::engine::Reply) returns it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

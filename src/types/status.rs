@@ -2,10 +2,10 @@
 //!
 //! An older node does not report every field. The missing ones are empty or zero.
 
+use super::registrar::RegistrarStatus;
 use super::status_counters::{
     CheckpointStatus, LagStatus, ProposalStatus, RateStatus, TransferStatus, TransportStatus,
 };
-use crate::shard::RegistrarStatus;
 use crate::stats::Sent;
 
 /// Status of one node.

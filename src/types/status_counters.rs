@@ -2,11 +2,10 @@
 
 use crate::config::Work;
 use crate::ids::Nanos;
-use crate::shard::Transfers;
 use crate::stats::{
     BOUNDS, CheckpointStats, Counter, Histogram, PeerStats, ProposalStats, TransferStats, TransportStats,
 };
-use crate::transfer::{Failure, LimitFigures};
+use crate::transfer::{Failure, LimitFigures, Unavailable};
 use crate::wire::Refusal;
 
 /// Lag of one shard on one node.
@@ -377,4 +376,33 @@ impl LagStatus {
         let millis = now.missing_since.map_or(0, |since| millis(at.since(since)));
         Self { entries, bytes: now.missing_bytes, millis }
     }
+}
+
+/// State of a shard's fetches.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Transfers {
+    /// Segments of the manifest that are not installed here.
+    pub missing: u64,
+    /// Segments that are installed here and damaged.
+    pub damaged: u64,
+    /// Missing segments that a walk through the manifest has found, and how many of these no source could serve yet.
+    pub catching_up: (u64, u64),
+    /// Bytes of the missing segments.
+    pub missing_bytes: u64,
+    /// Time since which the oldest missing segment is missing.
+    pub missing_since: Option<Nanos>,
+    /// Fetches in progress.
+    pub in_flight: u64,
+    /// Fetches in progress that catch up, and are not live.
+    pub in_flight_behind: u64,
+    /// Planned fetches that wait for their turn or for a source.
+    pub queued: u64,
+    /// Segments that no source could serve yet.
+    pub unavailable_count: u64,
+    /// Time since which the first of them is unavailable.
+    pub unavailable_since: Option<Nanos>,
+    /// Details of some unavailable segments.
+    pub unavailable: Vec<Unavailable>,
+    /// Whether all fetches wait for free space on the disk.
+    pub paused: bool,
 }

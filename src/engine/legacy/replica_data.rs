@@ -10,7 +10,7 @@ use std::{fmt, thread};
 
 use crate::ids::{NodeId, ShardId};
 use crate::repair::{VersionOrder, VersionVector};
-use crate::shard::OwnData;
+use crate::types::health::OwnData;
 
 /// Pause after a failure. It doubles with each further one from the same node.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);

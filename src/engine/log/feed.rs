@@ -9,8 +9,9 @@ use std::task::Poll;
 
 use super::writer::{Append, Shared};
 use crate::ids::Nanos;
-use crate::shard::{self, TailError};
+use crate::shard::{self};
 use crate::types::log::{LogError, LogPosition};
+use crate::types::tail::TailError;
 use crate::uring::{Core, Notify, timeout};
 
 /// Interval at which appends that cannot go on are tried again, and compared with their time-out.

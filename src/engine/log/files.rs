@@ -8,11 +8,12 @@ use crate::ids::Nanos;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{SafePath, State};
 use crate::node::state::request::Need;
-use crate::shard::{self, TailError};
+use crate::shard::{self};
 use crate::tail::{log_path, log_prefix, parse_log_path};
 use crate::types::change::{Change, ChangeOptions};
 use crate::types::log::LogError;
 use crate::types::reply::{Replier, Reply};
+use crate::types::tail::TailError;
 use crate::uring::Core;
 
 /// Number of the file that fences the writers of a log without a growing file. This file never has records.

@@ -11,9 +11,10 @@ use super::writer::Log;
 use crate::handles::shard::Shard;
 use crate::handles::tail::Tail;
 use crate::ids::Nanos;
-use crate::shard::{self, CheckedLog, TailError, TailOptions};
+use crate::shard::{self, CheckedLog};
 use crate::types::log::{LogError, LogOptions, LogPosition};
 use crate::types::reply::Reply;
+use crate::types::tail::{TailError, TailOptions};
 use crate::uring::Core;
 
 impl Shard {

@@ -5,9 +5,10 @@ use std::fmt;
 use super::files::{ANCHOR, Files, gave_up, left};
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
-use crate::shard::{self, FollowError, FollowRequest, LogUnchecked};
+use crate::shard::{self, FollowRequest, LogUnchecked};
 use crate::tail::{LOG_HEADER_BYTES, Records, RecordsStop, TailPlace, first_log_record};
 use crate::types::log::{LogError, LogPosition, LogRecord};
+use crate::types::tail::FollowError;
 use crate::uring::{Core, deadline};
 
 /// Longest wait for the bytes of one file. The file may be trimmed meanwhile, or turn out to have no sound copy.

@@ -15,12 +15,13 @@ use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::{self, CheckedLog, LogUnchecked, TailError, TailOptions};
+use crate::shard::{self, CheckedLog, LogUnchecked};
 use crate::tail::encode_log_end;
 use crate::types::change::{ChangeOptions, NewSegment};
 use crate::types::log::{LogError, LogPosition};
 use crate::types::presence::AbsenceWatch;
 use crate::types::reply::reply;
+use crate::types::tail::{TailError, TailOptions};
 use crate::uring::{Notify, sleep};
 
 /// Time-out of a wait that ends with the writer.

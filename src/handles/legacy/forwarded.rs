@@ -8,8 +8,8 @@ use crate::handles::shard::Shard;
 use crate::handles::view::View;
 use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, ShardId};
-use crate::shard::{Event, EventCursor, MissingFiles, ShardTails, TailError};
 use crate::tail::TailPlace;
+use crate::types::absence::MissingFiles;
 use crate::types::access::{Access, AccessStatus};
 use crate::types::change::Change;
 use crate::types::copies::{CopyReport, RemovalOptions};
@@ -17,6 +17,7 @@ use crate::types::duties::{ClusterReport, DutyError, EngineRequest, PlanChange};
 use crate::types::error::{
     BootstrapError, EventsError, LocateError, RatesError, TransferLeaderError, ViewError,
 };
+use crate::types::event::{Event, EventCursor};
 use crate::types::health::{ScrubReport, ShardHealth};
 use crate::types::lookup::SegmentRef;
 use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
@@ -27,6 +28,7 @@ use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Tick
 use crate::types::reply::{NoAnswer, Reply};
 use crate::types::status::MemberStatus;
 use crate::types::sync::{AllSynced, SyncError, Synced};
+use crate::types::tail::{ShardTails, TailError};
 
 /// Gives a handle undocumented methods that call those of its `admin()`.
 macro_rules! forward_to_admin {

@@ -9,7 +9,8 @@ use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::{Segment, Shard};
 use crate::limits::OPEN_ATTEMPTS_MAX;
 use crate::repair::{VersionOrder, VersionVector};
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
+use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::types::condition::Condition;
 use crate::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
 
 /// Name of the label with the version of a segment's content.

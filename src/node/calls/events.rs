@@ -2,8 +2,9 @@
 
 use crate::ids::{LogIndex, Nanos};
 use crate::node::state::request::from_now;
-use crate::shard::{Event, EventCursor, EventsGone, Shard};
+use crate::shard::{EventsGone, Shard};
 use crate::types::error::{EventsError, WaitError};
+use crate::types::event::{Event, EventCursor};
 use crate::types::reply::Replier;
 use crate::uring::{Core, deadline};
 

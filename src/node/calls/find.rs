@@ -9,11 +9,13 @@ use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::segment::Identity;
-use crate::shard::{HeldVersion, Shard, SyncError, TailError, VersionPage};
+use crate::shard::{HeldVersion, Shard, VersionPage};
 use crate::types::change::ChangeError;
 use crate::types::error::{LocateError, ViewError};
 use crate::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo, SegmentRef};
 use crate::types::status::{SegmentPage, SegmentStatus};
+use crate::types::sync::SyncError;
+use crate::types::tail::{GrowingEnd, TailError};
 use crate::uring::Core;
 
 /// Time after which a caller should ask again for a segment that is not here yet.
@@ -45,7 +47,7 @@ pub(crate) enum Wanted {
 }
 
 /// Version for a backup, the paths of its growing files, and their ends.
-pub(crate) type VersionWithEnds = (Arc<HeldVersion>, Vec<String>, Vec<crate::shard::GrowingEnd>);
+pub(crate) type VersionWithEnds = (Arc<HeldVersion>, Vec<String>, Vec<GrowingEnd>);
 
 /// Returns a page of the segments that a filter selects.
 pub(crate) fn find(shard: &Shard, filter: &SegmentFilter, after: Option<FindCursor>) -> FoundSegments {

@@ -6,9 +6,10 @@ use super::change::perform;
 use crate::cluster::{Capability, LeaseId, LeaseKind};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
-use crate::shard::{Advanced, MayWrite, Shard, TailError};
+use crate::shard::{Advanced, MayWrite, Shard};
 use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::reply::reply;
+use crate::types::tail::TailError;
 use crate::uring::Core;
 
 /// Seals a growing file. Its registration needs the same leases and placement as every other change.

@@ -9,18 +9,17 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::state::ChangeUnderWay;
 use crate::broken::{self, Broken};
 use crate::cluster::{Has, Holding, HoldingBuilder, Level};
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::raft::{Member, MemberState};
+use crate::shard::context::{Inner, Shard};
 use crate::transfer::Announced;
 use crate::uring::{Core, timeout, yield_now};
 use crate::wire::{decode_value, encode_value};
-
-use super::state::ChangeUnderWay;
-use crate::shard::context::{Inner, Shard};
 
 /// Longest time for which an answer waits for files that are on their way. Under load there are always some.
 const ARRIVAL: Nanos = Nanos::from_secs(1);
@@ -41,7 +40,7 @@ const PER_FILE_ON_DISK: Nanos = Nanos(2_000_000);
 
 /// Question to a holder. The archived form never changes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
-pub(in crate::shard) struct HoldingQuestion {
+pub(crate) struct HoldingQuestion {
     /// Index up to which the files are described. With `None` the holder asks its leader for the commit index.
     pub(in crate::shard) index: Option<LogIndex>,
     /// Whether the holder first compares the metadata of its files with their records.
@@ -53,7 +52,7 @@ pub(in crate::shard) struct HoldingQuestion {
 
 /// Answer of a holder. The archived form never changes.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub(in crate::shard) struct HoldingAnswer {
+pub(crate) struct HoldingAnswer {
     pub(in crate::shard) holding: Holding,
     /// Whether the holder may still commit a change. An announcement does not tell, and gives false.
     pub(super) may_change: bool,

@@ -7,17 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
+use super::holdings::{HoldingAnswer, HoldingQuestion, ROUND_TRIP};
+use super::question::{CopyQuestion, CopyVerdict, Departure, Obstacle};
 use crate::broken::{self, Broken};
 use crate::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::raft::{Member, MemberState};
-use crate::uring::{Core, yield_now};
-
-use super::holdings::{HoldingAnswer, HoldingQuestion, ROUND_TRIP};
-use super::question::{CopyQuestion, CopyVerdict, Departure, Obstacle};
 use crate::shard::context::Shard;
+use crate::uring::{Core, yield_now};
 
 /// Time without a question after which the next one begins anew. That only makes the question stricter.
 const FORGOTTEN: Nanos = Nanos::from_secs(60);

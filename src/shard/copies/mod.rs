@@ -4,7 +4,11 @@
 //! - `holdings` tells other nodes which files this one has, and gets the same from them.
 //! - `inquire` gathers these answers, and has `cluster::Evidence` judge every file.
 
-pub(super) mod holdings;
+mod holdings;
 mod inquire;
-pub(super) mod question;
-pub(super) mod state;
+mod question;
+mod state;
+
+pub(crate) use holdings::HoldingQuestion;
+pub(crate) use question::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
+pub(crate) use state::Copies;

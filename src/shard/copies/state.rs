@@ -8,7 +8,7 @@ use crate::ids::{LogIndex, Nanos, NodeId};
 
 /// Owner of the state of the question.
 #[derive(Default)]
-pub(in crate::shard) struct Copies {
+pub(crate) struct Copies {
     /// Returns whether this node refuses new changes, because it gives its copy up.
     pub(super) refuses_changes: OnceCell<Box<dyn Fn() -> bool>>,
     /// Number of changes that this node has taken and not answered yet.

@@ -4,9 +4,8 @@
 use crate::ids::{LogIndex, NodeId, SegmentId};
 use crate::limits::{PATH_BYTES_MAX, REASON_BYTES_MAX};
 use crate::raft::GroupRole;
+use crate::types::event::{Event, EventCursor, EventKind, EventSegment};
 use crate::wire::{CodecError, Reader, Writer};
-
-use super::event::{Event, EventCursor, EventKind, EventSegment};
 
 const REGISTERED: u8 = 1;
 const UPDATED: u8 = 2;

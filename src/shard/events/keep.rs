@@ -3,18 +3,17 @@
 
 use std::rc::Rc;
 
+use super::codec::{decode_event, encode_event};
+use super::line::{EventsGone, Local};
+use super::state::{EventWriter, ShardEvents};
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::EventBatch;
 use crate::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
 use crate::manifest::State;
 use crate::problems::{Problem, ProblemReporter};
 use crate::shard::context::{Inner, Shard};
+use crate::types::event::{Event, EventCursor, EventKind};
 use crate::uring::{Core, Errno, Priority, sleep, timeout};
-
-use super::codec::{decode_event, encode_event};
-use super::event::{Event, EventCursor, EventKind};
-use super::line::{EventsGone, Local};
-use super::state::{EventWriter, ShardEvents};
 
 /// Pause after a write. Without it, each registration would cost two writes of its own.
 const GATHER: Nanos = Nanos::from_millis(2);

@@ -12,8 +12,7 @@ use crate::ids::{LogIndex, SegmentId};
 use crate::journal::{EventsFound, EventsHead};
 use crate::limits::{EVENTS_MAX, EVENTS_UNWRITTEN_MAX};
 use crate::manifest::Entry;
-
-use super::event::{Event, EventCursor, EventKind, EventSegment};
+use crate::types::event::{Event, EventCursor, EventKind, EventSegment};
 
 /// Error: some events after a place are no longer kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -91,7 +90,7 @@ impl Progress {
 
 /// Change of a segment on this node that does not come from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::shard) enum Local {
+pub(crate) enum Local {
     /// The segment was installed here.
     Landed,
     /// The segment is installed here since before this start.
@@ -104,7 +103,7 @@ pub(in crate::shard) enum Local {
 }
 
 #[derive(Debug)]
-pub(in crate::shard) struct EventLog {
+pub(crate) struct EventLog {
     life: u64,
     last: u64,
     /// Start of the node that emitted the last event.

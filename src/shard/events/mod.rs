@@ -9,13 +9,11 @@
 //! If the disk refuses to write, consumers receive the events without this guarantee.
 
 mod codec;
-mod event;
 mod keep;
 mod line;
 mod state;
 
 pub use codec::{decode_event, encode_event};
-pub use event::{Event, EventCursor, EventKind, EventSegment, ParseCursorError};
 pub use line::EventsGone;
-pub(super) use line::Local;
-pub(super) use state::ShardEvents;
+pub(crate) use line::Local;
+pub(crate) use state::ShardEvents;

@@ -2,17 +2,16 @@
 
 use std::cell::{Cell, RefCell};
 
+use super::codec::decode_event;
+use super::line::EventLog;
 use crate::ids::{LogIndex, Nanos};
 use crate::journal::EventFiles;
+use crate::types::event::EventCursor;
 use crate::uring::{Core, Dir, Errno};
-
-use super::codec::decode_event;
-use super::event::EventCursor;
-use super::line::EventLog;
 
 /// State of the task that writes events.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(in crate::shard) enum EventWriter {
+pub(crate) enum EventWriter {
     /// The task has not begun.
     #[default]
     Waits,
@@ -25,7 +24,7 @@ pub(in crate::shard) enum EventWriter {
 }
 
 /// Events of a shard: those in memory, the files that keep them, and the progress of the writer.
-pub(in crate::shard) struct ShardEvents {
+pub(crate) struct ShardEvents {
     pub(in crate::shard) log: RefCell<EventLog>,
     pub(super) files: EventFiles,
     pub(super) writer: Cell<EventWriter>,

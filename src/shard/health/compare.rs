@@ -7,11 +7,10 @@ use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::{SUMMARY_BYTES_MAX, SUSPECTS_MAX};
 use crate::manifest::ManifestMark;
+use crate::shard::context::Inner;
 use crate::transport::{Stream, StreamError};
 use crate::uring::Core;
 use crate::wire::{Compare, Suspect};
-
-use crate::shard::context::Inner;
 
 /// Level of the cluster from which on these frames are sent. Older builds do not know them.
 const FRAMES_LEVEL: Level = Level(4);

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::scrub::seconds;
 use crate::ids::{Nanos, SegmentId};
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::Identity;
-use crate::uring::{Core, sleep, yield_now};
-
-use super::scrub::seconds;
 use crate::shard::context::Inner;
+use crate::uring::{Core, sleep, yield_now};
 
 /// Pause between two looks.
 const PAUSE: Nanos = Nanos::from_secs(60);

@@ -4,22 +4,12 @@ use std::collections::BTreeSet;
 
 use crate::ids::{Nanos, SegmentId};
 use crate::segment::{DiskError, Named};
-use crate::uring::{Core, sleep};
-
 use crate::shard::context::Shard;
+use crate::types::absence::MissingFiles;
+use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the files that are being fetched.
 const LOOK: Nanos = Nanos::from_millis(100);
-
-/// Result of bringing back files that were removed from a shard's directory.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct MissingFiles {
-    /// Paths that have their registered content now.
-    pub restored: Vec<String>,
-    /// Other paths, each with the reason.
-    pub failed: Vec<(String, String)>,
-}
 
 impl Shard {
     /// Gives paths of the manifest their files again, from the pins or from other nodes. No file is replaced.

@@ -7,10 +7,9 @@ use crate::config::Work;
 use crate::ids::{Nanos, SegmentId};
 use crate::manifest::Entry;
 use crate::segment::EngineName;
-use crate::uring::{sleep, timeout};
-
 use crate::shard::context::{Inner, Shard};
 use crate::shard::events::Local;
+use crate::uring::{sleep, timeout};
 
 /// Interval at which files are looked at that changed a moment ago.
 const SETTLE_LOOK: Nanos = Nanos::from_secs(1);

@@ -7,7 +7,7 @@ use crate::segment::Store;
 
 /// Requested scrubs, in the order of the requests.
 #[derive(Default)]
-pub(in crate::shard) struct Requests(VecDeque<Request>);
+pub(crate) struct Requests(VecDeque<Request>);
 
 enum Request {
     One(SegmentId),
@@ -21,7 +21,7 @@ enum Request {
 }
 
 /// Next segment to read, with the one before it if both are part of a series.
-pub(in crate::shard) type Next = (SegmentId, Option<SegmentId>);
+pub(crate) type Next = (SegmentId, Option<SegmentId>);
 
 impl Requests {
     pub(in crate::shard) fn is_empty(&self) -> bool {

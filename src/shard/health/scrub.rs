@@ -10,9 +10,8 @@ use crate::journal::replace;
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::repair::{ScrubSchedule, VERIFIED, VerifiedTimes};
 use crate::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
-use crate::uring::{Buffer, Core, Dir, OpenOptions, sleep, timeout, yield_now};
-
 use crate::shard::context::{Inner, Shard};
+use crate::uring::{Buffer, Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
 /// Level of the cluster from which on the times are written. Older builds do not read them.
 const RECORD_LEVEL: Level = Level(4);
@@ -26,7 +25,7 @@ const IDLE_LOOK: Nanos = Nanos::from_secs(1);
 const WRITE_INTERVAL: Nanos = Nanos::from_secs(5);
 
 /// Reads the times of an earlier start. A record that cannot be read counts as none: the segments are then read again.
-pub(in crate::shard) async fn load_times(journal: &Dir) -> VerifiedTimes {
+pub(crate) async fn load_times(journal: &Dir) -> VerifiedTimes {
     let read = async {
         let file = journal.open(VERIFIED, OpenOptions::default()).await.ok()?;
         let bytes = file.stat().await.ok()?.bytes.min(RECORD_BYTES_MAX);
@@ -221,6 +220,6 @@ impl Inner {
 }
 
 /// Returns the wall-clock time in seconds since 1970.
-pub(in crate::shard) fn seconds() -> u64 {
+pub(crate) fn seconds() -> u64 {
     Core::current().wall().0 / Nanos::SECOND.0
 }

@@ -6,25 +6,15 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use super::requests::Requests;
 use crate::ids::{Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::FINDINGS_MAX;
 use crate::repair::{Comparisons, Parted, ScrubSchedule, VerifiedTimes};
 use crate::segment::Identity;
-use crate::transfer::Pace;
-use crate::uring::Notify;
-
-use super::requests::Requests;
 use crate::shard::context::Shard;
-
-/// Engine's part in the comparison of replicas. Its methods run on the threads of the node's cores and must not block.
-pub trait OwnData: Send + Sync {
-    /// Returns what the engine wants the other replicas to know of its own data of a shard, such as digests of ranges
-    /// of keys. At most `limits::SUMMARY_BYTES_MAX` bytes are sent.
-    fn summary(&self, shard: ShardId) -> Vec<u8>;
-
-    /// Takes the summary of another replica. If it differs, the engine repairs its data in its own way.
-    fn compare(&self, shard: ShardId, node: NodeId, summary: &[u8]);
-}
+use crate::transfer::Pace;
+use crate::types::health::OwnData;
+use crate::uring::Notify;
 
 /// Shared [`OwnData`]. A panic of the engine's code does not end the core.
 #[derive(Clone)]
@@ -107,7 +97,7 @@ pub struct HealthFigures {
 }
 
 /// Owner of the state of scrubs, repairs and comparisons.
-pub(in crate::shard) struct HealthState {
+pub(crate) struct HealthState {
     pub(in crate::shard) options: HealthOptions,
     pub(in crate::shard) schedule: Option<ScrubSchedule>,
     pub(in crate::shard) times: RefCell<VerifiedTimes>,

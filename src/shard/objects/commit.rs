@@ -5,21 +5,20 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 
+use super::plan::{Plan, Uploaded};
+use super::request::CommitError;
+use super::state::Claim;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{self, Outcome, Reason, Refusal};
-use crate::uring::{self, Core};
-
 use crate::shard::context::Shard;
-use crate::shard::objects::plan::{Plan, Uploaded};
-use crate::shard::objects::request::{CommitError, CommitRequest, PutContent, Step};
-use crate::shard::objects::state::Claim;
-use crate::shard::proposals::durability::{Committed, Durability};
-use crate::shard::proposals::error::{FullDisks, ProposalError};
-use crate::shard::proposals::propose::BatchRequest;
-use crate::shard::proposals::repetition::Recognition;
+use crate::shard::proposals::{FullDisks, ProposalError, Recognition};
+use crate::types::batch::{CommitRequest, Step};
+use crate::types::change::{BatchRequest, Committed, Durability};
+use crate::types::content::PutContent;
+use crate::uring::{self, Core};
 
 /// Wait for the announcements of a source, after which the voters are asked for it.
 const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);

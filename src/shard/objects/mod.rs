@@ -7,7 +7,10 @@
 
 mod commit;
 mod plan;
-pub(super) mod request;
-pub(super) mod state;
+mod request;
+mod state;
 mod sweep;
 mod upload;
+
+pub(crate) use request::CommitError;
+pub(crate) use state::Puts;

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::request::CommitError;
 use crate::ids::{SegmentId, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::manifest::{Entry, RENAME_REASON, Reason, State};
-
-use crate::shard::objects::request::{CommitError, Step};
-use crate::shard::proposals::condition::Condition;
-use crate::shard::proposals::prepare::ObjectContent;
+use crate::shard::proposals::ObjectContent;
 use crate::shard::tail::TAIL_LABEL;
+use crate::types::batch::Step;
+use crate::types::condition::Condition;
 
 /// Content of a put after its upload.
 pub(super) enum Uploaded {

@@ -6,13 +6,12 @@ use std::rc::Rc;
 
 use crate::limits::PUT_BYTES_WAITING_MAX;
 use crate::manifest::hidden_path;
+use crate::shard::readers::Turns;
 use crate::uring::{Core, Notify};
-
-use crate::shard::readers::turns::Turns;
 
 /// Owner of the state of a shard's puts.
 #[derive(Default)]
-pub(in crate::shard) struct Puts {
+pub(crate) struct Puts {
     /// Hidden paths that a call may still rename.
     pub(super) claimed: RefCell<BTreeSet<String>>,
     /// Notified when a call gives up its hidden paths.

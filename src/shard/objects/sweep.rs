@@ -10,10 +10,9 @@ use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{CommandV13, Entry};
-use crate::uring::{Core, Priority, timeout};
-
 use crate::shard::context::Inner;
-use crate::shard::proposals::attempt::Encoded;
+use crate::shard::proposals::Encoded;
+use crate::uring::{Core, Priority, timeout};
 
 /// Longest pause between two looks at the hidden segments.
 const INTERVAL: Nanos = Nanos::from_millis(500);

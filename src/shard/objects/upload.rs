@@ -6,24 +6,22 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
+use super::plan::Uploaded;
+use super::request::CommitError;
+use super::state::Claim;
 use crate::digest::TreeHasher;
 use crate::ids::Nanos;
 use crate::journal::Change;
 use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
 use crate::segment::{DigestError, DiskError};
-use crate::uring::{self, Room};
-
 use crate::shard::context::Shard;
-use crate::shard::objects::plan::Uploaded;
-use crate::shard::objects::request::{CommitError, CommitRequest, PrivateFile, PutContent, Step};
-use crate::shard::objects::state::Claim;
-use crate::shard::proposals::durability::Durability;
-use crate::shard::proposals::error::{FullDisks, ProposalError};
-use crate::shard::proposals::prepare::ObjectContent;
-use crate::shard::proposals::propose::BatchRequest;
-use crate::shard::proposals::repetition::Recognition;
+use crate::shard::proposals::{FullDisks, ObjectContent, ProposalError, Recognition};
 use crate::shard::space::Grants;
+use crate::types::batch::{CommitRequest, Step};
+use crate::types::change::{BatchRequest, Durability};
+use crate::types::content::{PrivateFile, PutContent};
+use crate::uring::{self, Room};
 
 /// Files of one batch that are written and registered at a time.
 const UPLOADS_MAX: usize = 16;

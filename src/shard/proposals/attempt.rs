@@ -7,7 +7,7 @@ use crate::wire::ProposeReply;
 
 /// Command in the bytes that are proposed, with their format.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::shard) struct Encoded<'a> {
+pub(crate) struct Encoded<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) format: CommandFormat,
 }

@@ -4,9 +4,8 @@ use crate::manifest::{
     Batch, BatchName, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, InlineFile,
 };
 use crate::raft::CommandFormat;
+use crate::types::condition::Condition;
 use crate::wire::ValueBytes;
-
-use crate::shard::proposals::condition::Condition;
 
 /// Returns the bytes and the format of a batch, and gives the batch and its files back. `seal` is the epoch
 /// of the writer whose growing file the batch registers. `is_v13` asks for the rules of objects.

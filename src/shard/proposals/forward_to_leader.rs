@@ -4,18 +4,18 @@
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 
+use futures_util::future::{Either, select};
+
+use super::attempt::{Attempt, Encoded};
+use super::forwarder::Forwarder;
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
+use crate::shard::context::{Inner, Shard};
 use crate::transport::{Peer, Stream, StreamReceiver};
 use crate::uring::{Core, Priority, Semaphore};
 use crate::wire::{Body, Class, ProposeReply, Purpose};
-use futures_util::future::{Either, select};
-
-use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::attempt::{Attempt, Encoded};
-use crate::shard::proposals::forwarder::Forwarder;
 
 impl Inner {
     /// Makes one attempt at a proposal, at this node or at the leader.

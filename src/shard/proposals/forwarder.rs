@@ -6,17 +6,16 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 
+use super::attempt::{Attempt, Encoded};
 use crate::ids::NodeId;
 use crate::raft::CommandFormat;
 use crate::transport::{StreamError, StreamSender};
 use crate::uring::{Notify, OneshotSender, oneshot};
 use crate::wire::{Propose, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13};
 
-use crate::shard::proposals::attempt::{Attempt, Encoded};
-
 /// Open stream to one leader.
 #[derive(Debug)]
-pub(in crate::shard) struct Forwarder {
+pub(crate) struct Forwarder {
     pub(super) leader: NodeId,
     sender: StreamSender,
     next: Cell<u64>,

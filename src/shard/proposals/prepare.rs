@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
+use super::error::ProposalError;
 use crate::cluster::Level;
 use crate::ids::{Digest, NodeId, UnixNanos};
 use crate::journal::{Change, NewSegment};
@@ -13,16 +14,14 @@ use crate::manifest::{
     InlineFile, Label, NO_ORIGIN, Operation, Reason, Refusal, Registration, SafePath, Tier,
 };
 use crate::segment::{Digested, Identity, Keeping, RelativePath, SmallFile};
-use crate::uring::Core;
-
 use crate::shard::context::Inner;
-use crate::shard::proposals::error::ProposalError;
+use crate::uring::Core;
 
 /// Batches in progress from which on the rate counts more than the latency of each.
 const BUSY_BATCHES: usize = 3;
 
 /// Place from which the content of a change's file is read.
-pub(in crate::shard) enum Content<'a> {
+pub(crate) enum Content<'a> {
     /// The engine's file.
     File,
     /// The engine's file. If it is small, its content travels in the log, for the change at this position. The
@@ -34,7 +33,7 @@ pub(in crate::shard) enum Content<'a> {
 
 /// Content of an object, for which no file is read.
 #[derive(Clone)]
-pub(in crate::shard) struct ObjectContent {
+pub(crate) struct ObjectContent {
     pub(in crate::shard) bytes: u64,
     pub(in crate::shard) root: Digest,
     /// Bytes that travel in the entry.
@@ -46,7 +45,7 @@ pub(in crate::shard) struct ObjectContent {
 }
 
 /// Contents of the changes that make objects, by their positions. `None` for a batch under the rules before level 13.
-pub(in crate::shard) type Objects<'a> = Option<&'a [Option<ObjectContent>]>;
+pub(crate) type Objects<'a> = Option<&'a [Option<ObjectContent>]>;
 
 /// Operations of a batch, and the small files that travel with them.
 #[derive(Default)]
@@ -257,7 +256,7 @@ fn registration(new: &NewSegment, bytes: u64, root: Digest, origin: NodeId) -> R
     }
 }
 
-pub(in crate::shard) fn check_path(path: &str) -> Result<RelativePath, ProposalError> {
+pub(crate) fn check_path(path: &str) -> Result<RelativePath, ProposalError> {
     let refuse = |why: &dyn fmt::Display| ProposalError::Path {
         path: path.escape_debug().to_string(),
         why: why.to_string(),

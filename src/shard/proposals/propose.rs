@@ -15,46 +15,29 @@ use std::rc::Rc;
 
 use futures_util::future::join;
 
+use super::attempt::{Attempt, Encoded};
+use super::condition::CONDITIONS_LEVEL;
+use super::encoding::encode;
+use super::error::ProposalError;
+use super::prepare::{Objects, Prepared};
+use super::repetition::Recognition;
+use super::session_numbers::ProposalId;
+use super::shared_entry::Shared;
 use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::journal::Change;
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::manifest::{Batch, CommandV10, Outcome, Refusal, Ticket, is_hidden};
 use crate::segment::{Keeping, RelativePath};
-use crate::uring::{Core, deadline, sleep};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::attempt::{Attempt, Encoded};
-use crate::shard::proposals::condition::{CONDITIONS_LEVEL, Condition};
-use crate::shard::proposals::durability::{Committed, Durability};
-use crate::shard::proposals::encoding::encode;
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::prepare::{Objects, Prepared};
-use crate::shard::proposals::repetition::Recognition;
-use crate::shard::proposals::session_numbers::ProposalId;
-use crate::shard::proposals::shared_entry::Shared;
+use crate::types::change::{BatchRequest, Committed, Durability};
+use crate::types::condition::Condition;
+use crate::uring::{Core, deadline, sleep};
 
 /// Pause between attempts while there is no leader.
 const RETRY: Nanos = Nanos::from_millis(20);
 /// Wait for a commit after which small files get a draft. Their engine may stop waiting, and delete them.
 const KEEP_AFTER: Nanos = Nanos::from_millis(100);
-
-/// Batch of changes that is to be applied.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BatchRequest {
-    /// Conditions on the manifest. The batch is applied only if all of them hold.
-    pub conditions: Vec<Condition>,
-    /// Changes, in order.
-    pub changes: Vec<Change>,
-    /// Names of a checkpoint's files, from which the first changes take their content.
-    pub captured: Vec<String>,
-    /// Durability to wait for.
-    pub durability: Durability,
-    /// Time-out, which begins when the files have been read.
-    pub timeout: Nanos,
-    /// Whether the batch is a compaction, which needs no right to write.
-    pub compacts: bool,
-}
 
 impl Shard {
     /// Applies a batch of changes, and waits for the durability level.
@@ -157,7 +140,7 @@ fn has_unlinked(keeping: &[Keeping]) -> bool {
 }
 
 /// Guard that is held while files are digested. Drafts are not swept meanwhile.
-pub(in crate::shard) struct Preparing<'a>(&'a Inner);
+pub(crate) struct Preparing<'a>(&'a Inner);
 
 impl<'a> Preparing<'a> {
     pub(in crate::shard) async fn begin(inner: &'a Inner) -> Self {
@@ -178,7 +161,7 @@ impl Drop for Preparing<'_> {
 }
 
 /// Answer of a leader to a proposal.
-pub(in crate::shard) struct Answered {
+pub(crate) struct Answered {
     pub(in crate::shard) index: LogIndex,
     pub(in crate::shard) outcome: Outcome,
     /// Whether no earlier attempt at the same bytes was sent.
@@ -187,7 +170,7 @@ pub(in crate::shard) struct Answered {
 
 /// Batch that was applied.
 #[derive(Clone, Copy)]
-pub(in crate::shard) struct Performed {
+pub(crate) struct Performed {
     pub(in crate::shard) index: LogIndex,
     /// Number of operations that changed nothing, because the manifest had their result already.
     pub(in crate::shard) unchanged: u32,

@@ -9,18 +9,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
+use super::error::ProposalError;
+use super::prepare::Prepared;
+use super::propose::Performed;
 use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos};
 use crate::journal::Change;
 use crate::limits::RECEIPTS_MAX;
 use crate::manifest::{self, BatchName, Label, Operation, Outcome, Tier, is_hidden};
-use crate::uring::{Core, deadline};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::condition::Condition;
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::prepare::Prepared;
-use crate::shard::proposals::propose::Performed;
+use crate::types::condition::Condition;
+use crate::uring::{Core, deadline};
 
 /// Function that returns whether a caller has stopped waiting without its answer.
 pub type HasLeft = Rc<dyn Fn() -> bool>;
@@ -37,7 +36,7 @@ pub enum Recognition {
 
 /// Callers that were given the success of a batch, by the log index of that batch.
 #[derive(Default)]
-pub(in crate::shard) struct Winners(RefCell<BTreeMap<LogIndex, HasLeft>>);
+pub(crate) struct Winners(RefCell<BTreeMap<LogIndex, HasLeft>>);
 
 impl Winners {
     /// Gives the success at `index` to a caller. Returns false if another caller has it.

@@ -7,18 +7,17 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::attempt::Encoded;
+use super::error::ProposalError;
+use super::session_numbers::{NoProposalId, ProposalId, Session, StoredSession};
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId, SessionId, ShardId};
 use crate::journal::{SessionFileError, SessionRecord};
 use crate::limits::{PROPOSE_TIMEOUT, SESSION_NUMBERS_RESERVED, SESSIONS_MAX};
 use crate::manifest::{Command, Outcome, Refusal};
 use crate::raft::GroupRole;
-use crate::uring::{Core, Dir, Errno, Priority, deadline};
-
 use crate::shard::context::Inner;
-use crate::shard::proposals::attempt::Encoded;
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::session_numbers::{NoProposalId, ProposalId, Session, StoredSession};
+use crate::uring::{Core, Dir, Errno, Priority, deadline};
 
 /// Longest time for which a node applies missing entries before it continues the session of an earlier process.
 const APPLIED_WITHIN: Nanos = Nanos::from_secs(3);
@@ -35,7 +34,7 @@ impl Drop for Turn<'_> {
 
 /// Reads the session record of an earlier process. A damaged record is set aside: a session under a new id replaces the
 /// old one, which is retired.
-pub(in crate::shard) async fn load(dir: &Dir, shard: ShardId) -> Result<StoredSession, SessionFileError> {
+pub(crate) async fn load(dir: &Dir, shard: ShardId) -> Result<StoredSession, SessionFileError> {
     match SessionRecord::load(dir).await {
         Ok(record) => Ok(StoredSession::Earlier(record)),
         Err(error) if error.is_damage() => {

@@ -9,7 +9,7 @@ use crate::limits::PROPOSALS_IN_FLIGHT_MAX;
 
 /// Session record on the disk, as this process knows it while no session is open.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::shard) enum StoredSession {
+pub(crate) enum StoredSession {
     /// Record of an earlier process, if there is one. Its reserved numbers may have been used.
     Earlier(Option<SessionRecord>),
     /// This process has reserved the numbers from `first` on, and has used none.

@@ -4,16 +4,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use super::error::ProposalError;
+use super::prepare::Prepared;
+use super::propose::Performed;
+use super::repetition::Recognition;
 use crate::ids::Nanos;
 use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{Operation, Refusal};
-use crate::uring::{Core, OneshotSender, Priority, oneshot};
-
 use crate::shard::context::Inner;
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::prepare::Prepared;
-use crate::shard::proposals::propose::Performed;
-use crate::shard::proposals::repetition::Recognition;
+use crate::uring::{Core, OneshotSender, Priority, oneshot};
 
 const CALLS_MAX: usize = INLINE_CHANGES_MAX / 2;
 /// Time by which a call may outlast its time-out, because it shares an entry with a later one.

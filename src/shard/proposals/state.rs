@@ -4,18 +4,17 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::forwarder::Forwarder;
+use super::repetition::Winners;
+use super::session_numbers::{Session, StoredSession};
+use super::shared_entry::Sharing;
 use crate::cluster::Level;
 use crate::ids::NodeId;
 use crate::stats::{LogThrottle, ProposalStats};
 use crate::uring::Semaphore;
 
-use crate::shard::proposals::forwarder::Forwarder;
-use crate::shard::proposals::repetition::Winners;
-use crate::shard::proposals::session_numbers::{Session, StoredSession};
-use crate::shard::proposals::shared_entry::Sharing;
-
 /// Owner of the session and of everything that waits for an outcome.
-pub(in crate::shard) struct Proposals {
+pub(crate) struct Proposals {
     pub(in crate::shard) stats: ProposalStats,
     /// Level of the cluster, as far as this node knows.
     pub(in crate::shard) level: Cell<Level>,

@@ -7,9 +7,8 @@ use std::rc::Rc;
 
 use crate::ids::{LogIndex, Nanos};
 use crate::raft::BarrierError;
-use crate::uring::{Core, Priority, deadline, sleep};
-
 use crate::shard::context::{Inner, Shard};
+use crate::uring::{Core, Priority, deadline, sleep};
 
 /// Time-out of a leader's answer, and the pause after one that has failed.
 const ATTEMPT: Nanos = Nanos::from_secs(2);

@@ -3,13 +3,12 @@
 
 use std::rc::Rc;
 
+use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
 use crate::manifest::{Entry, State};
-use crate::uring::{Core, Priority, timeout};
-
-use crate::config::Work;
 use crate::shard::context::{Inner, segment_want};
+use crate::uring::{Core, Priority, timeout};
 
 /// Interval at which dropped views are noticed while files are kept for them. Readers drop views on any thread, and
 /// without a notification.

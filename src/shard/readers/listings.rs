@@ -5,10 +5,9 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::state::OpenListing;
 use crate::ids::{LogIndex, SegmentId};
 use crate::manifest::{Entry, State};
-
-use super::state::OpenListing;
 use crate::shard::context::{Inner, Shard};
 
 impl Shard {

@@ -15,14 +15,24 @@
 //! - `state` has the values that these readers share.
 
 mod barrier;
-pub(super) mod chunk_cache;
-pub(super) mod kept_files;
+mod chunk_cache;
+mod kept_files;
 mod listings;
-pub(super) mod object;
-pub(super) mod partial;
-pub(super) mod record;
+mod object;
+mod partial;
+mod record;
 mod remote;
-pub(super) mod state;
-pub(super) mod turns;
-pub(super) mod versions;
-pub(super) mod view;
+mod state;
+mod turns;
+mod versions;
+mod view;
+
+pub use chunk_cache::ChunkCache;
+pub use object::{ObjectVersion, Unread};
+pub use record::{decode_readable, encode_readable};
+pub(crate) use record::{load_readable, restore_readable};
+pub(crate) use state::Reads;
+pub(crate) use turns::Turns;
+pub use versions::HeldVersion;
+pub(crate) use versions::ReadableVersions;
+pub use view::VersionPage;

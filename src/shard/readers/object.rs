@@ -13,9 +13,8 @@ use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::Entry;
 use crate::segment::{Identity, ReadError, VersionFile, Want};
-use crate::uring::{Buffer, Core, Priority, deadline, yield_now};
-
 use crate::shard::context::{Shard, segment_want};
+use crate::uring::{Buffer, Core, Priority, deadline, yield_now};
 
 /// Time in which a peer has to serve a chunk before the next peer is asked. It doubles after each late answer.
 const PEER_TIME_FIRST: Nanos = Nanos::from_secs(1);

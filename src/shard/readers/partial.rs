@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::uring::{Core, sleep};
-
 use super::versions::HeldVersion;
+use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::shard::context::{Inner, Shard};
-use crate::shard::replication::absence::AbsentFile;
+use crate::types::absence::AbsentFile;
+use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the missing files. A look after each landing would take quadratic time.
 const LOOK: Nanos = Nanos::from_millis(25);

@@ -6,17 +6,16 @@
 
 use std::rc::Rc;
 
+use super::versions::ReadableVersions;
 use crate::cluster::Level;
 use crate::ids::SegmentId;
 use crate::journal::replace;
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::manifest::{Entry, ReadableVersion};
 use crate::segment::Store;
+use crate::shard::context::Inner;
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
-
-use super::versions::ReadableVersions;
-use crate::shard::context::Inner;
 
 /// Name of the file in a shard's folder.
 const NAME: &str = "readable";
@@ -28,7 +27,7 @@ const HEAD_BYTES: usize = 16;
 const RECORD_LEVEL: Level = Level(3);
 
 /// Reads the record of an earlier start. A record that cannot be read counts as none.
-pub(in crate::shard) async fn load(journal: &Dir) -> Option<ReadableVersion> {
+pub(crate) async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
     let file = journal.open(NAME, OpenOptions::default()).await.ok()?;
     let most = HEAD_BYTES + ENTRY_BYTES_MAX;
     let bytes = usize::try_from(file.stat().await.ok()?.bytes).ok().filter(|bytes| *bytes <= most)?;
@@ -62,7 +61,7 @@ pub fn decode_readable(bytes: &[u8]) -> Option<ReadableVersion> {
 
 /// Continues with the readable version of a record, as far as its removed segments are here. The manifest may be older
 /// than the record, because the log is applied again from the last snapshot.
-pub(in crate::shard) fn restore(record: ReadableVersion, store: &Store) -> ReadableVersions {
+pub(crate) fn restore_readable(record: ReadableVersion, store: &Store) -> ReadableVersions {
     let mut versions = ReadableVersions::default();
     let is_here = |entry: &Entry| {
         store.is_held(entry.id, entry.root) || store.place_of_kept(entry.id, entry.root).is_some()

@@ -8,14 +8,13 @@ use std::rc::Rc;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use super::state::{Borrowed, Lent};
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{CHUNK_BYTES, KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
 use crate::segment::{SegmentVersion, Want};
-use crate::uring::{Core, Priority, sleep, timeout};
-
-use super::state::{Borrowed, Lent};
 use crate::shard::context::{Inner, Shard};
+use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Interval of the requests to keep a version, and time for their answers.
 const ASK_EVERY: Nanos = Nanos::from_secs(1);

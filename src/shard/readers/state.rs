@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
+use super::chunk_cache::ChunkCache;
+use super::turns::Turns;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::manifest::Entry;
 use crate::segment::Identity;
 use crate::uring::Notify;
 
-use super::chunk_cache::ChunkCache;
-use super::turns::Turns;
-
 /// State of the reads of one shard.
 #[derive(Default)]
-pub(in crate::shard) struct Reads {
+pub(crate) struct Reads {
     pub(super) barriers: Barriers,
     /// Listings that have further pages. Some of them may have been dropped.
     pub(super) listings: RefCell<Vec<OpenListing>>,

@@ -10,13 +10,13 @@ use crate::uring::{OneshotSender, oneshot};
 
 /// Turns of a shard, which are given in the order of the requests.
 #[derive(Default)]
-pub(in crate::shard) struct Turns {
+pub(crate) struct Turns {
     taken: Cell<usize>,
     waiting: RefCell<VecDeque<OneshotSender<Turn>>>,
 }
 
 /// Right to have a file and a buffer. Dropping the value passes the right on.
-pub(in crate::shard) struct Turn(Option<Rc<Turns>>);
+pub(crate) struct Turn(Option<Rc<Turns>>);
 
 impl Turns {
     pub(in crate::shard) async fn take(self: &Rc<Self>) -> Turn {

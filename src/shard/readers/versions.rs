@@ -16,8 +16,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::manifest::Entry;
-
-use crate::shard::replication::absence::AbsentFile;
+use crate::types::absence::AbsentFile;
 
 /// Version of the manifest that a reader holds. Its files stay for as long as the value exists, unless the version has
 /// ended: then some of its files had to go.
@@ -67,7 +66,7 @@ impl HeldVersion {
 
 /// Segment that the manifest no longer lists, and whose file is kept.
 #[derive(Clone, Debug)]
-pub(in crate::shard) struct Retired {
+pub(crate) struct Retired {
     pub(super) entry: Rc<Entry>,
     /// Log index of the removal.
     pub(super) until: LogIndex,
@@ -87,7 +86,7 @@ impl Retired {
 
 /// Readable version of a shard, and the removed segments that readers need.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct ReadableVersions {
+pub(crate) struct ReadableVersions {
     /// Log index of the readable version. `None` until the first complete one.
     index: Option<LogIndex>,
     retired: BTreeMap<SegmentId, Retired>,

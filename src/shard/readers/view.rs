@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::versions::HeldVersion;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::uring::deadline;
-
-use super::versions::HeldVersion;
 use crate::shard::context::Shard;
 use crate::shard::tail::TAIL_LABEL;
+use crate::uring::deadline;
 
 /// Page of the segments of one version.
 #[derive(Debug, Default)]

@@ -2,7 +2,8 @@
 //! proposes them in order.
 
 mod problems;
-pub(super) mod propose_queued;
-pub(super) mod queue;
-pub(super) mod state;
-pub(super) mod status;
+mod propose_queued;
+mod queue;
+mod state;
+
+pub(crate) use state::{ChangeQueue, Registrar};

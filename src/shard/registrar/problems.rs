@@ -7,16 +7,15 @@ use crate::ids::{Nanos, UnixNanos};
 use crate::limits::REFUSALS_KEPT_MAX;
 use crate::manifest::State;
 use crate::problems::{Problem, ProblemKind};
-use crate::uring::Core;
-
 use crate::shard::context::Shard;
+use crate::uring::Core;
 
 /// Longest time for which a dropped change is a problem. `Shard::refused_after` still lists it afterwards.
 const DROPPED_SHOWN: Nanos = Nanos::from_secs(3600);
 
 /// Failures of a registrar that no later success has ended.
 #[derive(Default)]
-pub(in crate::shard) struct Failures {
+pub(crate) struct Failures {
     /// Reason of the last failed attempt since a change left the queue.
     attempt: RefCell<Option<String>>,
     /// Last dropped change of each path.

@@ -17,6 +17,8 @@
 
 use std::rc::Rc;
 
+use super::queue::why;
+use super::state::Registrar;
 use crate::broken::{self, Broken};
 use crate::ids::{Digest, LogIndex, Nanos, SessionId};
 use crate::journal::Sent;
@@ -25,16 +27,10 @@ use crate::limits::{
 };
 use crate::manifest::{Batch, Command, Operation, Outcome, Refusal};
 use crate::segment::RelativePath;
+use crate::shard::context::Inner;
+use crate::shard::proposals::{Answered, Encoded, ProposalError, ProposalId};
 use crate::uring::{Core, Priority};
 use crate::wire::ValueBytes;
-
-use crate::shard::context::Inner;
-use crate::shard::proposals::attempt::Encoded;
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::propose::Answered;
-use crate::shard::proposals::session_numbers::ProposalId;
-use crate::shard::registrar::queue::why;
-use crate::shard::registrar::state::Registrar;
 
 /// Batch of queued changes that are proposed together.
 struct QueuedBatch {

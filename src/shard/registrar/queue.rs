@@ -11,6 +11,8 @@ use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
 
+use super::problems::Failures;
+use super::state::{Item, Registrar};
 use crate::broken::{self, Broken};
 use crate::ids::{Digest, Nanos, NodeId, SessionId, UnixNanos};
 use crate::journal::{Change, Held, Queue, Refused, decode_change, encode_change};
@@ -20,15 +22,10 @@ use crate::limits::{
 };
 use crate::manifest::{Batch, Command, Label, Operation, Refusal, Registration, Tier};
 use crate::segment::DigestError;
-use crate::uring::{Errno, Priority, deadline, timeout};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::prepare::{Content, check_path};
-use crate::shard::proposals::propose::Preparing;
-use crate::shard::registrar::problems::Failures;
-use crate::shard::registrar::state::{Item, Registrar};
-use crate::shard::registrar::status::{EnqueueError, RegistrarStatus};
+use crate::shard::proposals::{Content, Preparing, ProposalError, check_path};
+use crate::types::registrar::{EnqueueError, RegistrarStatus};
+use crate::uring::{Errno, Priority, deadline, timeout};
 
 /// Position of a caller among those that wait for space in the queue.
 struct InLine<'a>(&'a Registrar, u64);

@@ -4,17 +4,16 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use super::problems::Failures;
 use crate::ids::{Digest, LogIndex, SessionId};
 use crate::journal::Queue;
 use crate::manifest::Operation;
 use crate::segment::RelativePath;
-
-use crate::shard::registrar::problems::Failures;
-use crate::shard::registrar::status::RegistrarStatus;
+use crate::types::registrar::RegistrarStatus;
 
 /// Owner of a shard's registrar.
 #[derive(Default)]
-pub(in crate::shard) struct ChangeQueue {
+pub(crate) struct ChangeQueue {
     /// Set when the shard is started.
     pub(in crate::shard) registrar: OnceCell<Rc<Registrar>>,
     /// Whether a registrar's proposal of an earlier process may still be applied.
@@ -22,7 +21,7 @@ pub(in crate::shard) struct ChangeQueue {
 }
 
 /// Registrar of one shard.
-pub(in crate::shard) struct Registrar {
+pub(crate) struct Registrar {
     pub(in crate::shard) queue: Queue,
     /// Prepared changes, from the first that is not settled.
     pub(in crate::shard) ready: RefCell<VecDeque<Item>>,
@@ -38,7 +37,7 @@ pub(in crate::shard) struct Registrar {
 }
 
 /// Change that is prepared for its proposal.
-pub(in crate::shard) struct Item {
+pub(crate) struct Item {
     pub(in crate::shard) number: u64,
     /// Size of the change in the queue.
     pub(in crate::shard) bytes: usize,

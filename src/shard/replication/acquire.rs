@@ -8,9 +8,8 @@ use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::segment::{DigestError, PinError, Want as SegmentWant};
-use crate::uring::{Core, Priority, timeout};
-
 use crate::shard::context::{Inner, segment_want};
+use crate::uring::{Core, Priority, timeout};
 
 /// Pause between two attempts at an own file after which a node fetches the registered content from others.
 const OTHERS_AFTER: Nanos = Nanos::from_secs(2);

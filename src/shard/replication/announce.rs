@@ -9,12 +9,11 @@ use std::rc::Rc;
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
+use crate::shard::context::{Inner, Shard};
 use crate::transfer::{Announced, Driver};
 use crate::transport::{Peer, Stream};
 use crate::uring::{Core, Priority, Task, sleep, timeout};
 use crate::wire::{Announce, Body, Class, Purpose};
-
-use crate::shard::context::{Inner, Shard};
 
 /// Longest time between two announcements.
 const INTERVAL: Nanos = Nanos::from_secs(1);

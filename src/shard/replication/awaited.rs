@@ -5,13 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{Digest, SegmentId};
-
 use super::inline_queue::InlineQueue;
+use crate::ids::{Digest, SegmentId};
 
 /// Missing objects of one shard.
 #[derive(Default)]
-pub(in crate::shard) struct Awaited {
+pub(crate) struct Awaited {
     pub(super) contents: BTreeMap<Digest, Content>,
     donors: BTreeMap<SegmentId, Digest>,
     /// Whether the table was filled from the manifest since the start.

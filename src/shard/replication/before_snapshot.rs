@@ -8,15 +8,14 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
+use super::inline::{files_in, root_of};
 use crate::broken::{self, Broken};
 use crate::ids::{Digest, LogIndex, NodeId, SegmentId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::manifest::{Entry, State};
 use crate::segment::SegmentVersion;
-use crate::uring::yield_now;
-
-use super::inline::{files_in, root_of};
 use crate::shard::context::{Inner, Shard};
+use crate::uring::yield_now;
 
 /// Contents that are written at a time. They share their flushes.
 const WRITES_MAX: usize = 32;

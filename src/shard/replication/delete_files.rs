@@ -6,9 +6,8 @@ use std::sync::{Arc, Weak};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::segment::DiskError;
-use crate::uring::{release_freed_memory, timeout};
-
 use crate::shard::context::{Inner, Shard};
+use crate::uring::{release_freed_memory, timeout};
 
 /// Reader's pin on a segment, which keeps the file and its name. Dropping it releases the pin, on any thread.
 #[derive(Debug)]

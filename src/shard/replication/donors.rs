@@ -5,12 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use super::awaited::Content;
 use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::manifest::{Change, Changes, Entry, RENAME_REASON, State};
 use crate::segment::{RelativePath, SegmentVersion};
-
-use super::awaited::Content;
 use crate::shard::context::{Inner, Shard};
 
 impl Shard {

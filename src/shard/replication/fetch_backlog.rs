@@ -4,10 +4,9 @@ use std::rc::Rc;
 
 use crate::config::Work;
 use crate::manifest::Entry;
+use crate::shard::context::Inner;
 use crate::transfer::{Failure, Want};
 use crate::uring::Core;
-
-use crate::shard::context::Inner;
 
 impl Inner {
     /// Lands a segment from the log or from local content, or fetches it as soon as the fetch plan has space for it.

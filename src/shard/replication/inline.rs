@@ -14,10 +14,9 @@ use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_
 use crate::manifest::{CommandV7, CommandV9, CommandV13, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
+use crate::shard::context::{Inner, segment_want};
 use crate::transfer::{Failure, Fetched};
 use crate::uring::{Buffer, Core, Permit, deadline, sleep, yield_now};
-
-use crate::shard::context::{Inner, segment_want};
 
 /// Pause after a landing while files come faster than they land. The next landing then shares its flushes among more.
 const GATHER: Nanos = Nanos::from_millis(5);

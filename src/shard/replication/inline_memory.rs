@@ -16,7 +16,7 @@ thread_local! {
 
 /// Commands of one shard by their log indexes.
 #[derive(Default)]
-pub(in crate::shard) struct InlineMemory(BTreeMap<LogIndex, Counted>);
+pub(crate) struct InlineMemory(BTreeMap<LogIndex, Counted>);
 
 struct Counted(CommandBytes);
 

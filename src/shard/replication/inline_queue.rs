@@ -10,7 +10,7 @@ use crate::transfer::back_off;
 
 /// Segments whose content is in the log, and that have not landed yet.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct InlineQueue {
+pub(crate) struct InlineQueue {
     /// Segments without a failure.
     fresh: BTreeSet<SegmentId>,
     /// Number of failures of each other segment, and the time of its next attempt.

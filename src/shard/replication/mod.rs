@@ -6,26 +6,30 @@
 //! `promotion` compares a learner with the voters. `awaited` lists the missing objects, `donors` keeps their content
 //! under its former names, and `objects` lands them from there.
 
-pub(super) mod absence;
-pub(super) mod acquire;
-pub(super) mod announce;
+mod acquire;
+mod announce;
 mod awaited;
 mod before_snapshot;
-pub(super) mod delete_files;
+mod delete_files;
 mod donors;
-pub(super) mod fetch_backlog;
-pub(super) mod inline;
+mod fetch_backlog;
+mod inline;
 mod inline_memory;
-pub(super) mod inline_queue;
+mod inline_queue;
 mod objects;
-pub(super) mod promotion;
-pub(super) mod readiness;
-pub(super) mod reconcile;
+mod promotion;
+mod readiness;
+mod reconcile;
 mod removals;
-pub(super) mod returned;
-pub(super) mod state;
-pub(super) mod stopped_log;
-pub(super) mod stuck;
-pub(super) mod sync;
-pub(super) mod trash_notes;
-pub(super) mod watermark;
+mod returned;
+mod state;
+mod stopped_log;
+mod stuck;
+mod sync;
+mod trash_notes;
+mod watermark;
+
+pub use delete_files::{LeftPins, Pin};
+pub(crate) use state::{Replication, ReplicationOptions};
+pub(crate) use stopped_log::land_logged_files;
+pub use watermark::{MissingSegment, Watermarks};

@@ -4,16 +4,15 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::inline::{content_in, files_in, root_of};
 use crate::config::Work;
 use crate::ids::{LogIndex, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_QUEUE_MAX};
 use crate::manifest::Entry;
 use crate::segment::Want;
+use crate::shard::context::{Inner, segment_want};
 use crate::transfer::{Driver, Failure, Fetched};
 use crate::uring::{Core, Priority, sleep, yield_now};
-
-use super::inline::{content_in, files_in, root_of};
-use crate::shard::context::{Inner, segment_want};
 
 /// Objects that land at a time. They share their flushes, and each has two files open.
 const WORKERS_MAX: usize = 32;

@@ -3,15 +3,14 @@
 
 use futures_util::future::join_all;
 
+use super::state::Comparison;
 use crate::broken::{self, Broken};
 use crate::cluster::Has;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::raft::MemberState;
-use crate::uring::{Core, Priority};
-
-use super::state::Comparison;
 use crate::shard::context::Shard;
-use crate::shard::copies::holdings::HoldingQuestion;
+use crate::shard::copies::HoldingQuestion;
+use crate::uring::{Core, Priority};
 
 /// Shortest pause between two comparisons of one learner.
 const PAUSE_MIN: Nanos = Nanos::from_millis(250);

@@ -7,10 +7,9 @@ use futures_util::future::join;
 
 use crate::ids::Nanos;
 use crate::limits::READY_LAG;
-use crate::uring::{sleep, timeout};
-
 use crate::shard::context::{Inner, Shard};
 use crate::shard::options::ShardBehind;
+use crate::uring::{sleep, timeout};
 
 /// Time limit for one answer of the leader, and for applying the log up to the index in this answer.
 const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);

@@ -13,10 +13,9 @@ use crate::config::Work;
 use crate::ids::SegmentId;
 use crate::limits::DERIVE_INTERVAL;
 use crate::manifest::{Difference, Entry, State, difference};
-use crate::uring::{Core, Priority, sleep, yield_now};
-
 use crate::shard::context::Inner;
 use crate::shard::events::Local;
+use crate::uring::{Core, Priority, sleep, yield_now};
 
 /// Differences in one range of ids. They are acted on when the manifest is no longer borrowed.
 struct Page {

@@ -6,14 +6,13 @@
 
 use std::rc::Rc;
 
+use super::state::Removal;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, PAGE_ENTRIES_MAX};
 use crate::segment::CUTS_FOLDER;
-use crate::uring::{Core, Permit, Priority, deadline, yield_now};
-
-use super::state::Removal;
 use crate::shard::context::Inner;
+use crate::uring::{Core, Permit, Priority, deadline, yield_now};
 
 /// Interval at which a segment that has to stay is checked. Readers release pins on any thread, and without a
 /// notification.

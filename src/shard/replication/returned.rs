@@ -3,10 +3,9 @@
 use std::rc::Rc;
 
 use crate::ids::SegmentId;
-use crate::uring::{Core, Priority};
-
-use super::absence::Absence;
 use crate::shard::context::{Inner, segment_want};
+use crate::types::absence::Absence;
+use crate::uring::{Core, Priority};
 
 /// Number of paths that one look checks. The next look continues after them.
 const PATHS_MAX: usize = 64;

@@ -5,22 +5,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Weak;
 
+use super::awaited::Awaited;
+use super::inline_memory::InlineMemory;
+use super::inline_queue::InlineQueue;
+use super::watermark::Installed;
 use crate::config::Spread;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, SegmentId};
 use crate::problems::ProblemReporter;
 use crate::segment::{Identity, PinError};
 use crate::stats::TransferStats;
 use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
+use crate::types::absence::Absence;
 use crate::uring::Notify;
 
-use crate::shard::replication::absence::Absence;
-use crate::shard::replication::awaited::Awaited;
-use crate::shard::replication::inline_memory::InlineMemory;
-use crate::shard::replication::inline_queue::InlineQueue;
-use crate::shard::replication::watermark::Installed;
-
 /// Owner of the driver of fetches, and of the difference between manifest and files.
-pub(in crate::shard) struct Replication {
+pub(crate) struct Replication {
     pub(in crate::shard) driver: OnceCell<Rc<Driver>>,
     pub(in crate::shard) stats: Rc<TransferStats>,
     pub(in crate::shard) installed: RefCell<Installed>,
@@ -61,7 +60,7 @@ pub(in crate::shard) struct Replication {
 
 /// Deleted segments whose files are still to be removed.
 #[derive(Default)]
-pub(in crate::shard) struct Removals {
+pub(crate) struct Removals {
     pub(super) all: RefCell<BTreeSet<SegmentId>>,
     /// Removals that cannot begin yet, by the time of their next check.
     pub(super) waiting: RefCell<BTreeSet<(Nanos, Removal)>>,
@@ -93,7 +92,7 @@ impl Removals {
 
 /// Segments that are missing or damaged, and not on their way.
 #[derive(Debug, Default)]
-pub(in crate::shard) struct Stuck {
+pub(crate) struct Stuck {
     pub(super) reasons: BTreeMap<SegmentId, Absence>,
     /// Files of this origin that cannot be pinned, with the time of the first error, and the last error.
     pub(super) pin_errors: BTreeMap<SegmentId, (Nanos, PinError)>,
@@ -122,7 +121,7 @@ pub(super) struct Comparison {
 }
 
 /// Settings of the fetches, from the shard's parts.
-pub(in crate::shard) struct ReplicationOptions {
+pub(crate) struct ReplicationOptions {
     /// Time for which the file of a deleted segment stays.
     pub(in crate::shard) delete_grace: Nanos,
     pub(in crate::shard) spread: Spread,
@@ -170,7 +169,7 @@ impl Replication {
 
 /// Page size of the comparison, and whether a comparison is due.
 #[derive(Debug)]
-pub(in crate::shard) struct Deriving {
+pub(crate) struct Deriving {
     /// Number of entries in a page.
     pub(super) page: usize,
     /// Whether the missing segments are yet to be derived from the current manifest.

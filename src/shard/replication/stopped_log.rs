@@ -4,18 +4,17 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use super::inline::{files_in, root_of};
 use crate::broken::{self, Broken};
 use crate::ids::{Digest, LogIndex, NodeId, ShardId};
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::State;
 use crate::raft::{CommandBytes, LogPosition, commands_after};
 use crate::segment::{Store, Want};
+use crate::shard::context::{Shard, segment_want};
 use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
 use crate::uring::{Buffer, Dir};
-
-use super::inline::{files_in, root_of};
-use crate::shard::context::{Shard, segment_want};
 
 /// Lands the files that a manifest lists and the store lacks, from the entries after `after` of a stopped log.
 ///

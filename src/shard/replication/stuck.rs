@@ -8,11 +8,10 @@ use crate::config::Work;
 use crate::ids::{Nanos, NodeId, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
 use crate::problems::{Problem, ProblemKind};
-use crate::transfer::{Announced, Driver, Sources, Trouble};
-use crate::uring::Core;
-
-use super::absence::Absence;
 use crate::shard::context::{Inner, Shard};
+use crate::transfer::{Announced, Driver, Sources, Trouble};
+use crate::types::absence::Absence;
+use crate::uring::Core;
 
 /// Time for which attempts have to fail before a segment is stuck. An origin may be about to pin its file.
 const STUCK_AFTER: Nanos = Nanos::from_secs(2);

@@ -1,82 +1,15 @@
 //! Waits until a shard is up to date. The level-triggered shard catches up in any case, and this module hurries it and
 //! reports the end.
 
-use std::fmt;
 use std::rc::Rc;
 
-use crate::cluster::Holders;
 use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::uring::{Core, deadline, sleep};
-
 use crate::shard::context::Shard;
+use crate::types::sync::{Behind, SyncError, Synced};
+use crate::uring::{Core, deadline, sleep};
 
 /// Pause before a leader is asked again.
 const RETRY: Nanos = Nanos::from_millis(50);
-
-/// Result for a shard that is up to date.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Synced {
-    /// Log index that was committed when the caller asked. Every segment up to it is installed here, superseded or
-    /// deleted.
-    pub due: LogIndex,
-    /// Snapshot of the manifest that was installed meanwhile. `None` if the leader's log had every missing entry.
-    pub snapshot: Option<LogIndex>,
-    /// Segments that landed meanwhile.
-    pub landed: u64,
-    /// Payload bytes received meanwhile.
-    pub bytes_fetched: u64,
-}
-
-/// State of a shard that was not up to date when the time ran out.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct Behind {
-    /// Log index that must be installed.
-    pub due: LogIndex,
-    /// Log index that is installed.
-    pub installed: LogIndex,
-    /// Number of missing segments, or `None` for a shard on another node.
-    pub missing: Option<u64>,
-    /// Reason why no source could serve the first of the unavailable segments, if there are any.
-    pub unavailable: Option<&'static str>,
-}
-
-impl fmt::Display for Behind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { due, installed, missing, unavailable } = self;
-        write!(f, "log entry {installed} of {due} installed")?;
-        match missing {
-            Some(1) => f.write_str(", 1 segment missing")?,
-            Some(missing) => write!(f, ", {missing} segments missing")?,
-            None => {}
-        }
-        unavailable.map_or(Ok(()), |why| write!(f, "; no source could serve some: {why}"))
-    }
-}
-
-/// Reason why a shard is not up to date. Verified chunks are kept, and a repeated call continues with them.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum SyncError {
-    /// No leader said what is committed.
-    NoLeader {
-        /// Error of the last attempt.
-        why: String,
-    },
-    /// The time ran out.
-    Late(Behind),
-    /// The node is not a member of the shard's group.
-    NotAMember {
-        /// The node.
-        node: NodeId,
-    },
-    /// The shard is not open on this node.
-    Elsewhere(Holders),
-    /// The shard or the node has stopped.
-    Stopped,
-    /// Too many requests wait for an answer, and this one was not taken.
-    Busy,
-}
 
 impl Shard {
     /// Waits until every segment is installed here that was committed on any node at the time of the call.

@@ -2,9 +2,8 @@
 
 use crate::manifest::{Change, Entry, State};
 use crate::segment::{ATTRIBUTES_LABEL, CUT_OUTDATED, SegmentVersion, TrashCause, TrashNote, is_cut_file};
-use crate::uring::{Core, yield_now};
-
 use crate::shard::context::Inner;
+use crate::uring::{Core, yield_now};
 
 /// Beginning of the reason with which a compaction deletes its sources. Its output has their data.
 const COMPACTION: &str = "compaction";

@@ -2,12 +2,11 @@
 
 use std::rc::Rc;
 
+use super::survey::ANSWER;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::GrowingFile;
-use crate::uring::{Core, sleep};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::survey::ANSWER;
+use crate::uring::{Core, sleep};
 
 /// Pause before the voters are asked again. One of them may be about to end its copy.
 const RETRY: Nanos = Nanos::from_millis(100);

@@ -9,16 +9,15 @@ use std::rc::Rc;
 
 use futures_util::future::join;
 
+use super::state::{Arriving, Tail, disk};
+use super::write::Writing;
 use crate::ids::Nanos;
 use crate::limits::{
     LOG_ROOM_INTERVAL, TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX,
 };
-use crate::uring::{Core, Errno, Notify, Reach, Room, deadline, sleep, yield_now};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::state::{Arriving, Tail, disk};
-use crate::shard::tail::types::TailError;
-use crate::shard::tail::write::Writing;
+use crate::types::tail::TailError;
+use crate::uring::{Core, Errno, Notify, Reach, Room, deadline, sleep, yield_now};
 
 /// Shortest interval between two searches for appends whose time is over.
 const EXPIRY_STEP: Nanos = Nanos::from_millis(10);

@@ -9,16 +9,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::elect::no_quorum;
+use super::end::sealed_history;
+use super::mend::LogUnchecked;
+use super::survey::{ANSWER, Survey};
 use crate::ids::{LogIndex, Nanos};
-use crate::tail::{History, Reach, TailPlace, Term, is_log_file};
-use crate::uring::{Core, sleep};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::elect::no_quorum;
-use crate::shard::tail::end::sealed_history;
-use crate::shard::tail::mend::LogUnchecked;
-use crate::shard::tail::survey::{ANSWER, Survey};
-use crate::shard::tail::types::TailError;
+use crate::tail::{History, Reach, TailPlace, Term, is_log_file};
+use crate::types::tail::{GrowingEnd, TailError};
+use crate::uring::{Core, sleep};
 
 /// Time in which this node's copies get the bytes that they lack.
 const CATCH_UP: Nanos = Nanos::from_secs(15);
@@ -26,21 +25,6 @@ const CATCH_UP: Nanos = Nanos::from_secs(15);
 const LOOK: Nanos = Nanos::from_millis(10);
 /// Goal of a file about which no survey was made.
 const UNKNOWN: TailError = TailError::Busy;
-
-/// End up to which a growing file belongs to a backup.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[non_exhaustive]
-pub struct GrowingEnd {
-    /// Path of the file.
-    pub path: String,
-    /// Place after the last byte.
-    pub place: TailPlace,
-    /// Reason why the node does not have the acknowledged bytes, if that is so.
-    pub absent: Option<String>,
-    /// Whether the file was cut or removed meanwhile, so that the backup needs a newer version.
-    pub is_replaced: bool,
-}
 
 /// Growing files of a shard at one log index.
 #[derive(Debug)]
@@ -61,19 +45,6 @@ struct Wanted {
     /// Reach that has every acknowledged append.
     goal: Result<Reach, TailError>,
     end: Option<GrowingEnd>,
-}
-
-impl GrowingEnd {
-    /// Reason for a file whose bytes are no longer those of the version.
-    pub(crate) const REPLACED: &'static str = "the growing file was cut or removed while it was read";
-
-    fn absent(path: &str, why: impl ToString) -> Self {
-        Self { path: path.to_owned(), absent: Some(why.to_string()), ..Self::default() }
-    }
-
-    fn replaced(path: &str) -> Self {
-        Self { is_replaced: true, ..Self::absent(path, Self::REPLACED) }
-    }
 }
 
 impl GrowingAt {

@@ -10,17 +10,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::end::End;
+use super::state::Tail;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::BACKOFF_FIRST;
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::shard::context::Inner;
 use crate::tail::History;
 use crate::uring::{Priority, sleep};
-
-use crate::shard::context::Inner;
-use crate::shard::tail::end::End;
-use crate::shard::tail::state::Tail;
 
 /// Longest time for the leader's word on the end of the log.
 const BARRIER: Nanos = Nanos::from_secs(2);

@@ -5,21 +5,20 @@ use std::rc::Rc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::receive::encode_begin;
+use super::state::{Tail, disk};
+use super::write::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::RelativePath;
+use crate::shard::context::Inner;
 use crate::tail::{Ballot, Election, History, fewest_copies, listed_quorum, quorum};
 use crate::transport::Stream;
+use crate::types::tail::TailError;
 use crate::uring::{Core, deadline, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailStep};
-
-use crate::shard::context::Inner;
-use crate::shard::tail::receive::encode_begin;
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::TailError;
-use crate::shard::tail::write::Writing;
 
 /// Time for which replicas beyond the quorum may answer. They may have bytes that were never made durable.
 const LINGER: Nanos = Nanos::from_millis(50);

@@ -5,18 +5,17 @@
 
 use std::rc::Rc;
 
+use super::state::{Tail, disk};
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind};
-use crate::tail::History;
-use crate::uring::{Errno, Priority, sleep};
-
 use crate::shard::context::Inner;
 use crate::shard::tail::TAIL_LABEL;
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::TailError;
+use crate::tail::History;
+use crate::types::tail::TailError;
+use crate::uring::{Errno, Priority, sleep};
 
 /// Interval between two looks at the appends in the quarantine.
 const LOOK: Nanos = Nanos::from_secs(5);

@@ -6,17 +6,16 @@
 
 use std::rc::Rc;
 
+use super::elect::{ANSWER, Candidacy};
+use super::state::{Tail, disk};
+use super::write::Writing;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{TAIL_BEAT, TAIL_REST};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
-use crate::tail::Term;
-use crate::uring::{Core, sleep, timeout};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::elect::{ANSWER, Candidacy};
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::TailError;
-use crate::shard::tail::write::Writing;
+use crate::tail::Term;
+use crate::types::tail::TailError;
+use crate::uring::{Core, sleep, timeout};
 
 /// Time in which another engine's opening gets its promises, if it ever does.
 const ELECTED_WITHIN: Nanos = Nanos::from_secs(3);

@@ -2,15 +2,14 @@
 
 use futures_util::future::join;
 
+use super::folder::MARKER;
+use super::state::Tail;
 use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher};
 use crate::journal::replace;
 use crate::limits::{CHUNK_BYTES, TAIL_JOURNAL_IDLE, TAIL_SLOT_BYTES};
 use crate::tail::{History, JOURNAL_START, JournalEntry, TailRecord, Term, Unflushed};
 use crate::uring::{Buffer, Core, Errno, File, OpenOptions, yield_now};
-
-use crate::shard::tail::folder::MARKER;
-use crate::shard::tail::state::Tail;
 
 /// Ending of a first record that has not got its name yet.
 pub(super) const UNFINISHED: &str = ".record.new";

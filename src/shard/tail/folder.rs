@@ -8,16 +8,15 @@
 
 use std::cell::Cell;
 
+use super::state::{Tail, disk};
 use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 use crate::journal::replace;
 use crate::problems::{Problem, ProblemKind};
-use crate::tail::Ballot;
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::TailError;
+use crate::tail::Ballot;
+use crate::types::tail::TailError;
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
 /// Name of the id, in the folder of the copies and in the shard's folder of the data root.
 const NAME: &str = "tails-id";

@@ -3,17 +3,16 @@
 
 use std::rc::Rc;
 
+use super::end::sealed_history;
+use super::state::{Tail, parse_path};
 use crate::ids::Nanos;
 use crate::limits::{CHUNK_BYTES, TAIL_READ_BYTES_MAX, TAIL_READERS_MAX};
 use crate::manifest::Entry;
 use crate::segment::ReadError;
-use crate::tail::{History, Resumed, TailPlace};
-use crate::uring::{Buffer, Core, Errno, deadline};
-
 use crate::shard::context::Shard;
-use crate::shard::tail::end::sealed_history;
-use crate::shard::tail::state::{Tail, parse_path};
-use crate::shard::tail::types::{FollowError, TailBytes, TailError, TailReader};
+use crate::tail::{History, Resumed, TailPlace};
+use crate::types::tail::{FollowError, TailBytes, TailError, TailReader};
+use crate::uring::{Buffer, Core, Errno, deadline};
 
 /// Time after which a reader that has not asked is no longer reported.
 const FORGOTTEN: Nanos = Nanos::from_secs(600);

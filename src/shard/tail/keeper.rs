@@ -9,23 +9,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::elect::{ANSWER, Candidacy};
+use super::folder::Folder;
+use super::open::Standing;
+use super::state::{Tail, parse_path};
+use super::survey::Survey;
+use super::voters::FORGOTTEN;
+use super::write::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::TAIL_SILENCE;
 use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
-use crate::uring::{Core, Notify, Priority, sleep, timeout};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::elect::{ANSWER, Candidacy};
-use crate::shard::tail::folder::Folder;
-use crate::shard::tail::open::Standing;
-use crate::shard::tail::state::{Tail, parse_path};
-use crate::shard::tail::survey::Survey;
-use crate::shard::tail::types::TailError;
-use crate::shard::tail::voters::FORGOTTEN;
-use crate::shard::tail::write::Writing;
+use crate::types::tail::TailError;
+use crate::uring::{Core, Notify, Priority, sleep, timeout};
 
 /// Shortest and longest interval between two looks.
 const LOOK_FIRST: Nanos = Nanos::from_millis(100);

@@ -3,15 +3,14 @@
 
 use std::rc::Rc;
 
+use super::end::End;
+use super::state::{AGAIN, Tail};
 use crate::config::Work;
 use crate::ids::Nanos;
 use crate::manifest::Entry;
 use crate::segment::{DiskError, LandError, LandGrownError, Want};
-use crate::uring::{Core, Errno, Priority, timeout};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::end::End;
-use crate::shard::tail::state::{AGAIN, Tail};
+use crate::uring::{Core, Errno, Priority, timeout};
 
 /// Time for which the next of the last bytes may still arrive from the writer.
 const LAST_BYTES: Nanos = Nanos::from_secs(1);

@@ -3,21 +3,19 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::end::End;
+use super::state::{Tail, disk, parse_path};
+use super::survey::ANSWER;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::segment::RelativePath;
-use crate::tail::{History, Listing, Reach, TailPlace};
-use crate::uring::{Core, Priority, deadline, sleep, timeout};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::attempt::Encoded;
-use crate::shard::proposals::error::ProposalError;
-use crate::shard::tail::end::End;
-use crate::shard::tail::state::{Tail, disk, parse_path};
-use crate::shard::tail::survey::ANSWER;
-use crate::shard::tail::types::TailError;
+use crate::shard::proposals::{Encoded, ProposalError};
+use crate::tail::{History, Listing, Reach, TailPlace};
+use crate::types::tail::TailError;
+use crate::uring::{Core, Priority, deadline, sleep, timeout};
 
 /// Pause before the leader is asked again.
 const RETRY: Nanos = Nanos::from_millis(20);

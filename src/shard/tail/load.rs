@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::flush::UNFINISHED;
+use super::folder::MARKER;
+use super::state::{AGAIN, Tail, Tails};
 use crate::ids::LogIndex;
 use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::{DiskError, RelativePath};
+use crate::shard::context::Inner;
 use crate::tail::{History, JOURNAL_START, Journal, Listing, TailRecord};
 use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority, timeout};
-
-use crate::shard::context::Inner;
-use crate::shard::tail::flush::UNFINISHED;
-use crate::shard::tail::folder::MARKER;
-use crate::shard::tail::state::{AGAIN, Tail, Tails};
 
 impl Tails {
     /// Returns the places of unreadable records. While there is one, the node cannot tell what it lacks.

@@ -7,17 +7,16 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
 
+use super::receive::{decode_begin, encode_begin};
+use super::state::{AGAIN, Tail};
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};
 use crate::problems::{Problem, ProblemKind};
+use crate::shard::context::{Inner, Shard};
 use crate::tail::{History, Records, RecordsStop, is_log_file};
 use crate::uring::{Buffer, Core, Priority, Task, sleep, timeout, yield_now};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
-
-use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::receive::{decode_begin, encode_begin};
-use crate::shard::tail::state::{AGAIN, Tail};
 
 /// Longest time for one answer of a member.
 const ANSWER: Nanos = Nanos::from_secs(2);

@@ -22,6 +22,7 @@
 //! | `doubt` | decides whether a file that is not listed has ended |
 
 mod absent;
+mod advanced;
 mod append;
 mod backup;
 mod doubt;
@@ -43,20 +44,14 @@ mod seal;
 mod send;
 mod state;
 mod survey;
-mod types;
 mod voters;
 mod write;
 
-pub use backup::GrowingEnd;
+pub use advanced::{Advanced, MayWrite, OpenedTail};
 pub(crate) use end::sealed_history;
 pub use follow::FollowRequest;
 pub use mend::{CheckedLog, LogUnchecked};
-pub use seal::Sealing;
-pub(super) use state::Tails;
-pub use types::{
-    Advanced, FollowError, MayWrite, OpenedTail, ShardTails, TailBytes, TailError, TailOptions, TailReader,
-    TailReplica, TailStatus,
-};
+pub(crate) use state::Tails;
 
 /// Name of the label with the history of a segment that was replicated while it grew.
 pub const TAIL_LABEL: &str = "ringway.tail";

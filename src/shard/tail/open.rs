@@ -2,21 +2,21 @@
 
 use std::rc::Rc;
 
+use super::advanced::{MayWrite, OpenedTail};
+use super::elect::{ANSWER, Best, Candidacy, Claim, Defeat};
+use super::folder::Folder;
+use super::state::{Tail, disk, parse_path};
+use super::write::Writing;
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{GrowingFile, Opener};
 use crate::segment::{RelativePath, copy_range};
+use crate::shard::context::{Inner, Shard};
 use crate::tail::{Ballot, History, Term, fewest_copies};
 use crate::transport::Stream;
+use crate::types::tail::{TailError, TailOptions};
 use crate::uring::{Buffer, Core, Priority, sleep, timeout};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
-
-use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::elect::{ANSWER, Best, Candidacy, Claim, Defeat};
-use crate::shard::tail::folder::Folder;
-use crate::shard::tail::state::{Tail, disk, parse_path};
-use crate::shard::tail::types::{MayWrite, OpenedTail, TailError, TailOptions};
-use crate::shard::tail::write::Writing;
 
 /// Pause before the replicas are asked again.
 const RETRY: Nanos = Nanos::from_millis(20);

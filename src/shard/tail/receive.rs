@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use super::elect::Claim;
+use super::state::{Arriving, Tail};
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, NodeId};
@@ -10,14 +12,11 @@ use crate::limits::{
     TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES,
 };
 use crate::segment::{RelativePath, copy_start};
+use crate::shard::context::{Inner, Shard};
 use crate::tail::{Ballot, History};
 use crate::transport::Stream;
 use crate::uring::{Buffer, Core, Errno, Reach, Room, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, Writer};
-
-use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::elect::Claim;
-use crate::shard::tail::state::{Arriving, Tail};
 
 /// Longest time for which a new writer's step waits until this node has applied what the writer has.
 const APPLIED_WITHIN: Nanos = Nanos::from_secs(1);

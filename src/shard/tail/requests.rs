@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
+use super::state::{Tail, disk};
+use super::write::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
-use crate::tail::{TailPlace, Term};
-use crate::uring::{Core, timeout};
-
 use crate::shard::context::Shard;
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::{ShardTails, TailError, TailReplica, TailStatus};
-use crate::shard::tail::write::Writing;
+use crate::tail::{TailPlace, Term};
+use crate::types::tail::{ShardTails, TailError, TailReplica, TailStatus};
+use crate::uring::{Core, timeout};
 
 impl Shard {
     /// Looks at the length that the engine has given.

@@ -7,19 +7,19 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use super::advanced::Advanced;
+use super::elect::no_quorum;
+use super::end::sealed_history;
+use super::state::{Tail, disk};
+use super::write::Writing;
 use crate::ids::Nanos;
 use crate::journal::{Change, NewSegment};
-use crate::tail::History;
-use crate::uring::{Core, sleep, timeout};
-
 use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::ProposalError;
 use crate::shard::tail::TAIL_LABEL;
-use crate::shard::tail::elect::no_quorum;
-use crate::shard::tail::end::sealed_history;
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::{Advanced, TailError};
-use crate::shard::tail::write::Writing;
+use crate::tail::History;
+use crate::types::tail::TailError;
+use crate::uring::{Core, sleep, timeout};
 
 /// Pause before the voters are asked again.
 const RETRY: Nanos = Nanos::from_millis(100);

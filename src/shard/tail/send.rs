@@ -9,23 +9,22 @@ use std::rc::Rc;
 
 use futures_util::future::select;
 
+use super::elect::Claim;
+use super::mend::Backlog;
+use super::receive::{encode_begin, work};
+use super::state::{Tail, disk};
+use super::write::Writing;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{
     TAIL_BEAT, TAIL_MAJORITY_DELAY, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,
 };
+use crate::shard::context::Inner;
 use crate::tail::Term;
 use crate::transfer::Pacer;
 use crate::transport::{Stream, StreamReceiver, StreamSender};
+use crate::types::tail::TailError;
 use crate::uring::{Buffer, Core, File, timeout};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
-
-use crate::shard::context::Inner;
-use crate::shard::tail::elect::Claim;
-use crate::shard::tail::mend::Backlog;
-use crate::shard::tail::receive::{encode_begin, work};
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::TailError;
-use crate::shard::tail::write::Writing;
 
 /// Part of the file that is sent next.
 struct Piece {

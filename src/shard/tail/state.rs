@@ -4,31 +4,30 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
+use super::doubt::{Doubt, Doubts};
+use super::elect::Claim;
+use super::folder::Folder;
+use super::keeper::Keeping;
+use super::seal::Seal;
+use super::voters::Changes;
+use super::write::Writing;
 use crate::digest::{TreeHasher, chunk_digest};
 use crate::ids::{LogIndex, Nanos, ShardId};
 use crate::limits::{TAIL_MARKS_MAX, TAIL_SILENCE, TAILS_MAX};
 use crate::manifest::SafePath;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Copy, History, Journal, Listing, TailPlace, Term, Unflushed};
-use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::doubt::{Doubt, Doubts};
-use crate::shard::tail::elect::Claim;
-use crate::shard::tail::folder::Folder;
-use crate::shard::tail::keeper::Keeping;
-use crate::shard::tail::seal::Seal;
-use crate::shard::tail::types::{TailError, TailReader};
-use crate::shard::tail::voters::Changes;
-use crate::shard::tail::write::Writing;
+use crate::tail::{Ballot, Copy, History, Journal, Listing, TailPlace, Term, Unflushed};
+use crate::types::tail::{TailError, TailReader};
+use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
 
 /// Pause before a copy that could not be read or landed is tried again.
 pub(super) const AGAIN: Nanos = Nanos::from_secs(5);
 
 /// Owner of the shard's tails.
 #[derive(Default)]
-pub(in crate::shard) struct Tails {
+pub(crate) struct Tails {
     pub(super) all: RefCell<BTreeMap<String, Rc<Tail>>>,
     pub(super) folder: RefCell<Option<Dir>>,
     pub(super) folder_state: Cell<Folder>,

@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
+use super::elect::no_quorum;
+use super::folder::Folder;
+use super::state::Tail;
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_LISTED_MAX};
 use crate::manifest::GrowingFile;
+use crate::shard::context::Inner;
 use crate::tail::{Reach, Term, fewest_copies, listed_quorum, quorum};
 use crate::transport::{Peer, Stream};
+use crate::types::tail::TailError;
 use crate::uring::timeout;
 use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep, Writer};
-
-use crate::shard::context::Inner;
-use crate::shard::tail::elect::no_quorum;
-use crate::shard::tail::folder::Folder;
-use crate::shard::tail::state::Tail;
-use crate::shard::tail::types::TailError;
 
 /// Longest time for the lists of one member.
 pub(super) const ANSWER: Nanos = Nanos::from_millis(500);

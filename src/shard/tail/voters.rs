@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
+use super::survey::{ANSWER, Copies, Survey, ask};
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
@@ -17,13 +18,11 @@ use crate::limits::{PATH_BYTES_MAX, TAILS_MAX};
 use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::VotersGuard;
+use crate::shard::context::{Inner, Shard};
 use crate::tail::{Reach, Spread};
+use crate::types::tail::TailError;
 use crate::uring::{Core, Priority, sleep, timeout};
 use crate::wire::TailStep;
-
-use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::survey::{ANSWER, Copies, Survey, ask};
-use crate::shard::tail::types::TailError;
 
 /// Time after which a change that the leader no longer asks for is forgotten.
 pub(super) const FORGOTTEN: Nanos = Nanos::from_secs(5);

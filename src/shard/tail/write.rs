@@ -5,19 +5,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::advanced::{Advanced, MayWrite};
+use super::append::Appends;
+use super::elect::Claim;
+use super::entry::Placing;
+use super::state::{Tail, disk};
 use crate::broken::{self, Broken};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{TAIL_BEAT, TAIL_MARKS_MAX};
 use crate::manifest::Voters;
-use crate::tail::{History, Progress, TailPlace, Term, VoterSet};
-use crate::uring::{Core, Notify, Priority, Task, sleep, timeout};
-
 use crate::shard::context::Inner;
-use crate::shard::tail::append::Appends;
-use crate::shard::tail::elect::Claim;
-use crate::shard::tail::entry::Placing;
-use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::{Advanced, MayWrite, TailError};
+use crate::tail::{History, Progress, TailPlace, Term, VoterSet};
+use crate::types::tail::TailError;
+use crate::uring::{Core, Notify, Priority, Task, sleep, timeout};
 
 /// Time after which the writer asks for a flush of bytes that no majority has flushed by itself.
 const UNAWAITED: Nanos = Nanos::from_secs(1);

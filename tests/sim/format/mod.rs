@@ -6,6 +6,7 @@
 use ringway::digest::{
     ChunkList, Kernel, TreeAndFlat, VerifiedChunks, chunk_digest, root_digest, sidecar_decode, sidecar_encode,
 };
+use ringway::engine::{Event, EventCursor, EventKind, EventSegment};
 use ringway::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
 use ringway::journal::{
     Change, EventBatch, EventsHead, Facts, Held, NewSegment, QueueRecord, Refused, Sent, SessionRecord,
@@ -17,9 +18,7 @@ use ringway::manifest::ReadableVersion;
 use ringway::raft::GroupRole;
 use ringway::repair::VerifiedTimes;
 use ringway::segment::{Identity, Ownership, records_in};
-use ringway::shard::{
-    Event, EventCursor, EventKind, EventSegment, decode_event, decode_readable, encode_event, encode_readable,
-};
+use ringway::shard::{decode_event, decode_readable, encode_event, encode_readable};
 use ringway::tail::{Ballot, Copy, History, JournalEntry, Listing, TailRecord, Term};
 use ringway::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, open_archive, seal_archive};
 use ringway::wire::{Class, HEADER_BYTES, Header, Kind, Purpose, Refusal, Role, TailAnswer, TailStep};

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use ringway::engine::{Event, EventCursor, EventKind, EventSegment};
 use ringway::ids::{Nanos, NodeId, SegmentId};
 use ringway::manifest::{Entry, State};
-use ringway::shard::{Event, EventCursor, EventKind, EventSegment, EventsGone, Shard};
+use ringway::shard::{EventsGone, Shard};
 use ringway::uring::Core;
 
 use crate::simulator::check::Violation;

@@ -1,4 +1,4 @@
-//! Reasons why a file of the manifest is not on this node, and will not come soon.
+//! Files of the manifest that are not on this node, and the reasons.
 
 use std::fmt;
 
@@ -58,4 +58,14 @@ pub struct AbsentFile {
     pub bytes: u64,
     /// Reason.
     pub why: Absence,
+}
+
+/// Result of bringing back files that were removed from a shard's directory.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct MissingFiles {
+    /// Paths that have their registered content now.
+    pub restored: Vec<String>,
+    /// Other paths, each with the reason.
+    pub failed: Vec<(String, String)>,
 }

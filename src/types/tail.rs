@@ -1,8 +1,6 @@
-//! Requests about growing files, and their answers. The embedding API has the same types.
+//! Options, results and errors of growing files.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-
+use super::error::not_the_writer;
 use crate::cluster::{Duty, Holders};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
@@ -66,10 +64,7 @@ pub enum TailError {
     #[error("the cluster's level is too low for growing files; upgrade all members, then raise the level")]
     LevelTooLow,
     /// Another node holds the writer lease, or none does.
-    #[error("{}", match holder {
-        Some(holder) => format!("node {holder} holds the writer lease"),
-        None => String::from("this node does not hold the writer lease"),
-    })]
+    #[error(fmt = not_the_writer)]
     NotHolder {
         /// Node that holds it.
         holder: Option<NodeId>,
@@ -303,76 +298,30 @@ pub struct ShardTails {
     pub elsewhere: Option<Holders>,
 }
 
-/// Length that the engine allows to be read. The engine's threads raise it without waiting for the shard's core.
-#[derive(Debug, Default)]
-pub struct Advanced {
-    len: AtomicU64,
-    is_told: AtomicBool,
-    /// Epoch of the writer's last election. A repeated seal needs it after the writer has ended.
-    epoch: AtomicU64,
-    /// Length that the engine's file is known to have.
-    pub(super) found: AtomicU64,
-    /// Reason why the writer has ended. The engine may ask for it after the copy is gone.
-    pub(crate) ended: OnceLock<TailError>,
-}
-
-impl Advanced {
-    /// Returns a length that begins here.
-    #[must_use]
-    pub fn at(len: u64) -> Arc<Self> {
-        Arc::new(Self { len: AtomicU64::new(len), ..Self::default() })
-    }
-
-    pub(super) fn set_epoch(&self, epoch: u64) {
-        self.epoch.store(epoch, Ordering::SeqCst);
-    }
-
-    pub(super) fn epoch(&self) -> u64 {
-        self.epoch.load(Ordering::SeqCst)
-    }
-
-    /// Raises the length. Returns whether the core has to be told: it looks once for many calls.
-    #[must_use]
-    pub fn raise(&self, len: u64) -> bool {
-        self.len.fetch_max(len, Ordering::SeqCst);
-        !self.is_told.swap(true, Ordering::SeqCst)
-    }
-
-    /// Sets the length after the engine has cut the file.
-    pub fn set(&self, len: u64) {
-        self.len.store(len, Ordering::SeqCst);
-        self.found.store(0, Ordering::SeqCst);
-    }
-
-    /// Notes that the core was not told after all.
-    pub fn is_untold(&self) {
-        self.is_told.store(false, Ordering::SeqCst);
-    }
-
-    /// Returns the length. Later calls of `raise` tell the core again.
-    #[must_use]
-    pub fn take(&self) -> u64 {
-        self.is_told.store(false, Ordering::SeqCst);
-        self.get()
-    }
-
-    /// Returns the length.
-    #[must_use]
-    pub fn get(&self) -> u64 {
-        self.len.load(Ordering::SeqCst)
-    }
-}
-
-/// File that was opened for appending.
-#[derive(Clone, Debug)]
-pub struct OpenedTail {
-    /// Epoch of the writer.
-    pub epoch: u64,
-    /// End of the tail that the writer goes on with.
+/// End up to which a growing file belongs to a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct GrowingEnd {
+    /// Path of the file.
+    pub path: String,
+    /// Place after the last byte.
     pub place: TailPlace,
-    /// Length that the engine raises.
-    pub advanced: Arc<Advanced>,
+    /// Reason why the node does not have the acknowledged bytes, if that is so.
+    pub absent: Option<String>,
+    /// Whether the file was cut or removed meanwhile, so that the backup needs a newer version.
+    pub is_replaced: bool,
 }
 
-/// Callback that tells whether this node may append.
-pub type MayWrite = Arc<dyn Fn() -> Result<(), TailError> + Send + Sync>;
+impl GrowingEnd {
+    /// Reason for a file whose bytes are no longer those of the version.
+    pub(crate) const REPLACED: &'static str = "the growing file was cut or removed while it was read";
+
+    pub(crate) fn absent(path: &str, why: impl ToString) -> Self {
+        Self { path: path.to_owned(), absent: Some(why.to_string()), ..Self::default() }
+    }
+
+    pub(crate) fn replaced(path: &str) -> Self {
+        Self { is_replaced: true, ..Self::absent(path, Self::REPLACED) }
+    }
+}

@@ -1,5 +1,4 @@
-//! Events of a shard on one node: changes of its manifest, of its segments on this node, and of its Raft role. The
-//! embedding API has the same types.
+//! Events of a shard on one node: changes of its manifest, of its segments on this node, and of its Raft role.
 
 use std::fmt;
 use std::str::FromStr;
