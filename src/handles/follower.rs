@@ -82,6 +82,6 @@ impl Follower {
 
     fn ask(&self) -> Reply<TailBytes, FollowError> {
         let request = self.request.clone();
-        self.shard.ask(async move |shard| Box::pin(shard.follow_tail(request)).await)
+        self.shard.ask(async move |shard| Box::pin(shard.tails.follow(request)).await)
     }
 }

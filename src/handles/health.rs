@@ -26,14 +26,16 @@ impl Shard {
         self.ask(async move |shard| {
             let machine = shard.group().machine();
             let state = machine.borrow();
-            Ok(paths.iter().map(|path| shard.verified_at(state.by_path(path)?.id)).collect())
+            Ok(paths.iter().map(|path| shard.health.verified_at(state.by_path(path)?.id)).collect())
         })
     }
 
     /// Returns those of the paths that have an object, or a file that a change of objects is about to remove.
     #[doc(hidden)]
     pub fn objects_among(&self, paths: Vec<String>) -> Reply<BTreeSet<String>> {
-        self.ask(async move |shard| Ok(paths.into_iter().filter(|path| shard.is_object_path(path)).collect()))
+        self.ask(async move |shard| {
+            Ok(paths.into_iter().filter(|path| shard.replication.is_object_path(path)).collect())
+        })
     }
 
     /// Returns for each path whether the metadata is that of the file which this node has verified, or `None` for a
@@ -94,7 +96,7 @@ impl Shard {
     /// Makes the node look at a file that could not be opened, so that it is repaired.
     pub(crate) fn look_again(&self, id: SegmentId) -> Reply<(), LocateError> {
         self.ask(async move |shard| {
-            shard.look_again(id).await;
+            shard.health.look_again(id).await;
             Ok(())
         })
     }
@@ -140,7 +142,7 @@ impl ShardAdmin<'_> {
         let which = SegmentRef::Path(path.into());
         self.shard.ask(async move |shard| {
             let id = locate(shard, &which)?.id;
-            shard.restore_file(id).await.map_err(|why| LocateError::File { why })
+            shard.health.restore_file(id).await.map_err(|why| LocateError::File { why })
         })
     }
 
@@ -156,7 +158,7 @@ impl ShardAdmin<'_> {
     ) -> Reply<MissingFiles, LocateError> {
         let timeout = timeout.into();
         self.shard.ask(async move |shard| {
-            let done = Box::pin(shard.restore_missing(paths, from_now(timeout))).await;
+            let done = Box::pin(shard.health.restore_missing(paths, from_now(timeout))).await;
             done.map_err(|error| LocateError::File { why: error.to_string() })
         })
     }

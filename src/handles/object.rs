@@ -155,14 +155,16 @@ impl Object {
         let Self { shard: handle, got } = self.clone();
         self.shard.ask_with(Need::Pin, async move |shard, replier| {
             let mut located = Err(LocateError::Gone);
-            if shard.lists(&got.version) {
+            if shard.readers.lists(&got.version) {
                 let brought = bring(shard, &got.info.id.into(), handle.timeout).await;
-                if shard.lists(&got.version) {
+                if shard.readers.lists(&got.version) {
                     located = brought;
                 }
             }
             replier
-                .answer(located.map(|at| PinnedSegment::new(at, handle.directory(), shard.pin(got.info.id))));
+                .answer(located.map(|at| {
+                    PinnedSegment::new(at, handle.directory(), shard.replication.pin(got.info.id))
+                }));
         })
     }
 
@@ -174,7 +176,11 @@ impl Object {
                 let why = format!("{bytes} bytes do not fit in memory; read a smaller range");
                 return Err(LocateError::File { why });
             }
-            shard.read_object(&got.version, range, &mut out, within, is_given_up).await.map_err(unread)?;
+            shard
+                .readers
+                .read_object(&got.version, range, &mut out, within, is_given_up)
+                .await
+                .map_err(unread)?;
             Ok(out)
         })
     }
@@ -184,7 +190,8 @@ impl Object {
         self.shard.open_located(move || {
             let (got, within) = (Arc::clone(&object.got), object.shard.timeout);
             object.ask(async move |shard, _| {
-                let file = shard.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
+                let file =
+                    shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
                 let (info, places) = (&got.info, file.places.iter().map(Into::into).collect());
                 let (path, identity) = (info.path.clone(), Some(file.identity));
                 Ok(Located { id: info.id, path, bytes: info.bytes, places, identity })
@@ -195,8 +202,8 @@ impl Object {
     fn chunks(&self) -> Reply<SegmentChunks, LocateError> {
         let (got, within) = (Arc::clone(&self.got), self.shard.timeout);
         self.ask(async move |shard, _| {
-            let file = shard.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
-            let list = shard.object_chunks(&got.version, &file).await.map_err(unread)?;
+            let file = shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
+            let list = shard.readers.object_chunks(&got.version, &file).await.map_err(unread)?;
             Ok(SegmentChunks::new(got.info.id, list))
         })
     }

@@ -35,7 +35,7 @@ impl Shard {
     fn enqueue_within(&self, change: Change, within: Option<Nanos>) -> Reply<Ticket, EnqueueError> {
         self.on_core(move |node, id, replier| {
             spawn_change(admit_queued(node, id), replier, async move |shard| {
-                shard.enqueue(&change, within.map(from_now)).await.map(Ticket)
+                shard.registrar().enqueue(&change, within.map(from_now)).await.map(Ticket)
             });
         })
     }
@@ -53,14 +53,14 @@ impl ShardAdmin<'_> {
 
     /// Returns the state of the registrar on this node.
     pub fn registrar(self) -> Reply<RegistrarStatus> {
-        self.shard.ask(async move |shard| Ok(shard.registrar(Core::current().wall())))
+        self.shard.ask(async move |shard| Ok(shard.registrar().status(Core::current().wall())))
     }
 
     /// Returns the refused changes after a ticket, in order. Only the latest 1024 are kept, also over restarts.
     /// `Ticket(0)` is before the first.
     pub fn refused(self, after: Ticket) -> Reply<Vec<RefusedChange>> {
         self.shard.ask(async move |shard| {
-            let refused = shard.refused_after(after.0).into_iter().map(|refused| RefusedChange {
+            let refused = shard.registrar().refused_after(after.0).into_iter().map(|refused| RefusedChange {
                 ticket: Ticket(refused.number),
                 path: refused.path,
                 why: refused.why,
@@ -77,6 +77,6 @@ impl ShardAdmin<'_> {
     /// settled. Only [`sync`](Self::sync) tells whether a node has caught up.
     pub fn drain(self, within: impl Into<Nanos>) -> Reply<u64> {
         let within = within.into();
-        self.shard.ask(async move |shard| Ok(shard.drain(from_now(within)).await))
+        self.shard.ask(async move |shard| Ok(shard.registrar().drain(from_now(within)).await))
     }
 }

@@ -7,7 +7,6 @@ use super::shard::Shard;
 use crate::host::placer::is_staged_name;
 use crate::ids::{Nanos, SegmentId, UnixNanos};
 use crate::manifest::RESERVED_COMPONENT;
-use crate::node::calls::change::commit_error;
 use crate::types::batch::Batch;
 use crate::types::change::{ChangeError, NewSegment};
 use crate::types::condition::Condition;
@@ -75,8 +74,7 @@ impl Shard {
             self.within(WITHIN).commit(batch).wait()?;
         }
         let paths = files.registered.clone();
-        self.ask(async move |shard| shard.wait_for_majority(&paths, WITHIN).await.map_err(commit_error))
-            .wait()
+        self.ask(async move |shard| shard.objects.wait_for_majority(&paths, WITHIN).await).wait()
     }
 
     /// Returns the objects to put. A bucket of S3 must not meet the file that its deletion has left, which refuses all

@@ -150,7 +150,7 @@ impl Shard {
     /// manifest with `list`, then follows the events after the cursor. After a restart of the node, the call
     /// answers once the log has been replayed up to the last stored event.
     pub fn events_now(&self) -> Reply<EventCursor> {
-        self.ask(async move |shard| shard.events_end().await.ok_or(NoAnswer::Stopped))
+        self.ask(async move |shard| shard.events.end().await.ok_or(NoAnswer::Stopped))
     }
 
     /// Returns the shard's events on this node after a cursor, in order, and waits until there is at least one. To
@@ -202,7 +202,8 @@ impl Shard {
 
     /// Returns whether this node has reached its reserve, or no majority has room.
     pub(crate) async fn lacks_space(&self) -> bool {
-        self.ask(async |shard| Ok::<_, ChangeError>(shard.look_at_space().await)).await == Ok(true)
+        self.ask(async |shard| Ok::<_, ChangeError>(shard.replication.look_at_space().await)).await
+            == Ok(true)
     }
 
     /// Performs changes as one log entry: either all of them or none.
@@ -321,14 +322,14 @@ impl ShardAdmin<'_> {
     /// call fails, the verified data stays and the next call continues from there.
     pub fn sync(self, timeout: impl Into<Nanos>) -> Reply<Synced, SyncError> {
         let timeout = timeout.into();
-        self.shard.ask_sync(async move |shard| Box::pin(shard.sync(timeout)).await)
+        self.shard.ask_sync(async move |shard| Box::pin(shard.replication.sync(timeout)).await)
     }
 
     /// Waits until another member of the shard's group reports that it stores everything that any node had committed
     /// when the call began. Returns the log index up to which that is.
     pub fn sync_member(self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<LogIndex, SyncError> {
         let timeout = timeout.into();
-        self.shard.ask_sync(async move |shard| Box::pin(shard.sync_member(node, timeout)).await)
+        self.shard.ask_sync(async move |shard| Box::pin(shard.replication.sync_member(node, timeout)).await)
     }
 
     /// Polls the events that [`Shard::follow`] streams, and waits at most `within` for the first one. The list is empty

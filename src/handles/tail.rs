@@ -55,7 +55,7 @@ impl Shard {
         let (duties, name) = (Arc::clone(&self.duties), path.clone());
         let opening = self.ask_with(Need::Change, async move |shard, replier| {
             let (may_write, is_wanted) = (may_write(duties, shard), || !replier.is_abandoned());
-            let opened = Box::pin(shard.open_tail(&name, options, may_write, &is_wanted)).await;
+            let opened = Box::pin(shard.tails.open(&name, options, may_write, &is_wanted)).await;
             replier.answer(opened);
         });
         Reply::of(async move {
@@ -75,7 +75,7 @@ impl Shard {
     fn end_tail(&self, path: String, by_engine: bool, timeout: Nanos) -> Reply<bool, TailError> {
         let duties = Arc::clone(&self.duties);
         self.ask_with(Need::Change, async move |shard, replier| match may_write(duties, shard)() {
-            Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, by_engine, timeout)).await),
+            Ok(()) => replier.answer(Box::pin(shard.tails.remove(&path, by_engine, timeout)).await),
             Err(refusal) => replier.answer(Err(refusal)),
         })
     }
@@ -91,7 +91,7 @@ impl ShardAdmin<'_> {
     /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
     pub fn growing_files(self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
         let timeout = timeout.into();
-        self.shard.ask(async move |shard| Box::pin(shard.growing_files(timeout)).await)
+        self.shard.ask(async move |shard| Box::pin(shard.tails.growing_files(timeout)).await)
     }
 
     /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
@@ -102,7 +102,7 @@ impl ShardAdmin<'_> {
         timeout: impl Into<Nanos>,
     ) -> Reply<TailPlace, TailError> {
         let (path, timeout) = (path.into(), timeout.into());
-        self.shard.ask(async move |shard| Box::pin(shard.catch_up_tail(&path, timeout)).await)
+        self.shard.ask(async move |shard| Box::pin(shard.tails.catch_up(&path, timeout)).await)
     }
 
     /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
@@ -113,14 +113,14 @@ impl ShardAdmin<'_> {
     /// no member that answers has such a file.
     pub fn accept_tail_loss(self, path: impl Into<String>) -> Reply<bool> {
         let paths = [path.into()];
-        self.shard.ask(async move |shard| Ok(!Box::pin(shard.accept_tail_loss(&paths)).await.is_empty()))
+        self.shard.ask(async move |shard| Ok(!Box::pin(shard.tails.accept_loss(&paths)).await.is_empty()))
     }
 
     /// Returns the shard's growing files as this node knows them, and their readers. A node without the shard names the
     /// holders in [`ShardTails::elsewhere`].
     pub fn tails(self) -> Reply<ShardTails> {
         self.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
-            Ok(shard) => shard.clone().spawn_call(async move { replier.answer(Ok(shard.tails())) }),
+            Ok(shard) => shard.clone().spawn_call(async move { replier.answer(Ok(shard.tails.status())) }),
             Err(holders) => {
                 replier.answer(Ok(ShardTails { elsewhere: Some(holders), ..ShardTails::default() }))
             }
@@ -167,7 +167,7 @@ impl Tail {
     pub fn advance(&self, len: u64) {
         if self.advanced.raise(len) {
             let (path, epoch) = self.id();
-            if !self.shard.tell(move |shard| shard.tail_advanced(&path, epoch)) {
+            if !self.shard.tell(move |shard| shard.tails.advanced(&path, epoch)) {
                 self.advanced.is_untold(); // The core looks by itself within half a second.
             }
         }
@@ -198,7 +198,7 @@ impl Tail {
     pub fn append(&self, bytes: Vec<u8>, timeout: impl Into<Nanos>) -> Reply<u64, TailError> {
         let ((path, epoch), timeout) = (self.id(), timeout.into());
         self.shard.ask_with(Need::Read, async move |shard, replier| {
-            shard.append_tail((&path, epoch), bytes, timeout, Box::new(|end| replier.answer(end)));
+            shard.tails.append(&path, epoch, bytes, timeout, Box::new(|end| replier.answer(end)));
         })
     }
 
@@ -206,7 +206,7 @@ impl Tail {
     /// file first, and call this before the next append. Readers that had read more are told.
     pub fn cut(&self, len: u64) -> Reply<TailPlace, TailError> {
         let (path, epoch) = self.id();
-        self.shard.ask(async move |shard| Box::pin(shard.cut_tail(&path, epoch, len)).await)
+        self.shard.ask(async move |shard| Box::pin(shard.tails.truncate(&path, epoch, len)).await)
     }
 
     /// Registers the file as a segment, once a majority has all of it. No bytes move: the
@@ -222,7 +222,7 @@ impl Tail {
         self.shard.on_core(move |node, id, replier| {
             let own = Rc::clone(node);
             node.spawn_call(id, Need::Change, replier, async move |shard, replier| {
-                replier.answer(Box::pin(seal(&own, shard, (epoch, &writer), new, options)).await);
+                replier.answer(Box::pin(seal(&own, shard, epoch, &writer, new, options)).await);
             });
         })
     }
@@ -234,8 +234,8 @@ impl Tail {
         }
         let ((path, epoch), len) = (self.id(), self.advanced.get());
         self.shard.ask(async move |shard| {
-            let durable = shard.wait_tail_durable(&path, epoch, len, replicas, timeout);
-            try_join(shard.check_given(&path, epoch, len), durable).await.map(|((), count)| count)
+            let durable = shard.tails.wait_durable(&path, epoch, len, replicas, timeout);
+            try_join(shard.tails.check_given(&path, epoch, len), durable).await.map(|((), count)| count)
         })
     }
 
@@ -248,6 +248,6 @@ impl Drop for Tail {
     fn drop(&mut self) {
         let (path, epoch) = self.id();
         // If the core is busy, it notices by itself within half a second that the handle is gone.
-        let _told = self.shard.tell(move |shard| shard.close_tail(&path, epoch));
+        let _told = self.shard.tell(move |shard| shard.tails.close(&path, epoch));
     }
 }

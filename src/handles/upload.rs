@@ -10,9 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::repeat::with_room;
 use super::shard::Shard;
 use crate::limits::SEGMENT_BYTES_MAX;
-use crate::node::calls::change::change_error;
 use crate::node::state::request::Need;
-use crate::shard::{self, ProposalError};
+use crate::shard::{self};
 use crate::types::change::ChangeError;
 use crate::types::content::{Content, NewFile, PrivateFile, PutContent};
 use crate::types::reply::Reply;
@@ -100,7 +99,7 @@ impl Upload {
                 let (pieces, writing) = (Arc::clone(&pieces), Arc::clone(&writing));
                 upload.ask(async move |shard, file| {
                     let _until_written = writing;
-                    shard.write_part(file, offset, Vec::from_iter(pieces.iter().map(B::as_ref))).await
+                    shard.objects.write_part(file, offset, Vec::from_iter(pieces.iter().map(B::as_ref))).await
                 })
             };
             with_room(&upload.0.shard, write).await?;
@@ -120,8 +119,9 @@ impl Upload {
             let is_whole = upload.close(&parts)?;
             let join = || {
                 let parts = Arc::clone(&parts);
-                upload
-                    .ask(async move |shard, file| shard.join_parts(file, (!is_whole).then_some(&parts)).await)
+                upload.ask(async move |shard, file| {
+                    shard.objects.join_parts(file, (!is_whole).then_some(&parts)).await
+                })
             };
             Ok(Content(PutContent::File(with_room(&upload.0.shard, join).await?)))
         })
@@ -161,13 +161,13 @@ impl Upload {
 
     fn ask<T: Send + 'static>(
         &self,
-        work: impl AsyncFnOnce(&shard::Shard, &PrivateFile) -> Result<T, ProposalError> + Send + 'static,
+        work: impl AsyncFnOnce(&shard::Shard, &PrivateFile) -> Result<T, ChangeError> + Send + 'static,
     ) -> Reply<T, ChangeError> {
         let inner = Arc::clone(&self.0);
         self.0.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Change) {
             Ok(shard) => shard.clone().spawn_read(async move {
                 let file = inner.file.as_ref().expect("only the drop takes the file");
-                replier.answer(work(&shard, &file.name).await.map_err(change_error));
+                replier.answer(work(&shard, &file.name).await);
             }),
             Err(holders) => replier.absent(holders),
         })
@@ -187,8 +187,9 @@ impl Drop for Inner {
     /// Leaves the removal to the core, because freeing the blocks of a large file takes time.
     fn drop(&mut self) {
         let file = self.file.take();
-        let _removed_here_otherwise =
-            self.shard.tell(move |shard| file.into_iter().for_each(|file| shard.discard(file.into_name())));
+        let _removed_here_otherwise = self
+            .shard
+            .tell(move |shard| file.into_iter().for_each(|file| shard.objects.discard(file.into_name())));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Calls of a shard that write objects.
 
 use super::shard::Shard;
-use crate::node::calls::change::{admit_change, change_error, commit_error, spawn_change};
+use crate::node::calls::change::{admit_change, spawn_change};
 use crate::node::state::request::Need;
 use crate::types::batch::Batch;
 use crate::types::change::{ChangeError, Committed};
@@ -13,7 +13,7 @@ impl Shard {
     /// it to [`put`](Self::put) on this shard and node.
     pub fn create(&self) -> Reply<NewFile, ChangeError> {
         let created = self.ask_with(Need::Change, async move |shard, replier| {
-            replier.answer(shard.create_private().await.map_err(change_error));
+            replier.answer(shard.objects.create_private().await);
         });
         Reply::of(async move { NewFile::open(created.await?) })
     }
@@ -40,13 +40,13 @@ impl Shard {
     /// committed. Its repetition counts as a new batch, unless both have a [token](Batch::once). After any other error,
     /// this call has changed nothing.
     pub fn commit(&self, batch: Batch) -> Reply<Committed, ChangeError> {
-        let (request, timeout) = match batch.into_request() {
-            Ok(request) => (request, self.timeout),
+        let (batch, timeout) = match batch.checked() {
+            Ok(batch) => (batch, self.timeout),
             Err(error) => return Reply::of(std::future::ready(Err(error))),
         };
         self.on_core(move |node, id, replier| {
-            spawn_change(admit_change(node, id, request.compacts), replier, async move |shard| {
-                shard.commit(request, timeout).await.map_err(commit_error)
+            spawn_change(admit_change(node, id, batch.compacts), replier, async move |shard| {
+                shard.objects.commit(batch, timeout).await
             });
         })
     }

@@ -29,7 +29,7 @@ impl CoreNode {
     /// Passes a peer's stream to the group or shard that it is for.
     fn accept(self: Rc<Self>, incoming: Incoming) {
         let shard = incoming.group.shard().and_then(|id| self.shards.get(&id));
-        if shard.as_ref().is_some_and(|shard| !shard.transport().takes(&incoming)) {
+        if shard.as_ref().is_some_and(|shard| !shard.replica.transport.takes(&incoming)) {
             tracing::debug!(group = %incoming.group, "a peer called a shard whose generation may be another one");
             return;
         }
@@ -69,9 +69,9 @@ impl CoreNode {
             Purpose::Raft => {
                 self.shards.serve(id, urgent, async move { shard.group().serve(stream).await });
             }
-            Purpose::Manifest => self.shards.serve(id, urgent, shard.serve_proposals(stream)),
+            Purpose::Manifest => self.shards.serve(id, urgent, Rc::clone(&shard.proposals).serve(stream)),
             Purpose::Soft => self.shards.serve(id, urgent, shard.receive_announcements(node, stream)),
-            Purpose::Tail => self.shards.serve(id, urgent, shard.receive_tail(node, stream)),
+            Purpose::Tail => self.shards.serve(id, urgent, Rc::clone(&shard.tails).receive(node, stream)),
             Purpose::Transfer => self.serve(&shard, stream, Work::Live),
             Purpose::CatchUp => self.serve(&shard, stream, Work::CatchUp),
         }

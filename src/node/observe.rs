@@ -91,7 +91,7 @@ pub(crate) async fn observe_disks(node: Rc<CoreNode>) {
         }
         let ids = due.split_off(due.len().saturating_sub(DISKS_SHARDS_MAX));
         for shard in node.shards.values().filter(|shard| ids.contains(&shard.id())) {
-            shard.look_at_space().await;
+            shard.replication.look_at_space().await;
         }
     }
 }
@@ -144,7 +144,7 @@ impl Observer {
 
     fn look_at_shard(&mut self, shard: &Shard, now: Nanos) {
         let id = shard.id();
-        let missing = shard.overdue().map_or(0, |overdue| overdue.missing);
+        let missing = shard.replication.overdue().map_or(0, |overdue| overdue.missing);
         if missing == 0 {
             if let Some((since, true)) = self.filling.remove(&id) {
                 let seconds = now.since(since).0 / Nanos::SECOND.0;

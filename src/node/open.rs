@@ -141,7 +141,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     open_shards(&parts, &root, &identity, &admission, shared, hooks).await?;
     release_after_large_start(&shards);
     let own = Rc::clone(&shards);
-    let fetches = move || own.values().any(|shard| shard.is_fetching());
+    let fetches = move || own.values().any(|shard| shard.replication.is_fetching());
     let helper = Rc::new(Helper::unless(fetches));
     let mut node = CoreNode {
         reporter: parts.problems.reporter(),

@@ -174,31 +174,33 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
 
 fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
     let mut add = |problem: Problem| problems.push(problem.in_shard(shard.id()));
-    if let Some(missing) = shard.overdue().map(|overdue| overdue.missing).filter(|missing| *missing > 0) {
+    if let Some(missing) =
+        shard.replication.overdue().map(|overdue| overdue.missing).filter(|missing| *missing > 0)
+    {
         let what = format!("this node lags behind; missing files: {missing}");
         let remedy =
             "it fetches them; if the number does not fall, check the rate limits and the other problems";
         add(Problem::new(ProblemKind::ShardBehind, what, remedy));
     }
-    for path in shard.changed_files() {
+    for path in shard.health.changed_files() {
         let remedy = "`ringway repair --shard N --restore PATH` restores it, and `ringway repair --shard N --update \
                       PATH` registers the new content";
         add(Problem::new(ProblemKind::FileChanged, "a registered file was changed", remedy).at_path(path));
     }
-    for (path, error) in shard.unread_files() {
+    for (path, error) in shard.health.unread_files() {
         let what = format!("the scrub cannot read the file: {error}");
         let remedy = "check the rights of the node's user and its limit of open files, then run \
                       `ringway scrub --shard N`";
         add(Problem::new(ProblemKind::FileUnchecked, what, remedy).at_path(path));
     }
-    for parted in shard.parted() {
+    for parted in shard.health.parted() {
         let what = format!("the manifest of that node differs from this node's at index {}", parted.index);
         let remedy = "stop the node that differs from all others, and run `ringway rejoin --config CONFIG \
                       --shard N` with its configuration";
         add(Problem::new(ProblemKind::ManifestDiffers, what, remedy).of_node(parted.node));
     }
     let is_writer = || node.parts.duties.held(LeaseId::writer(shard.id())).is_some();
-    shard.full_problem(is_writer).into_iter().for_each(&mut add);
+    shard.replication.full_problem(is_writer).into_iter().for_each(&mut add);
     if let Err(full) = shard.store().check_pins_have_room() {
         add(Problem::new(ProblemKind::TooManyFiles, full.to_string(), ""));
     }

@@ -59,7 +59,7 @@ pub(crate) async fn reach_shards(node: &CoreNode, level: Level, within: Nanos) {
             sleep(RETRY).await;
         }
         if let Some(shard) = node.shards.get(&id)
-            && let Err(error) = shard.due(until).await
+            && let Err(error) = shard.replica.committed_index(until).await
         {
             tracing::warn!(shard = %id, %error, "the node starts although the shard is not ready");
         }

@@ -137,14 +137,14 @@ fn shard_status(shard: &Shard) -> ShardStatus {
     let (segments, bytes) = (machine.borrow().len() as u64, machine.borrow().bytes_total());
     let sessions = machine.borrow().sessions().count() as u64;
     let now = Core::current().now();
-    let transfers = shard.transfers(UNAVAILABLE_SHOWN_MAX);
+    let transfers = shard.replication.transfers(UNAVAILABLE_SHOWN_MAX);
     let stats = shard.stats();
     let paths = shard.store().paths();
     let lag = LagStatus::new(at.committed.0 - at.installed.0, &transfers, now);
     let mut counted = TransferStatus::new(stats, &transfers, now);
     for peer in &mut counted.peers {
-        peer.installed = shard.installed_at(NodeId(peer.node)).map(|index| index.0);
-        peer.aside_millis = millis(shard.aside(NodeId(peer.node)));
+        peer.installed = shard.replication.installed_at(NodeId(peer.node)).map(|index| index.0);
+        peer.aside_millis = millis(shard.replication.aside(NodeId(peer.node)));
     }
     ShardStatus {
         shard: shard.id().0,
@@ -174,16 +174,16 @@ fn shard_status(shard: &Shard) -> ShardStatus {
         bytes_served: stats.bytes_served.get(),
         bytes_relayed: stats.bytes_relayed.get(),
         chunks_refetched: stats.chunks_refetched.get(),
-        foreign_proposals: shard.foreign_proposals(),
+        foreign_proposals: shard.proposals.foreign_proposals(),
         direct: paths.direct,
         direct_asked: paths.direct_asked,
         links: paths.links,
         lag,
         transfers: counted,
-        proposals: ProposalStatus::from(shard.proposals()),
-        registrar: shard.registrar(Core::current().wall()),
+        proposals: ProposalStatus::from(shard.proposals.stats()),
+        registrar: shard.registrar().status(Core::current().wall()),
         leaving: shard.leaving(),
-        checkpoints: shard.checkpoints().into(),
+        checkpoints: shard.commits.checkpoints().into(),
     }
 }
 
@@ -224,7 +224,7 @@ fn not_ready(shard: &Shard, status: &ShardStatus) -> Vec<String> {
     if shard.group().live_leader().is_none() {
         why.push(format!("shard {id} has no leader"));
     }
-    let overdue = shard.overdue();
+    let overdue = shard.replication.overdue();
     match overdue {
         None => why.push(format!("shard {id} has not heard yet from its leader what is committed")),
         Some(overdue) if status.applied < overdue.due.0 => {
@@ -240,7 +240,7 @@ fn not_ready(shard: &Shard, status: &ShardStatus) -> Vec<String> {
         let segments = if missing == 1 { "segment" } else { "segments" };
         why.push(format!("shard {id}: {missing} {segments} missing"));
     }
-    if let missing @ 1.. = shard.overdue_tails() {
+    if let missing @ 1.. = shard.replication.overdue_tails() {
         why.push(format!(
             "shard {id}: {missing} growing {} missing",
             if missing == 1 { "file" } else { "files" }
@@ -280,7 +280,7 @@ fn members(node: &CoreNode) -> Vec<MemberStatus> {
         seats(&control.group, |_| None).into_iter().for_each(|(id, life, seat)| sit(id, life, seat));
     }
     for shard in node.shards.values() {
-        let installed = |id| shard.installed_at(id).map(|index| index.0);
+        let installed = |id| shard.replication.installed_at(id).map(|index| index.0);
         seats(shard.group(), installed).into_iter().for_each(|(id, life, seat)| sit(id, life, seat));
     }
     members.into_values().collect()

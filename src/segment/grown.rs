@@ -106,13 +106,14 @@ impl Store {
     pub async fn set_growing_aside(
         &self,
         file: &File,
-        (path, opened): (&RelativePath, Option<LogIndex>),
+        path: &RelativePath,
+        opened: Option<LogIndex>,
         why: Option<&str>,
     ) -> Result<(), DiskError> {
         let _name = self.0.names.lock(path.clone()).await;
         let Some((folder, own)) = self.named_growing(file, path, opened).await? else { return Ok(()) };
         match why {
-            Some(why) => self.set_appends_aside(file, (&folder, path.name()), path, why).await,
+            Some(why) => self.set_appends_aside(file, &folder, path.name(), path, why).await,
             None => {
                 self.0.set_aside(&folder, path, &own, &Why::Unknown(own)).await?;
                 folder.sync().await.map_err(failed(Doing::SyncFolder, path))
@@ -174,11 +175,12 @@ impl Store {
     pub async fn set_appends_aside(
         &self,
         file: &File,
-        from: (&Dir, &str),
+        folder: &Dir,
+        name: &str,
         path: &RelativePath,
         why: &str,
     ) -> Result<(), DiskError> {
-        quarantine_appends(&self.0.folders.quarantine, file, from.0, from.1, path.as_str(), why).await
+        quarantine_appends(&self.0.folders.quarantine, file, folder, name, path.as_str(), why).await
     }
 
     /// Returns the copies of growing files in `quarantine/`: the name there, the former path, and the reason.

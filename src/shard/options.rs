@@ -1,26 +1,21 @@
-//! Plain values of a shard: the parts that it is built from, its start errors, and figures of its transfers.
+//! Values that a shard is built from, and the errors of its start.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::config::Spread;
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
+use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
 use crate::journal::{QueueFileError, SessionFileError};
 use crate::problems::Problems;
 use crate::segment::{DiskError, Store};
 use crate::shard::health::HealthOptions;
 use crate::shard::readers::ChunkCache;
+use crate::shard::replica::Addresses;
 use crate::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter};
 use crate::transport::Transport;
 use crate::uring::{Dir, Errno, WriteScheduler};
 
-/// Addresses of the nodes. All shards of a core share them, and the cluster group keeps them up to date.
-pub type Addresses = Rc<RefCell<BTreeMap<NodeId, SocketAddr>>>;
-
-/// Parts that a shard is built from.
-pub struct ShardParts {
+/// Values that a shard is built from.
+pub struct ShardOptions {
     /// Number of the shard.
     pub id: ShardId,
     /// This node.
@@ -82,15 +77,6 @@ pub enum StartError {
         #[source]
         errno: Errno,
     },
-}
-
-/// Readiness target of a node, and what is missing below it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ShardBehind {
-    /// Every segment committed up to this index must be installed.
-    pub due: LogIndex,
-    /// Number of these segments that are not installed.
-    pub missing: u64,
 }
 
 impl StartError {

@@ -1,126 +1,176 @@
-//! Reactions of a shard to applied log entries, and to segments that have landed or could not be fetched.
+//! Passes the events of the log and of the lower parts on to the parts that they concern. No reaction waits or does
+//! I/O, and each takes time in proportion to the changes.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::context::Inner;
-use crate::broken::{self, Broken};
+use super::parts::Shard;
+use crate::config::Work;
 use crate::ids::{LogIndex, SegmentId};
-use crate::manifest::{Change, Effect, Entry};
+use crate::manifest::{Change, Effect, Entry, State};
+use crate::raft::Applied;
 use crate::shard::events::Local;
-use crate::shard::replication::MissingSegment;
+use crate::shard::replication::ReplicationEvent;
 use crate::transfer::Failure;
 use crate::types::event::EventKind;
-use crate::uring::Core;
 
-impl Inner {
-    /// Reacts to an applied log entry. Takes O(changes) time and does no I/O.
-    pub(super) fn applied(self: &Rc<Self>, index: LogIndex, effect: &Effect) {
-        self.events.log.borrow_mut().begin(index);
-        self.readers.borrow_mut().reach(index);
+impl Shard {
+    /// Reacts to an entry or a snapshot that the group has applied.
+    pub(super) fn applied(&self, applied: Applied<'_, State>) {
+        match applied {
+            Applied::Command { index, effect, state } => {
+                self.replication.await_listed(state);
+                self.entry_applied(index, &effect);
+                self.fence_applied(state, false);
+                self.objects.watch_hidden(effect.changes.came());
+                if state.has_changed_growing() {
+                    self.tails.compare(state);
+                }
+            }
+            Applied::Passed { index } => {
+                self.events.log().begin(index);
+                self.readers.reach(index);
+                self.replication.note_applied(index);
+                self.readers.advance_readable();
+                self.tails.wake();
+            }
+            Applied::Installed { state, previous } => {
+                self.replication.await_installed(previous, state);
+                self.replication.note_snapshot_for_trash(previous, state);
+                self.readers.retire_replaced(previous, state);
+                self.replication.note_snapshot(state.applied());
+                self.events.log().installed_snapshot(state.applied());
+                self.tails.compare(state);
+                self.tails.entries_skipped(previous.applied(), state.applied());
+                self.replication.derive_soon();
+                self.fence_applied(state, true);
+            }
+        }
+        self.events.report_held_back();
+        self.replica.changed.notify();
+    }
+
+    /// Reacts to an event of replication.
+    pub(super) fn react(&self, event: ReplicationEvent<'_>) {
+        match event {
+            ReplicationEvent::Fetched(id, done) => {
+                self.health.note_senders();
+                match done {
+                    Ok(()) => self.landed(id),
+                    Err(failure) => self.failed(id, failure),
+                }
+            }
+            ReplicationEvent::Landed(id) => self.landed(id),
+            ReplicationEvent::Recognised(id) => self.held(id),
+            ReplicationEvent::Lost(entry, installed) => {
+                self.events.log().change_here(entry, Local::Lost(installed))
+            }
+            ReplicationEvent::Unlisted(id) => self.readers.let_go(id),
+            ReplicationEvent::Compared(unlisted) => {
+                self.objects.watch_hidden(self.replica.manifest().hidden());
+                self.health.forget_unlisted_repairs();
+                unlisted.into_iter().for_each(|id| self.replication.remove(id));
+                self.readers.advance_readable();
+                self.proposals.retire_soon();
+            }
+            ReplicationEvent::CaughtUp(index) => self.readers.begin_at(index),
+            ReplicationEvent::DiskFull => self.readers.give_up_kept("the disk is full"),
+        }
+    }
+
+    /// Reacts to a segment that has waited until the growing file at its path was known to have ended.
+    pub(super) fn sealed(&self, entry: &Rc<Entry>) {
+        self.replication.obtain(entry, Work::CatchUp);
+    }
+
+    fn entry_applied(&self, index: LogIndex, effect: &Effect) {
+        self.events.log().begin(index);
+        self.readers.reach(index);
         // A batch may remove a segment that it has added.
         let own = effect.changes.went().map(|entry| entry.id).filter(|id| id.index == index);
         let gone: BTreeSet<SegmentId> = own.collect();
-        self.await_changed(&effect.changes);
+        self.replication.await_changed(&effect.changes);
         for change in &effect.changes.0 {
-            self.note_change_for_trash(change);
+            self.replication.note_change_for_trash(change);
             match change {
                 Change::Registered(entry) => self.segment_added(entry, EventKind::Registered, &gone),
                 Change::Updated { entry, previous } => {
                     self.segment_removed(previous, index);
-                    let mut olds =
-                        self.replication.superseded.borrow_mut().remove(&previous.id).unwrap_or_default();
-                    olds.push(previous.id);
-                    self.replication.superseded.borrow_mut().insert(entry.id, olds);
+                    self.replication.note_superseded(previous.id, entry.id);
                     self.segment_added(entry, EventKind::Updated, &gone);
                 }
                 Change::Deleted { entry, reason } => {
                     self.segment_removed(entry, index);
-                    let what = EventKind::Deleted { reason: reason.to_string() };
-                    self.events.log.borrow_mut().entry_event(entry, what);
-                    self.tail_deleted(entry, index);
-                    self.remove_superseded(entry.id);
-                    self.remove(entry.id);
+                    self.events.log().entry_event(entry, EventKind::Deleted { reason: reason.to_string() });
+                    self.tails.segment_deleted(entry, index);
+                    self.replication.remove_superseded(entry.id);
+                    self.replication.remove(entry.id);
                 }
                 Change::Unchanged { .. } => {}
             }
         }
-        self.replication.installed.borrow_mut().applied(index);
-        self.advance_readable();
-        self.pin_kept(effect.changes.went());
+        self.replication.note_applied(index);
+        self.readers.advance_readable();
+        self.readers.pin_kept(effect.changes.went());
     }
 
-    /// Reacts to a segment that the manifest has added.
-    fn segment_added(self: &Rc<Self>, entry: &Rc<Entry>, what: EventKind, gone: &BTreeSet<SegmentId>) {
-        self.events.log.borrow_mut().entry_event(entry, what);
-        if self.store.is_held(entry.id, entry.root) {
+    fn fence_applied(&self, state: &State, is_snapshot: bool) {
+        if self.proposals.fence_applied(state, is_snapshot)
+            && let Some(registrar) = self.registrar.get()
+        {
+            registrar.fence();
+        }
+    }
+
+    fn segment_added(&self, entry: &Rc<Entry>, what: EventKind, gone: &BTreeSet<SegmentId>) {
+        self.events.log().entry_event(entry, what);
+        if self.replica.store.is_held(entry.id, entry.root) {
             // An earlier start may have reported the removal, and no event follows that.
             if !gone.contains(&entry.id) {
-                self.events.log.borrow_mut().change_here(entry, Local::Held);
+                self.events.log().change_here(entry, Local::Held);
             }
-            self.replication.stats.held_already.count();
-            return self.remove_superseded(entry.id);
+            return self.replication.note_held(entry.id);
         }
-        if !broken::is(Broken::InstalledEarly) {
-            let lack = MissingSegment { bytes: entry.bytes, since: Core::current().now(), by_walk: false };
-            self.replication.installed.borrow_mut().lacks(entry.id, lack);
-        }
-        self.obtain_added(entry, self.work_of_applied());
+        self.replication.note_missing(entry);
+        self.readers.obtain_added(entry, self.replication.work_of_applied());
     }
 
-    /// Reacts to a segment that the manifest no longer has.
-    fn segment_removed(self: &Rc<Self>, entry: &Rc<Entry>, index: LogIndex) {
+    fn segment_removed(&self, entry: &Rc<Entry>, index: LogIndex) {
         if !entry.is_hidden() {
-            self.keep_for_readers(entry, index);
+            self.readers.keep_for_readers(entry, index);
         }
-        if let Some(driver) = self.replication.driver.get().filter(|_| !broken::is(Broken::GoneStillWanted)) {
-            driver.forget(entry.id);
-        }
-        self.refill();
-        // Settles the segment whether or not it is installed. A landing may not have been reported yet, and is not
-        // reported any more.
-        self.replication.installed.borrow_mut().settled(entry.id);
-        self.health.is_over(entry.id);
-        self.events.log.borrow_mut().forget(entry.id);
+        self.replication.note_removed(entry.id);
+        self.health.close_finding(entry.id);
+        self.events.log().forget(entry.id);
     }
 
-    fn remove_superseded(self: &Rc<Self>, id: SegmentId) {
-        let olds = self.replication.superseded.borrow_mut().remove(&id);
-        olds.into_iter().flatten().for_each(|old| self.remove(old));
-    }
-
-    /// Reacts to a segment that was installed here.
-    pub(super) fn landed(self: &Rc<Self>, id: SegmentId) {
-        self.repaired(id);
-        self.count_as_held(id);
+    fn landed(&self, id: SegmentId) {
+        self.health.repaired(id);
+        self.held(id);
     }
 
     /// Ends every wait for a segment that the store holds now.
-    pub(super) fn count_as_held(self: &Rc<Self>, id: SegmentId) {
-        self.remove_superseded(id);
-        self.replication.installed.borrow_mut().settled(id);
-        if let Some(group) = self.group.get() {
-            let machine = group.machine();
-            let state = machine.borrow();
-            if let Some(entry) = state.entry(&id) {
-                self.events.log.borrow_mut().change_here(entry, Local::Landed);
-                self.tail_landed(entry);
-                self.content_landed(entry);
-            }
+    fn held(&self, id: SegmentId) {
+        self.replication.remove_superseded(id);
+        self.replication.settle(id);
+        if let Some(group) = self.replica.started_group()
+            && let Some(entry) = group.state().entry(&id)
+        {
+            self.events.log().change_here(entry, Local::Landed);
+            self.tails.segment_landed(entry);
+            self.replication.content_landed(entry);
         }
-        self.advance_readable();
-        self.changed.notify();
+        self.readers.advance_readable();
+        self.replica.changed.notify();
     }
 
-    /// Reacts to a fetch that ended without its segment.
-    pub(super) fn failed(&self, id: SegmentId, failure: Failure) {
-        let (Some(driver), Some(group)) = (self.replication.driver.get(), self.group.get()) else { return };
-        if driver.with_plan(|plan| plan.is_unavailable(id)) {
-            let machine = group.machine();
-            if let Some(entry) = machine.borrow().entry(&id) {
-                self.events.log.borrow_mut().change_here(entry, Local::Unavailable(failure.word()));
+    /// Reacts to a fetch that has ended without its segment.
+    fn failed(&self, id: SegmentId, failure: Failure) {
+        if self.replication.driver().is_some_and(|driver| driver.with_plan(|plan| plan.is_unavailable(id))) {
+            if let Some(entry) = self.replica.manifest().entry(&id) {
+                self.events.log().change_here(entry, Local::Unavailable(failure.word()));
             }
-            self.changed.notify();
+            self.replica.changed.notify();
         }
     }
 }

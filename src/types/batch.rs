@@ -7,6 +7,8 @@ use super::condition::Condition;
 use super::content::{Content, PutContent};
 use crate::ids::{Digest, UnixNanos};
 use crate::journal::{Change, NewSegment};
+use crate::limits::BATCH_OPERATIONS_MAX;
+use crate::manifest::Refusal;
 
 /// Reason why an empty token is refused.
 pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a token of its own";
@@ -19,7 +21,18 @@ pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a toke
 #[derive(Debug, Default)]
 #[must_use = "a batch does nothing until it is committed"]
 pub struct Batch {
-    request: CommitRequest,
+    pub(crate) steps: Vec<Step>,
+    /// Content of each put, in order.
+    pub(crate) contents: Vec<PutContent>,
+    /// Positions of the puts that restore an object, in order, each with the time of that object.
+    pub(crate) times: Vec<(usize, UnixNanos)>,
+    /// Cell for the root of the first put's content.
+    pub(crate) root: Option<Arc<OnceLock<Digest>>>,
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) token: Option<String>,
+    pub(crate) compacts: bool,
+    /// Durability to wait for after the commit. `None` is a majority.
+    pub(crate) durability: Option<Durability>,
     /// First wrong use of the builder, which the commit reports.
     mistake: Option<&'static str>,
 }
@@ -32,21 +45,21 @@ impl Batch {
 
     /// Gives a path this content, whether the path exists or not. The segment gets a new id, also for equal bytes.
     pub fn put(mut self, path: impl Into<String>, content: impl Into<Content>) -> Self {
-        self.request.contents.push(content.into().0);
+        self.contents.push(content.into().0);
         self.step(Step::Put(NewSegment::at(path)))
     }
 
     /// Has the commit store the root of the first put's content in a cell, as soon as that is digested.
     #[doc(hidden)]
     pub fn note_root(mut self, cell: Arc<OnceLock<Digest>>) -> Self {
-        self.request.root = Some(cell);
+        self.root = Some(cell);
         self
     }
 
     /// Puts an object with the time of its first put.
     pub(crate) fn put_dated(mut self, new: NewSegment, content: Content, at: UnixNanos) -> Self {
-        self.request.contents.push(content.0);
-        self.request.times.push((self.request.steps.len(), at));
+        self.contents.push(content.0);
+        self.times.push((self.steps.len(), at));
         self.step(Step::Put(new))
     }
 
@@ -80,7 +93,7 @@ impl Batch {
 
     /// Adds a label to the file of the last change. A copy or a rename loses other labels of that name.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        match self.request.steps.last_mut() {
+        match self.steps.last_mut() {
             Some(Step::Put(to) | Step::Register(to) | Step::Copy { to, .. } | Step::Rename { to, .. }) => {
                 to.labels.push((name.into(), value.into()));
                 self
@@ -93,7 +106,7 @@ impl Batch {
 
     /// Sets the reason of the last change, which is a deletion. Events and the trash report it.
     pub fn reason(mut self, text: impl Into<String>) -> Self {
-        let Some(Step::Delete { reason, .. }) = self.request.steps.last_mut() else {
+        let Some(Step::Delete { reason, .. }) = self.steps.last_mut() else {
             return self.wrong("a reason must follow its deletion");
         };
         *reason = text.into();
@@ -103,39 +116,65 @@ impl Batch {
     /// Adds a condition on the manifest before the batch. If it does not hold, the commit fails with
     /// [`ChangeError::ConditionFailed`].
     pub fn require(mut self, condition: Condition) -> Self {
-        self.request.conditions.push(condition);
+        self.conditions.push(condition);
         self
     }
 
     /// Performs the batch at most once for this token. A repetition, on any node, changes nothing and returns the first
     /// commit. Callers that race need different tokens. A shard remembers its latest 16,384 tokens.
     pub fn once(mut self, token: impl Into<String>) -> Self {
-        let is_empty = self.request.token.insert(token.into()).is_empty();
+        let is_empty = self.token.insert(token.into()).is_empty();
         if is_empty { self.wrong(EMPTY_TOKEN) } else { self }
     }
 
     /// Marks the batch as a compaction. While the compactor lease is on, the batch needs that lease and no other.
     pub fn compaction(mut self) -> Self {
-        self.request.compacts = true;
+        self.compacts = true;
         self
     }
 
     /// Sets the durability that the commit waits for, instead of a majority. Only registered files can have less than
     /// a majority. If it is not reached in time, the answer is `OutcomeUnknown`.
     pub fn durability(mut self, durability: Durability) -> Self {
-        self.request.durability = Some(durability);
+        self.durability = Some(durability);
         self
     }
 
-    pub(crate) fn into_request(self) -> Result<CommitRequest, ChangeError> {
+    /// Returns the batch, unless the builder was used wrongly.
+    pub(crate) fn checked(self) -> Result<Self, ChangeError> {
         match self.mistake {
             Some(why) => Err(ChangeError::Refused { ordinal: None, why: why.to_owned() }),
-            None => Ok(self.request),
+            None => Ok(self),
+        }
+    }
+
+    /// Returns the path of each operation, with whether the operation gives it a file.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = (&str, bool)> {
+        self.steps.iter().flat_map(|step| {
+            let left = step.renamed().map(|from| (from, false));
+            left.into_iter().chain([(step.path(), step.target().is_some())])
+        })
+    }
+
+    /// Returns whether any step gives a path a file. Only such a batch needs level 13.
+    pub(crate) fn has_files(&self) -> bool {
+        self.steps.iter().any(|step| step.target().is_some())
+    }
+
+    /// Checks the number of operations, if this many puts go by a hidden path.
+    pub(crate) fn check_length(&self, hidden: usize) -> Result<(), ChangeError> {
+        match self.paths().count() + hidden {
+            0 => Err(ChangeError::refused(Refusal::BatchEmpty)),
+            1..=BATCH_OPERATIONS_MAX => Ok(()),
+            more => {
+                let operations = u32::try_from(more).unwrap_or(u32::MAX);
+                Err(ChangeError::refused(Refusal::BatchTooLong { operations }))
+            }
         }
     }
 
     fn step(mut self, step: Step) -> Self {
-        self.request.steps.push(step);
+        self.steps.push(step);
         self
     }
 
@@ -155,23 +194,6 @@ impl FromIterator<Change> for Batch {
     }
 }
 
-/// Steps that are committed together or not at all.
-#[derive(Debug, Default)]
-pub(crate) struct CommitRequest {
-    pub(crate) steps: Vec<Step>,
-    /// Content of each put, in order.
-    pub(crate) contents: Vec<PutContent>,
-    /// Positions of the puts that restore an object, in order, each with the time of that object.
-    pub(crate) times: Vec<(usize, UnixNanos)>,
-    /// Cell for the root of the first put's content.
-    pub(crate) root: Option<Arc<OnceLock<Digest>>>,
-    pub(crate) conditions: Vec<Condition>,
-    pub(crate) token: Option<String>,
-    pub(crate) compacts: bool,
-    /// Durability to wait for after the commit. `None` is a majority.
-    pub(crate) durability: Option<Durability>,
-}
-
 /// One step. It sees the results of the steps before it.
 #[derive(Debug)]
 pub(crate) enum Step {
@@ -180,21 +202,6 @@ pub(crate) enum Step {
     Copy { from: String, to: NewSegment, has_labels: bool },
     Rename { from: String, to: NewSegment },
     Delete { path: String, reason: String },
-}
-
-impl CommitRequest {
-    /// Returns the path of each operation, with whether the operation gives it a file.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = (&str, bool)> {
-        self.steps.iter().flat_map(|step| {
-            let left = step.renamed().map(|from| (from, false));
-            left.into_iter().chain([(step.path(), step.target().is_some())])
-        })
-    }
-
-    /// Returns whether any step gives a path a file. Only such a batch needs level 13.
-    pub(crate) fn has_files(&self) -> bool {
-        self.steps.iter().any(|step| step.target().is_some())
-    }
 }
 
 impl Step {

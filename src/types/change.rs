@@ -6,6 +6,7 @@ use super::reply::NoAnswer;
 use crate::cluster::Holders;
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::PROPOSE_TIMEOUT;
+use crate::manifest::Refusal;
 use crate::segment::{ATTRIBUTES_LABEL, Attributes};
 
 pub use crate::journal::{Change, NewSegment};
@@ -46,12 +47,8 @@ pub struct BatchRequest {
     pub conditions: Vec<Condition>,
     /// Changes, in order.
     pub changes: Vec<Change>,
-    /// Names of a checkpoint's files, from which the first changes take their content.
-    pub captured: Vec<String>,
-    /// Durability to wait for.
-    pub durability: Durability,
-    /// Time-out, which begins when the files have been read.
-    pub timeout: Nanos,
+    /// Durability and time-out.
+    pub options: ChangeOptions,
     /// Whether the batch is a compaction, which needs no right to write.
     pub compacts: bool,
 }
@@ -80,8 +77,7 @@ impl ChangeOptions {
 
     /// Returns a batch with these options.
     pub(crate) fn batch(self, conditions: Vec<Condition>, changes: Vec<Change>) -> BatchRequest {
-        let Self { durability, timeout } = self;
-        BatchRequest { conditions, changes, captured: Vec::new(), durability, timeout, compacts: false }
+        BatchRequest { conditions, changes, options: self, compacts: false }
     }
 }
 
@@ -263,6 +259,23 @@ impl From<NoAnswer> for ChangeError {
 }
 
 impl ChangeError {
+    /// Returns the error of a batch that the manifest has refused.
+    pub(crate) fn refused(refusal: Refusal) -> Self {
+        if let Refusal::Operation { ordinal, reason } = refusal {
+            return Self::Refused { ordinal: Some(ordinal), why: reason.to_string() };
+        }
+        if let Refusal::Changed { condition, .. }
+        | Refusal::OtherSegment { condition, .. }
+        | Refusal::NotThere { condition } = refusal
+        {
+            return Self::ConditionFailed { condition, why: refusal.to_string() };
+        }
+        if let Refusal::Fenced { epoch, holder } = refusal {
+            return Self::NotHolder { epoch, holder: Some(holder).filter(|holder| holder.0 != 0) };
+        }
+        Self::Refused { ordinal: None, why: refusal.to_string() }
+    }
+
     /// Returns whether the same change may succeed later without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {

@@ -14,7 +14,7 @@ use super::freeze::{Freeze, Over};
 use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
-use crate::node::calls::change::{admit_capture, admit_change, change_error, spawn_change};
+use crate::node::calls::change::{admit_capture, admit_change, spawn_change};
 use crate::types::change::{ChangeOptions, Committed};
 use crate::types::checkpoint::CheckpointError;
 use crate::types::reply::{Reply, reply};
@@ -121,7 +121,7 @@ fn work(
 ) -> Option<Result<Checkpointed, CheckpointError>> {
     let begun = shard.on_core(|node, id, replier| {
         spawn_change(admit_capture(node, id), replier, async |shard| {
-            shard.begin_checkpoint().ok_or(CheckpointError::Busy)
+            shard.commits.begin_checkpoint().ok_or(CheckpointError::Busy)
         });
     });
     let place = match begun.wait() {
@@ -145,8 +145,7 @@ fn work(
     let (count, deleted) = (files.len(), frozen.deleted);
     let registered = shard.on_core(move |node, id, replier| {
         spawn_change(admit_change(node, id, false), replier, async move |shard| {
-            let done = Box::pin(shard.checkpoint(files, deleted, options.durability, options.timeout)).await;
-            done.map_err(change_error)
+            Box::pin(shard.commits.checkpoint(files, deleted, options)).await
         });
     });
     Some(registered.wait().map_err(CheckpointError::from).map(|committed| Checkpointed {

@@ -35,7 +35,7 @@ pub(super) async fn feed_forever(shard: &shard::Shard, shared: &Shared, rotated:
             true => _ = timeout(SPACE_TICK, has_appends).await,
             false => has_appends.await,
         }
-        let lacks_space = shard.look_at_space().await;
+        let lacks_space = shard.replication.look_at_space().await;
         shared.lock().lacks_space = lacks_space;
         if !feed(shard, shared) {
             expire(shared, lacks_space);
@@ -49,8 +49,8 @@ pub(super) fn feed(shard: &shard::Shard, shared: &Shared) -> bool {
     let mut guard = shared.lock();
     let state = &mut *guard;
     let (Ok(tail), false) = (&state.tail, state.is_held) else { return state.queue.appends.is_empty() };
-    let (writer, file, mut given) = ((tail.path(), tail.epoch()), state.number, 0);
-    let fits = |append: &mut Append| shard.has_room_in_tail(writer, append.bytes.len());
+    let (path, epoch, file, mut given) = (tail.path(), tail.epoch(), state.number, 0);
+    let fits = |append: &mut Append| shard.tails.has_room(path, epoch, append.bytes.len());
     while let Some(Append { bytes, call, .. }) = state.queue.appends.pop_front_if(fits) {
         given += bytes.len();
         let acknowledge = move |end: Result<u64, TailError>| {
@@ -58,7 +58,7 @@ pub(super) fn feed(shard: &shard::Shard, shared: &Shared) -> bool {
                 call.answer(end.map(|end| LogPosition::new(file, end)).map_err(LogError::from));
             }
         };
-        shard.append_tail(writer, bytes, shared.options.call_timeout, Box::new(acknowledge));
+        shard.tails.append(path, epoch, bytes, shared.options.call_timeout, Box::new(acknowledge));
     }
     state.queue.bytes -= given;
     state.bytes += given as u64;

@@ -75,7 +75,7 @@ impl Files {
 
     /// Lists the files, with every change that was committed before the call.
     pub(super) async fn list(&self, shard: &shard::Shard, until: Nanos) -> Result<Listing, LogError> {
-        shard.due(until).await.map_err(|_| gave_up(shard))?;
+        shard.replica.committed_index(until).await.map_err(|_| gave_up(shard))?;
         let machine = shard.group().machine();
         let state = machine.borrow();
         Ok(Listing { growing: self.growing(&state), sealed: self.sealed(&state) })

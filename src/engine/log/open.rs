@@ -55,7 +55,7 @@ async fn open(
     files.check_name()?;
     let until = Core::current().now().plus(options.open_timeout);
     files.list(shard, until).await?;
-    if !shard.takes_logs().await {
+    if !shard.tails.takes_logs().await {
         return Err(LogError::LevelTooLow);
     }
     let (mut tails, last_sealed) = fence(&files, shard, until, is_dropped).await?;

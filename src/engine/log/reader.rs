@@ -128,7 +128,7 @@ async fn read(
         let (reader, wait) = (request.reader.clone(), left(until).min(LOOK_AGAIN));
         let follow = FollowRequest { path: path.clone(), place, reader, wait, is_durable: true };
         let mut failure = None;
-        let (is_idle, is_sealed) = match Box::pin(shard.follow_tail(follow)).await {
+        let (is_idle, is_sealed) = match Box::pin(shard.tails.follow(follow)).await {
             Ok(found) if bytes.is_empty() => {
                 bytes = found.bytes;
                 (bytes.is_empty(), found.is_end)
@@ -179,7 +179,7 @@ async fn locate(files: &Files, shard: &shard::Shard, at: LogPosition) -> Result<
         match state.by_path(&path) {
             _ if at.file == ANCHOR => return Err(LogError::Position { position: at }),
             Some(entry) if at.offset > entry.bytes => return Err(LogError::Position { position: at }),
-            Some(entry) if shard.is_beyond_repair(entry.id) => {
+            Some(entry) if shard.replication.is_beyond_repair(entry.id) => {
                 return Err(LogError::Damaged { path, offset: at.offset });
             }
             Some(_) => return Ok(()),
@@ -201,7 +201,7 @@ async fn locate(files: &Files, shard: &shard::Shard, at: LogPosition) -> Result<
         }
     }
     // A node without a leader may not know the level yet.
-    if shard.group().leader().is_some() && !shard.takes_logs().await {
+    if shard.group().leader().is_some() && !shard.tails.takes_logs().await {
         Err(LogError::LevelTooLow)
     } else {
         Ok(())
@@ -211,8 +211,8 @@ async fn locate(files: &Files, shard: &shard::Shard, at: LogPosition) -> Result<
 /// Has this node's copy of a file verified and repaired. Returns false if the copy has ended meanwhile.
 async fn repair(shard: &shard::Shard, path: &str, at: LogPosition, until: Nanos) -> Result<bool, LogError> {
     let sealed = shard.group().machine().borrow().by_path(path).cloned();
-    let Some(entry) = sealed.filter(|entry| shard.is_here(entry)) else {
-        return match shard.check_log(path).await {
+    let Some(entry) = sealed.filter(|entry| shard.health.is_here(entry)) else {
+        return match shard.tails.check_log(path).await {
             Ok(_) => Ok(true),
             Err(LogUnchecked::Gone) if left(until).0 == 0 => Err(LogError::TimedOut),
             Err(LogUnchecked::Gone) => Ok(false),
@@ -220,9 +220,9 @@ async fn repair(shard: &shard::Shard, path: &str, at: LogPosition, until: Nanos)
             Err(LogUnchecked::Disk { why }) => Err(LogError::Refused { why }),
         };
     };
-    let scrubbed = shard.scrub(Some(vec![entry.id]));
-    while shard.health().answered < scrubbed || shard.is_damaged(entry.id) {
-        if shard.is_beyond_repair(entry.id) {
+    let scrubbed = shard.health.scrub(Some(vec![entry.id]));
+    while shard.health.figures().answered < scrubbed || shard.health.is_damaged(entry.id) {
+        if shard.replication.is_beyond_repair(entry.id) {
             return Err(LogError::Damaged { path: path.to_owned(), offset: at.offset });
         }
         if left(until).0 == 0 || shard.is_stopped() {

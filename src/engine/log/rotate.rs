@@ -84,7 +84,7 @@ pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, share
 
 /// Verifies this node's copy of a growing file, and repairs it.
 pub(super) async fn check(shard: &shard::Shard, tail: &Tail) -> Result<CheckedLog, LogError> {
-    shard.check_log(tail.path()).await.map_err(|error| match error {
+    shard.tails.check_log(tail.path()).await.map_err(|error| match error {
         LogUnchecked::Damaged { offset } => LogError::Damaged { path: tail.path().to_owned(), offset },
         LogUnchecked::Disk { why } => LogError::Refused { why },
         LogUnchecked::Gone => TailError::Removed.into(),
@@ -163,7 +163,7 @@ async fn insist<T>(
     work: &str,
     attempt: impl AsyncFn() -> Result<T, LogError>,
 ) -> Result<T, LogError> {
-    let (reporter, mut rest) = (shard.problems().reporter(), BACKOFF_FIRST);
+    let (reporter, mut rest) = (shard.replica.problems.reporter(), BACKOFF_FIRST);
     loop {
         let error = match attempt().await {
             Ok(done) => return Ok(done),

@@ -79,7 +79,7 @@ impl Shard {
     pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
         let (which, directory) = (which.into(), self.directory().to_owned());
         let pinned = self.ask_with(Need::Pin, async move |shard, replier| {
-            replier.answer(locate(shard, &which).map(|located| (shard.pin(located.id), located)));
+            replier.answer(locate(shard, &which).map(|located| (shard.replication.pin(located.id), located)));
         });
         Reply::of(async move {
             let (pin, located) = pinned.await?;

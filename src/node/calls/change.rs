@@ -1,16 +1,13 @@
-//! Changes of a shard: their admission by placement and leases, and their errors as the API has them.
+//! Admits the changes of a shard by placement and leases, and runs them as its tasks.
 
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::cluster::Level;
 use crate::ids::ShardId;
-use crate::manifest::Refusal;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::Tenure;
 use crate::node::state::request::Need;
-use crate::segment::DigestError;
-use crate::shard::{CommitError, ProposalError, Recognition, Shard};
+use crate::shard::{Recognition, Shard};
 use crate::types::change::{BatchRequest, ChangeError, Committed};
 use crate::types::checkpoint::CheckpointError;
 use crate::types::condition::Condition;
@@ -30,7 +27,7 @@ pub(crate) fn perform(
         Ok((shard, guards)) => shard.clone().spawn_call(async move {
             let _until_answered = guards;
             let recognition = recognition(token, &batch.conditions, &replier);
-            replier.answer(shard.perform_once(batch, recognition).await.map_err(change_error));
+            replier.answer(shard.commits.register(batch, recognition).await);
         }),
         Err(error) => replier.answer(Err(error)),
     }
@@ -60,7 +57,7 @@ pub(crate) fn admit_change(
 ) -> Result<(Shard, impl Sized + use<>), ChangeError> {
     let shard = node.shard_for(id, Need::Change).map_err(ChangeError::Elsewhere)?;
     let not_holder = |Tenure { epoch, holder, .. }| ChangeError::NotHolder { epoch, holder };
-    let guards = (node.parts.duties.admit(id, compacts).map_err(not_holder)?, shard.begin_change());
+    let guards = (node.parts.duties.admit(id, compacts).map_err(not_holder)?, shard.copies.begin_change());
     Ok((shard, guards))
 }
 
@@ -82,7 +79,7 @@ pub(crate) fn admit_queued(
             return Err(EnqueueError::NotHolder { holder: None });
         }
     }
-    let guards = (lease, shard.begin_change());
+    let guards = (lease, shard.copies.begin_change());
     Ok((shard, guards))
 }
 
@@ -92,7 +89,7 @@ pub(crate) fn admit_capture(
     id: ShardId,
 ) -> Result<(Shard, impl Sized + use<>), CheckpointError> {
     let shard = node.shard_for(id, Need::Change).map_err(CheckpointError::absent)?;
-    let guard = shard.begin_change();
+    let guard = shard.copies.begin_change();
     Ok((shard, guard))
 }
 
@@ -107,54 +104,4 @@ fn recognition<T: 'static>(
         None if conditions.is_empty() => Recognition::Results,
         None => Recognition::Files(Rc::new(replier.watch())),
     }
-}
-
-pub(crate) fn change_error(error: ProposalError) -> ChangeError {
-    match error {
-        ProposalError::Path { path, why } => ChangeError::Path { path, why },
-        ProposalError::Changed { path }
-        | ProposalError::Digest { path, error: DigestError::Changed { .. } } => ChangeError::Changed { path },
-        ProposalError::Digest { path, error } => ChangeError::File { path, why: error.to_string() },
-        ProposalError::FlatDiffers { path, expected, found } => {
-            ChangeError::FlatDiffers { path, expected, found }
-        }
-        ProposalError::Refused(refusal) => refused(refusal),
-        ProposalError::NoConditions => ChangeError::LevelTooLow,
-        ProposalError::NoLeader { last } => ChangeError::NoLeader { last },
-        ProposalError::OutcomeUnknown => ChangeError::OutcomeUnknown,
-        ProposalError::TooMany => ChangeError::TooMany,
-        ProposalError::Disk { why } => ChangeError::Disk { why },
-        ProposalError::DiskFull(disks) => ChangeError::DiskFull { why: disks.to_string() },
-        ProposalError::Foreign => {
-            let why = "the leader takes this node for another one".to_owned();
-            ChangeError::Refused { ordinal: None, why }
-        }
-        ProposalError::Stopped => ChangeError::Stopped,
-    }
-}
-
-pub(crate) fn commit_error(error: CommitError) -> ChangeError {
-    match error {
-        CommitError::Proposal(error) => change_error(error),
-        CommitError::Refused { step, why } => ChangeError::Refused { ordinal: Some(step), why },
-        CommitError::NotFound { path } => ChangeError::NotFound { path },
-        CommitError::NoMajority { path } => ChangeError::NoMajority { path },
-        CommitError::Level => ChangeError::NeedsLevel { level: Level::OBJECTS.0 },
-    }
-}
-
-fn refused(refusal: Refusal) -> ChangeError {
-    if let Refusal::Operation { ordinal, reason } = refusal {
-        return ChangeError::Refused { ordinal: Some(ordinal), why: reason.to_string() };
-    }
-    if let Refusal::Changed { condition, .. }
-    | Refusal::OtherSegment { condition, .. }
-    | Refusal::NotThere { condition } = refusal
-    {
-        return ChangeError::ConditionFailed { condition, why: refusal.to_string() };
-    }
-    if let Refusal::Fenced { epoch, holder } = refusal {
-        return ChangeError::NotHolder { epoch, holder: Some(holder).filter(|holder| holder.0 != 0) };
-    }
-    ChangeError::Refused { ordinal: None, why: refusal.to_string() }
 }

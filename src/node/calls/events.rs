@@ -33,10 +33,10 @@ pub(crate) async fn answer_events(
 }
 
 async fn events(shard: &Shard, after: EventCursor) -> Result<Vec<Event>, EventsError> {
-    match shard.events_after(after).await {
+    match shard.events.after(after).await {
         Ok(events) => Ok(events),
         Err(EventsGone) => {
-            let now = shard.events_end().await.ok_or(EventsError::Stopped)?;
+            let now = shard.events.end().await.ok_or(EventsError::Stopped)?;
             Err(EventsError::Gap { now })
         }
     }

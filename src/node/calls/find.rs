@@ -69,11 +69,11 @@ pub(crate) fn find_in(
     };
     let (VersionPage { entries, has_more }, after): (_, fn(&Entry) -> After) = match filter {
         SegmentFilter::Label { name, value } => {
-            (shard.version_labelled(index, name, value, after_id), |entry| After::Id(entry.id))
+            (shard.readers.version_labelled(index, name, value, after_id), |entry| After::Id(entry.id))
         }
         SegmentFilter::All | SegmentFilter::Prefix(_) => {
             let prefix = if let SegmentFilter::Prefix(prefix) = filter { prefix.as_str() } else { "" };
-            let page = shard.version_paths(index, prefix, after_path.as_deref());
+            let page = shard.readers.version_paths(index, prefix, after_path.as_deref());
             (page, |entry| After::Path(entry.path().as_str().to_owned()))
         }
     };
@@ -94,8 +94,8 @@ pub(super) fn info_of(shard: &Shard, entry: &Entry) -> SegmentInfo {
         version: entry.version,
         origin: entry.origin,
         sealed_at: entry.sealed_at,
-        here: shard.is_here(entry) || shard.store().place_of_kept(entry.id, entry.root).is_some(),
-        verified_at: shard.verified_at(entry.id),
+        here: shard.health.is_here(entry) || shard.store().place_of_kept(entry.id, entry.root).is_some(),
+        verified_at: shard.health.verified_at(entry.id),
     }
 }
 
@@ -104,26 +104,27 @@ pub(crate) async fn hold_with_ends(
     is_stale: bool,
     until: Nanos,
 ) -> Result<VersionWithEnds, ViewError> {
-    let growing = shard.growing_now(is_stale, until).await;
+    let growing = shard.tails.growing_now(is_stale, until).await;
     let growing = growing.map_err(|error| {
         if error == TailError::Stopped { ViewError::Stopped } else { ViewError::NoLeader }
     })?;
     let version = hold(shard, Wanted::Partial(growing.index()), until).await?;
-    let (paths, ends) = shard.growing_ends(growing, version.index()).await;
+    let is_in_version = |path: &str| shard.readers.version_path(version.index(), path).is_some();
+    let (paths, ends) = shard.tails.growing_ends(growing, is_in_version).await;
     Ok((version, paths, ends))
 }
 
 pub(crate) async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {
     let held = match wanted {
-        Wanted::Complete(index) => shard.hold_version(index, until).await,
-        Wanted::Current => match shard.become_current(until).await {
-            Some(index) => shard.hold_version(index, until).await,
+        Wanted::Complete(index) => shard.readers.hold_version(index, until).await,
+        Wanted::Current => match shard.replica.become_current(until).await {
+            Some(index) => shard.readers.hold_version(index, until).await,
             None if shard.is_stopped() => return Err(ViewError::Stopped),
             None => return Err(ViewError::NoLeader),
         },
-        Wanted::Partial(index) => shard.hold_partial_version(index, until).await,
-        Wanted::CurrentPartial => match shard.due(until).await {
-            Ok(index) => shard.hold_partial_version(index, until).await,
+        Wanted::Partial(index) => shard.readers.hold_partial_version(index, until).await,
+        Wanted::CurrentPartial => match shard.replica.committed_index(until).await {
+            Ok(index) => shard.readers.hold_partial_version(index, until).await,
             Err(SyncError::Stopped) => return Err(ViewError::Stopped),
             Err(_) => return Err(ViewError::NoLeader),
         },
@@ -149,8 +150,8 @@ pub(crate) fn locate_in(
         return Err(LocateError::File { why: ViewError::Ended.to_string() });
     }
     let entry = match which {
-        SegmentRef::Id(id) => shard.version_entry(version.index(), *id),
-        SegmentRef::Path(path) => shard.version_path(version.index(), path),
+        SegmentRef::Id(id) => shard.readers.version_entry(version.index(), *id),
+        SegmentRef::Path(path) => shard.readers.version_path(version.index(), path),
     };
     let entry = entry.ok_or(LocateError::NotFound)?;
     located(shard, &entry).map_err(|not_here| match version.absent_file(&entry) {
@@ -205,7 +206,7 @@ pub(crate) async fn are_registered(
     paths: &[String],
     within: Nanos,
 ) -> Result<Vec<bool>, ChangeError> {
-    match shard.due(Core::current().now().plus(within)).await {
+    match shard.replica.committed_index(Core::current().now().plus(within)).await {
         Ok(_) => {}
         Err(SyncError::Stopped) => return Err(ChangeError::Stopped),
         Err(_) => return Err(ChangeError::NoLeader { last: shard.group().leader() }),
@@ -229,7 +230,7 @@ pub(crate) fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> Segm
         sha256: entry.flat().map(|flat| flat.to_string()),
         origin: entry.origin.0,
         version: entry.version,
-        here: shard.is_here(entry),
+        here: shard.health.is_here(entry),
         labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     });
     SegmentPage { segments: segments.collect(), next }

@@ -9,7 +9,7 @@ use crate::types::lookup::SegmentRef;
 use crate::uring::{Core, deadline};
 
 pub(crate) fn figures(shard: &Shard) -> ShardHealth {
-    let figures = shard.health();
+    let figures = shard.health.figures();
     ShardHealth {
         shard: shard.id().0,
         oldest_verification: figures.oldest,
@@ -19,9 +19,9 @@ pub(crate) fn figures(shard: &Shard) -> ShardHealth {
         damaged_chunks: figures.damaged_chunks,
         damaged_segments: figures.damaged,
         repaired_segments: figures.repaired,
-        changed_files: shard.changed_files(),
-        parted: shard.parted().into_iter().map(|parted| parted.node.0).collect(),
-        readable: shard.readable().map(|index| index.0),
+        changed_files: shard.health.changed_files(),
+        parted: shard.health.parted().into_iter().map(|parted| parted.node.0).collect(),
+        readable: shard.readers.readable().map(|index| index.0),
     }
 }
 
@@ -34,12 +34,12 @@ pub(crate) async fn scrub(
         Some(which) => Some(which.iter().map(|one| find(shard, one)).collect::<Result<Vec<_>, _>>()?),
         None => None,
     };
-    let before = shard.health();
-    let until = shard.scrub(ids);
+    let before = shard.health.figures();
+    let until = shard.health.scrub(ids);
     let is_over = || {
-        shard.health().answered >= until
-            && !shard.is_checking()
-            && shard.findings(before.damaged).iter().all(|found| found.is_over)
+        shard.health.figures().answered >= until
+            && !shard.health.is_checking()
+            && shard.health.findings(before.damaged).iter().all(|found| found.is_over)
     };
     let done = async {
         while !is_over() {
@@ -48,7 +48,7 @@ pub(crate) async fn scrub(
     };
     // After the time limit the report has what is known by then.
     let _in_time = deadline(Core::current().now().plus(within), done).await;
-    let damaged = shard.findings(before.damaged).into_iter().map(|found| DamagedSegment {
+    let damaged = shard.health.findings(before.damaged).into_iter().map(|found| DamagedSegment {
         segment: found.id.to_string(),
         path: found.path,
         chunks: found.chunks,
@@ -56,7 +56,7 @@ pub(crate) async fn scrub(
     });
     Ok(ScrubReport {
         segments: until - before.asked,
-        unread: until.saturating_sub(shard.health().answered),
+        unread: until.saturating_sub(shard.health.figures().answered),
         damaged: damaged.collect(),
     })
 }
@@ -89,7 +89,7 @@ pub(crate) async fn bring(shard: &Shard, which: &SegmentRef, within: Nanos) -> R
             }
             Err(LocateError::NotHere { .. }) => {
                 if !std::mem::replace(&mut is_hurried, true) {
-                    shard.hurry(find(shard, which)?);
+                    shard.replication.hurry(find(shard, which)?);
                 }
                 if deadline(until, shard.changed()).await.is_err() {
                     return found;

@@ -52,15 +52,15 @@ pub(crate) async fn get(shard: &Shard, scope: &Scope, which: &SegmentRef) -> Res
     let index = enter(shard, scope).await?;
     let machine = shard.group().machine();
     let entry = match (scope, which) {
-        (Scope::View(_), SegmentRef::Id(id)) => shard.version_entry(index, *id),
-        (Scope::View(_), SegmentRef::Path(path)) => shard.version_path(index, path),
+        (Scope::View(_), SegmentRef::Id(id)) => shard.readers.version_entry(index, *id),
+        (Scope::View(_), SegmentRef::Path(path)) => shard.readers.version_path(index, path),
         (_, SegmentRef::Id(id)) => machine.borrow().entry(id).cloned(),
         (_, SegmentRef::Path(path)) => machine.borrow().by_path(path).cloned(),
     };
     let entry = entry.ok_or(LocateError::NotFound)?;
     let refused = || LocateError::File { why: format!("{:?} cannot exist on a disk", entry.path().as_str()) };
-    let version = shard.object_version(&entry).ok_or_else(refused)?;
-    Ok(Got { info: info_of(shard, &entry), version, _pin: shard.pin(entry.id) })
+    let version = shard.readers.object_version(&entry).ok_or_else(refused)?;
+    Ok(Got { info: info_of(shard, &entry), version, _pin: shard.replication.pin(entry.id) })
 }
 
 pub(crate) async fn page(shard: &Shard, mut request: PageRequest) -> Result<Page, LocateError> {
@@ -69,7 +69,7 @@ pub(crate) async fn page(shard: &Shard, mut request: PageRequest) -> Result<Page
         None => enter(shard, &request.scope).await?,
     };
     if !matches!(request.scope, Scope::View(_)) {
-        request.listing.get_or_insert_with(|| shard.open_listing());
+        request.listing.get_or_insert_with(|| shard.readers.open_listing());
     }
     let entries = candidates(shard, &request, index).ok_or(LocateError::Gone)?;
     let is_shown = |entry: &&Rc<Entry>| {
@@ -100,7 +100,7 @@ async fn enter(shard: &Shard, scope: &Scope) -> Result<LogIndex, LocateError> {
         Scope::View(version) if version.has_ended() => return Err(LocateError::Gone),
         Scope::View(version) => return Ok(version.index()),
         Scope::Current(within) => {
-            if shard.become_current(Core::current().now().plus(*within)).await.is_none() {
+            if shard.replica.become_current(Core::current().now().plus(*within)).await.is_none() {
                 return Err(if shard.is_stopped() { LocateError::Stopped } else { LocateError::NoLeader });
             }
         }
@@ -116,15 +116,15 @@ fn candidates(shard: &Shard, request: &PageRequest, index: LogIndex) -> Option<V
     let from = prefix.max(from.as_str());
     let entries = match (filter, listing) {
         (SegmentFilter::Label { name, value }, Some(listing)) => {
-            shard.listed_with_label(listing, name, value, *after, *count)?
+            shard.readers.listed_with_label(listing, name, value, *after, *count)?
         }
         (SegmentFilter::Label { name, value }, None) => {
-            shard.version_labelled(index, name, value, *after).entries
+            shard.readers.version_labelled(index, name, value, *after).entries
         }
-        (_, Some(listing)) => shard.listed_from(listing, from, *count)?,
+        (_, Some(listing)) => shard.readers.listed_from(listing, from, *count)?,
         (_, None) => {
-            let later = shard.version_paths(index, prefix, Some(from)).entries;
-            shard.version_path(index, from).into_iter().chain(later).collect()
+            let later = shard.readers.version_paths(index, prefix, Some(from)).entries;
+            shard.readers.version_path(index, from).into_iter().chain(later).collect()
         }
     };
     let inside = entries.into_iter().take_while(|entry| entry.path().as_str().starts_with(prefix));

@@ -1,8 +1,9 @@
 //! Seals a growing file, and decides whether this node may append to one.
 
+use std::rc::Rc;
 use std::sync::Arc;
 
-use super::change::perform;
+use super::change::{admit_change, spawn_change};
 use crate::cluster::{Capability, LeaseId, LeaseKind};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
@@ -16,31 +17,22 @@ use crate::uring::Core;
 pub(crate) async fn seal(
     node: &CoreNode,
     shard: &Shard,
-    writer: (u64, &Advanced),
+    epoch: u64,
+    writer: &Arc<Advanced>,
     new: NewSegment,
     options: ChangeOptions,
 ) -> Result<Committed, ChangeError> {
-    let path = new.path.clone();
-    let refused = |error: TailError| {
-        // The reason outlives the copy.
-        let error = writer.1.ended.get().filter(|_| error == TailError::Stopped).cloned().unwrap_or(error);
-        if let TailError::NotHolder { holder } = error {
-            return ChangeError::NotHolder { epoch: 0, holder };
-        }
-        match matches!(error, TailError::NoQuorum { .. }) {
-            true => ChangeError::NoLeader { last: shard.group().leader() },
-            false => ChangeError::File { path: path.clone(), why: error.to_string() },
-        }
-    };
     let until = Core::current().now().plus(options.timeout);
     loop {
-        let sealing = shard.prepare_seal(new.clone(), writer, options.timeout).await.map_err(refused)?;
-        let (replier, registered) = reply();
-        perform(node, shard.id(), options.batch(Vec::new(), vec![sealing.change()]), None, replier);
+        let sealing = Rc::new(shard.tails.prepare_seal(new.clone(), epoch, writer, options.timeout).await?);
+        let ((replier, registered), own) = (reply(), Rc::clone(&sealing));
+        spawn_change(admit_change(node, shard.id(), false), replier, async move |shard| {
+            shard.commits.seal(&own, options).await
+        });
         match registered.await {
             // If the later opening has added nothing, the writer opens the file again.
             Err(ChangeError::Refused { .. }) if sealing.is_outdated(until).await => {}
-            done => return done.map_err(|error| sealing.refusal().map_or(error, refused)),
+            done => return done,
         }
     }
 }

@@ -57,7 +57,7 @@ pub(crate) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     let errno = |errno: Errno| errno.to_string();
     let dir = mark_elsewhere(&node.root, id).await.map_err(errno)?;
     match shard {
-        Some(shard) => shard.delete_segments().await.map_err(|error| error.to_string())?,
+        Some(shard) => shard.replication.delete_segments().await.map_err(|error| error.to_string())?,
         None => node.delete_stored(id).await?,
     }
     // The log is lost on purpose. If the shard returns, nobody may take its new log for this one.

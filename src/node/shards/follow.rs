@@ -216,7 +216,7 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         let since = replica.map_or(LogIndex(0), |replica| replica.since);
         leftover.inquiry.take_if(|(begun, _)| *begun != since);
         let (_, inquiry) =
-            leftover.inquiry.get_or_insert_with(|| (since, Inquiry::new(shard.problems(), id, own)));
+            leftover.inquiry.get_or_insert_with(|| (since, Inquiry::new(&shard.replica.problems, id, own)));
         let none = Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
         let has_files = shard.store().next_held(None).is_some();
         // The removal of a node ends its replicas. If it is added again, its log shows that it has had the shard.
@@ -233,7 +233,7 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
             }
             Some(_) | None => {}
         }
-        let left = shard.drain(Core::current().now()).await;
+        let left = shard.registrar().drain(Core::current().now()).await;
         if left > 0 {
             // Only a member can register them.
             inquiry.keeps(&format!("its engine has queued {left} changes"), "the node registers them first");
@@ -287,7 +287,7 @@ fn may_delete(
     if broken::is(Broken::CopiesUnasked) {
         return true;
     }
-    let (id, is_exact) = (shard.id(), shard.has_exact_holdings());
+    let (id, is_exact) = (shard.id(), shard.copies.has_exact_holdings());
     if !is_exact && now.level >= Level::HOLDINGS {
         // The shard hears of the level in a moment.
         return false;
@@ -306,7 +306,8 @@ fn may_delete(
         return false;
     }
     let shard = shard.clone();
-    let Some(verdict) = inquiry.poll(|| async move { shard.ask_before_deleting(&holders).await }) else {
+    let Some(verdict) = inquiry.poll(|| async move { shard.copies.ask_before_deleting(&holders).await })
+    else {
         return false;
     };
     // As a member the node also learns which growing files were sealed or removed without it.

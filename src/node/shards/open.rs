@@ -29,7 +29,7 @@ use crate::raft::{Group, GroupOptions, StoredGroup};
 use crate::root::identity::Identity;
 use crate::root::layout::{beside, folder, group_place, text};
 use crate::segment::{LockedStore, OpenError as StoreError, Ownership, StoreOptions, Trash};
-use crate::shard::{Addresses, HealthOptions, Shard, ShardParts};
+use crate::shard::{Addresses, HealthOptions, Shard, ShardOptions};
 use crate::transfer::ServeLimiter;
 use crate::transport::Transport;
 use crate::types::error::OpenError;
@@ -207,7 +207,7 @@ fn store_options(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<StoreO
 fn begin_shard(parts: &CoreParts, admission: &Rc<PeerAdmission>, shard: &Shard) {
     let (id, duties) = (shard.id(), Arc::clone(&parts.duties));
     duties.opened(id);
-    shard.on_fence(Rc::new(move |fence| duties.applied(id, fence)));
+    shard.proposals.on_fence(Rc::new(move |fence| duties.applied(id, fence)));
     let (known, own) = (Rc::clone(admission), parts.config.node);
     shard.serve_holdings(Box::new(move || known.placement().is_some_and(|now| now.refuses_changes(own, id))));
     let reconciling = reconcile_shard(shard.clone(), Rc::clone(admission), parts.cores[0].clone());
@@ -240,7 +240,7 @@ async fn open_shard(
     }
     tracing::debug!(shard = %id, ?recovery, "the shard's files are recovered");
     store.give_files_to(parts.owners.of(id));
-    let opened = Shard::open(ShardParts {
+    let opened = Shard::open(ShardOptions {
         id,
         node: config.node,
         incarnation: identity.incarnation,

@@ -76,8 +76,8 @@ impl CoreNode {
 /// proposals at once.
 pub(crate) fn obey(shard: &Shard, placement: &Placement) {
     shard.has_level(placement.level);
-    shard.demand_fence(placement.fence_of(shard.id()));
-    shard.takes_members_only(!placement.replicas.is_empty());
+    shard.proposals.demand_fence(placement.fence_of(shard.id()));
+    shard.proposals.takes_members_only(!placement.replicas.is_empty());
 }
 
 /// Warns if this process has created the root of a node that the cluster knew with another one.
@@ -90,7 +90,7 @@ pub(crate) fn tell_refill(node: &CoreNode) {
         tracing::warn!("{}", emptied(node));
         for core in &node.parts.cores {
             let report =
-                Request::call(|node| node.shards.values().for_each(|shard| shard.report_empty_root()));
+                Request::call(|node| node.shards.values().for_each(|shard| shard.events.report_empty_root()));
             let _too_busy_to_tell = core.try_send(report);
         }
     }

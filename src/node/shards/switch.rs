@@ -82,7 +82,7 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
     // While this node waits, its log stays open and silent, so that the next recovery finds it.
     if own < known.id && has_files && !is_source(known) {
         // Streams and writers from before would go on in the old generation.
-        if node.shards.get(&id).is_some_and(|shard| shard.transport().has_spoken()) {
+        if node.shards.get(&id).is_some_and(|shard| shard.replica.transport.has_spoken()) {
             let _reported_by_the_opening = close(node, id).await;
         }
         if node.shards.get(&id).is_none() {
@@ -183,8 +183,7 @@ async fn found(
         }
         state = stopped.into_machine();
         let log = open_if_there(&above.join(name)).await.map_err(text)?.ok_or("its log is gone")?;
-        let of = (id, config.node);
-        land_logged_files(of, (&store, &node.transport), (&log, LogPosition::START), &state).await?;
+        land_logged_files(id, config.node, &store, &node.transport, &log, LogPosition::START, &state).await?;
         let plan = Plan::new(config, &[], id, last.index, &mut state, &[]).await.map_err(text)?;
         plan.carry_out().await.map_err(text)?;
         state.recover_growing(config.node, incarnation);
@@ -290,7 +289,7 @@ async fn later_files(
     };
     let kept = Some(kept).filter(|kept| kept.is_comparable(stopped.last().term)).unwrap_or_default();
     let (end, state) = (position(kept.end), stopped.into_machine());
-    land_logged_files((id, config.node), (store, &node.transport), (&log, end), &state).await?;
+    land_logged_files(id, config.node, store, &node.transport, &log, end, &state).await?;
     let (later, is_complete) = commands_after(&log, id.group(), end, &|_, _| Some(())).await.map_err(text)?;
     let first = later.first().map_or(LogIndex(u64::MAX), |(index, ())| *index).min(LogIndex(end.index.0 + 1));
     let first = if is_complete { first } else { beyond_agreed(kept) };

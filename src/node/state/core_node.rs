@@ -128,7 +128,7 @@ impl CoreNode {
         let until = Core::current().now().plus(REGISTRAR_STOP_TIMEOUT);
         for shard in self.shards.values() {
             if shard.group().watermarks().leader.is_some() {
-                let _left_for_the_next_start = shard.drain(until).await;
+                let _left_for_the_next_start = shard.registrar().drain(until).await;
             }
         }
         for shard in self.shards.values() {

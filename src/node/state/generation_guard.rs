@@ -59,10 +59,10 @@ impl GenerationGuard {
 
     /// Lets a shard's group speak or silences it, by the generations that the node knows now.
     pub(crate) fn admit(&self, shard: &Shard, known: Option<&ShardGenerations>) {
-        let (confirmed, own) = (self.confirmed.borrow(), shard.transport().generation());
+        let (confirmed, own) = (self.confirmed.borrow(), shard.replica.transport.generation());
         let both = || confirmed.iter().chain(known).filter_map(|all| all.get(&shard.id()));
         let latest = both().map(|one| (one.id, one.is_begun)).max().unwrap_or((LogIndex(0), true));
         let is_early = own == latest.0 && !latest.1;
-        shard.transport().set_silent(confirmed.is_none() || own < latest.0 || is_early);
+        shard.replica.transport.set_silent(confirmed.is_none() || own < latest.0 || is_early);
     }
 }

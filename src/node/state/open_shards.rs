@@ -58,7 +58,7 @@ impl OpenShards {
         self.unopened.borrow_mut().remove(&id);
         self.pins.borrow_mut().remove(&id);
         parts.presences.of(id).set_unopened(false);
-        parts.presences.of(id).set_generation(shard.transport().generation());
+        parts.presences.of(id).set_generation(shard.replica.transport.generation());
         self.open.borrow_mut().insert(id, OpenShard { shard, streams: Vec::new() });
     }
 
@@ -95,7 +95,7 @@ impl OpenShards {
 
     /// Gives a shard that is being opened the pins from before it was closed.
     pub(crate) fn return_pins(&self, shard: &Shard) {
-        self.pins.borrow().get(&shard.id()).into_iter().for_each(|pins| shard.adopt_pins(pins));
+        self.pins.borrow().get(&shard.id()).into_iter().for_each(|pins| shard.replication.adopt_pins(pins));
     }
 
     /// Returns the paths of a closed shard that readers still have pinned.

@@ -129,8 +129,7 @@ pub(super) async fn land_objects(
         let store = open_store(config, root, shard, stopped_store_options(config, shard)?, None).await?;
         let transport = asking_transport(secrets.clone());
         let landed =
-            land_logged_files((shard, config.node), (&store, &transport), (&log, LogPosition::START), &state)
-                .await;
+            land_logged_files(shard, config.node, &store, &transport, &log, LogPosition::START, &state).await;
         transport.shut_down();
         landed.map_err(|why| RootError::Group { path, why })?;
     }

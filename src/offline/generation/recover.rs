@@ -480,8 +480,9 @@ async fn take_over(
             }
             let store = open_store(config, root, shard, stopped_store_options(config, shard)?, None).await?;
             for path in &found.logs {
-                let log = (&open(path).await?, LogPosition::START);
-                let landed = land_logged_files((shard, config.node), (&store, transport), log, &state).await;
+                let (log, start) = (open(path).await?, LogPosition::START);
+                let landed =
+                    land_logged_files(shard, config.node, &store, transport, &log, start, &state).await;
                 landed.map_err(|why| RootError::Group { path: path.clone(), why })?;
             }
             let plan = Plan::new(config, &request.roots, shard, end.index, &mut state, &[]).await?;

@@ -1,6 +1,6 @@
 //! Handle of a group: opens, bootstraps, observes and shuts it down.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::pin::Pin;
@@ -247,6 +247,12 @@ impl<M: Machine> Group<M> {
     #[must_use]
     pub fn machine(&self) -> Rc<RefCell<M>> {
         Rc::clone(self.0.state_store.machine())
+    }
+
+    /// Borrows the state that the applied entries have made.
+    #[must_use]
+    pub fn state(&self) -> Ref<'_, M> {
+        self.0.state_store.machine().borrow()
     }
 
     /// Returns the group's progress on this node.

@@ -9,14 +9,12 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::state::ChangeUnderWay;
+use super::state::{ChangeUnderWay, Copies};
 use crate::broken::{self, Broken};
 use crate::cluster::{Has, Holding, HoldingBuilder, Level};
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
-use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::raft::{Member, MemberState};
-use crate::shard::context::{Inner, Shard};
 use crate::transfer::Announced;
 use crate::uring::{Core, timeout, yield_now};
 use crate::wire::{decode_value, encode_value};
@@ -42,18 +40,18 @@ const PER_FILE_ON_DISK: Nanos = Nanos(2_000_000);
 #[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
 pub(crate) struct HoldingQuestion {
     /// Index up to which the files are described. With `None` the holder asks its leader for the commit index.
-    pub(in crate::shard) index: Option<LogIndex>,
+    pub(super) index: Option<LogIndex>,
     /// Whether the holder first compares the metadata of its files with their records.
-    pub(in crate::shard) looks: bool,
+    pub(super) looks: bool,
     /// Nodes that stay, if the holder is the one that leaves. The holder's own number does not count. If
     /// the list has that number twice and then a leaving node, the holder first verifies the content of its files.
-    pub(in crate::shard) remaining: Vec<NodeId>,
+    pub(super) remaining: Vec<NodeId>,
 }
 
 /// Answer of a holder. The archived form never changes.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
 pub(crate) struct HoldingAnswer {
-    pub(in crate::shard) holding: Holding,
+    pub(super) holding: Holding,
     /// Whether the holder may still commit a change. An announcement does not tell, and gives false.
     pub(super) may_change: bool,
     /// Growing files with bytes that none of the remaining nodes has. For a question without an index, all growing
@@ -74,17 +72,17 @@ impl HoldingAnswer {
     }
 }
 
-impl Shard {
+impl Copies {
     /// Answers the questions of other nodes from now on. `refuses_changes` returns whether this node refuses new
-    /// changes of the shard.
-    pub(crate) fn serve_holdings(&self, refuses_changes: Box<dyn Fn() -> bool>) {
-        assert!(self.0.copies.refuses_changes.set(refuses_changes).is_ok(), "a shard is started once");
-        let shard = Rc::downgrade(&self.0);
-        self.group().serve_questions(Rc::new(move |_, bytes| {
-            let shard = shard.upgrade().map(Shard);
+    /// changes of the shard, and has none queued.
+    pub(crate) fn serve(self: &Rc<Self>, refuses_changes: Box<dyn Fn() -> bool>) {
+        assert!(self.refuses_changes.set(refuses_changes).is_ok(), "a shard is started once");
+        let this = Rc::downgrade(self);
+        self.replica.group().serve_questions(Rc::new(move |_, bytes| {
+            let this = this.upgrade();
             Box::pin(async move {
                 let question = decode_value(&bytes).map_err(|error| error.to_string())?;
-                let answer = shard.ok_or("the shard has stopped")?.own_holding(&question).await;
+                let answer = this.ok_or("the shard has stopped")?.own_holding(&question).await;
                 Ok(encode_value(&answer.ok_or("this node does not know its files yet")?).to_vec())
             })
         }));
@@ -92,40 +90,42 @@ impl Shard {
 
     /// Notes that this node has taken a change.
     pub(crate) fn begin_change(&self) -> ChangeUnderWay {
-        ChangeUnderWay::begin(&self.0.copies)
+        ChangeUnderWay::begin(&self)
     }
 
     /// Returns the files of a node, this one included, or `None` if it does not answer.
-    pub(in crate::shard) async fn holding_of(
+    pub(super) async fn holding_of(
         &self,
         node: NodeId,
         member: &Member,
         question: &HoldingQuestion,
     ) -> Option<HoldingAnswer> {
-        if (node, member.incarnation) == (self.0.node, self.0.incarnation) {
+        if (node, member.incarnation) == (self.replica.node, self.replica.incarnation) {
             return self.own_holding(question).await;
         }
         if !self.has_exact_holdings() {
-            let holding = self.0.announced_holding(node, member, question.index?).await?;
+            let holding = self.announced_holding(node, member, question.index?).await?;
             return Some(HoldingAnswer { holding, may_change: false, growing: Vec::new() });
         }
-        let files = self.group().machine().borrow().len() as u64;
+        let files = self.replica.manifest().len() as u64;
         let per_file = if question.looks { PER_FILE_ON_DISK } else { PER_FILE };
         let within = ANSWER.plus(Nanos(files.saturating_mul(per_file.0)));
-        let asking = self.group().ask((node, member), encode_value(question).to_vec(), within);
+        let asking = self.replica.group().ask((node, member), encode_value(question).to_vec(), within);
         decode_value(&timeout(within, asking).await.ok()?.ok()?).ok()
     }
 
     /// Asks the members whether a majority of the voters has all of these segments. A deleted one may count as held.
-    pub(in crate::shard) async fn has_majority(&self, ids: &[SegmentId]) -> bool {
+    pub(crate) async fn has_majority(&self, ids: &[SegmentId]) -> bool {
         let question =
             HoldingQuestion { index: ids.iter().map(|id| id.index).max(), ..HoldingQuestion::default() };
         let ask = async |one: MemberState| {
             let holding = self.holding_of(one.node, &one.member, &question).await?.holding;
             ids.iter().all(|id| holding.has(*id) == Has::Good).then_some(one.node)
         };
-        let (good, sets) =
-            (join_all(self.group().members().into_iter().map(ask)).await, self.group().voter_sets());
+        let (good, sets) = (
+            join_all(self.replica.group().members().into_iter().map(ask)).await,
+            self.replica.group().voter_sets(),
+        );
         !sets.is_empty()
             && sets
                 .iter()
@@ -134,108 +134,91 @@ impl Shard {
 
     /// Returns whether the cluster's level lets the nodes answer file by file.
     pub(crate) fn has_exact_holdings(&self) -> bool {
-        self.0.proposals.level.get() >= Level::HOLDINGS
+        self.replica.level() >= Level::HOLDINGS
     }
 
     async fn own_holding(&self, question: &HoldingQuestion) -> Option<HoldingAnswer> {
-        let inner = &self.0;
-        let is_closed = inner.copies.refuses_changes.get().is_some_and(|refuses| refuses());
-        let is_idle = inner.copies.changes.get() == 0 && inner.registrar().queue.figures().changes == 0;
+        let is_closed = self.refuses_changes.get().is_some_and(|refuses| refuses());
+        let is_idle = self.changes.get() == 0;
         let index = match question.index {
             Some(index) => index,
-            None => self.group().read_barrier(ROUND_TRIP).await.ok()?,
+            None => self.replica.group().read_barrier(ROUND_TRIP).await.ok()?,
         };
-        let has_arrived =
-            || (inner.watermarks().installed >= index && !inner.lacks_renamed(index)).then_some(());
-        let _either = timeout(ARRIVAL, inner.changed.until(has_arrived)).await;
+        let has_arrived = || {
+            (self.replication.watermarks().installed >= index && !self.replication.lacks_renamed(index))
+                .then_some(())
+        };
+        let _either = timeout(ARRIVAL, self.replica.changed.until(has_arrived)).await;
         if question.looks {
-            inner.look_at_all().await?;
+            self.look_at_all().await?;
         }
         let leaving = question.remaining.last().copied();
         let leaving =
-            leaving.filter(|last| question.remaining == HoldingQuestion::verifying(inner.node, *last));
+            leaving.filter(|last| question.remaining == HoldingQuestion::verifying(self.replica.node, *last));
         let is_verified = match leaving {
             Some(leaving) => self.has_verified(leaving).await,
             None => true,
         };
-        if inner.stopped.get() || inner.replication.deriving.is_due() {
+        if self.replica.is_stopped() || self.replication.is_deriving() {
             return None;
         }
-        let index = index.min(self.group().machine().borrow().applied());
+        let index = index.min(self.replica.manifest().applied());
         let mut builder = HoldingBuilder::default();
-        inner.each_entry(index, &mut |entry| builder.note(entry.id, self.has(entry))).await;
-        if inner.lacks_renamed(index) {
+        self.replica.each_entry(index, &mut |entry| builder.note(entry.id, self.has(entry))).await;
+        if self.replication.lacks_renamed(index) {
             return None; // the answer would leave the file out; the next question has its new name
         }
         let remaining: BTreeSet<NodeId> = question.remaining.iter().copied().collect();
         let growing = match question.index {
-            None => self.group().machine().borrow().all_growing().map(|file| file.path.clone()).collect(),
+            None => self.replica.manifest().all_growing().map(|file| file.path.clone()).collect(),
             Some(_) if !is_verified => vec![String::new()],
             Some(_) if leaving.is_some() || remaining.is_empty() => Vec::new(),
-            Some(_) => self.tails_only_here(&remaining).await,
+            Some(_) => self.tails.only_here(&remaining).await,
         };
         Some(HoldingAnswer { holding: builder.finish(index), may_change: !(is_closed && is_idle), growing })
     }
 
     /// Returns whether this node has read all of its files since the first question about a leaving node.
     async fn has_verified(&self, leaving: NodeId) -> bool {
-        let (members, now) = (self.0.members(), Core::current().now());
-        let unread = || Vec::from_iter(self.0.health.unread.borrow().keys().copied());
+        let (members, now) = (self.replica.members(), Core::current().now());
+        let unread = || self.health.unread_segments();
         let count = {
-            let mut all = self.0.copies.verifying.borrow_mut();
+            let mut all = self.verifying.borrow_mut();
             let lasts = |node| if members.contains(&node) { VERIFIED_FOR } else { VERIFIED_FOR_FORMER };
             all.retain(|node, (_, asked)| now.since(*asked) < lasts(*node));
-            let (count, asked) = all.entry(leaving).or_insert_with(|| (self.scrub(None), now));
-            if self.health().answered >= *count && !unread().is_empty() {
-                *count = self.scrub(Some(unread()));
+            let (count, asked) = all.entry(leaving).or_insert_with(|| (self.health.scrub(None), now));
+            if self.health.figures().answered >= *count && !unread().is_empty() {
+                *count = self.health.scrub(Some(unread()));
             }
             *asked = now;
             *count
         };
-        let is_done = || (self.health().answered >= count).then_some(());
-        timeout(VERIFIED_WITHIN, self.0.changed.until(is_done)).await.is_ok() && unread().is_empty()
+        let is_done = || (self.health.figures().answered >= count).then_some(());
+        timeout(VERIFIED_WITHIN, self.replica.changed.until(is_done)).await.is_ok() && unread().is_empty()
     }
 
-    fn has(&self, entry: &Entry) -> Has {
-        let (replication, id) = (&self.0.replication, entry.id);
-        let is_held = self.0.store.is_held(id, entry.root) && !self.is_damaged(id);
-        if is_held || (broken::is(Broken::LandingsCounted) && id.index <= self.watermarks().installed) {
+    pub(super) fn has(&self, entry: &Entry) -> Has {
+        let id = entry.id;
+        let is_held = self.replica.store.is_held(id, entry.root) && !self.health.is_damaged(id);
+        if is_held
+            || (broken::is(Broken::LandingsCounted) && id.index <= self.replication.watermarks().installed)
+        {
             return Has::Good;
         }
-        // The content may be here although the inventory has no record of it yet.
-        let is_pinning = replication.pinning.borrow().contains(&id) && !self.0.has_other_content(id);
-        let is_near =
-            is_pinning || replication.inline.borrow().contains(&id) || self.0.may_have_source(entry);
-        if is_near || (self.is_here(entry) && !self.0.health.is_repairing(id)) {
+        if self.replication.is_near(entry)
+            || (self.health.is_here(entry) && !self.replication.is_repairing(id))
+        {
             Has::Unsure
         } else {
             Has::No
         }
     }
-}
-
-impl Inner {
-    /// Calls a function for each entry of the manifest up to an index. Other tasks run between two pages.
-    pub(in crate::shard) async fn each_entry(&self, index: LogIndex, visit: &mut dyn FnMut(&Entry)) {
-        let (machine, mut after) = (self.group().machine(), None);
-        loop {
-            let page: Vec<Rc<Entry>> = {
-                let state = machine.borrow();
-                let due = state.entries(after).take_while(|entry| entry.id.index <= index);
-                due.take(PAGE_ENTRIES_MAX).cloned().collect()
-            };
-            let Some(last) = page.last() else { return };
-            after = Some(last.id);
-            page.iter().for_each(|entry| visit(entry));
-            yield_now().await;
-        }
-    }
 
     /// Lets the store notice every file that is gone or has changed. Returns `None` if the disk refuses.
     async fn look_at_all(&self) -> Option<()> {
-        let (mut after, end) = (None, self.store.last_and_count().map(|(last, _)| last));
+        let (mut after, end) = (None, self.replica.store.last_and_count().map(|(last, _)| last));
         while after < end {
-            let (Some(last), _) = self.store.look_at_files(after).await.ok()? else { break };
+            let (Some(last), _) = self.replica.store.look_at_files(after).await.ok()? else { break };
             after = Some(last);
             yield_now().await;
         }
@@ -244,15 +227,14 @@ impl Inner {
 
     /// Returns the files of a node by its latest announcement, if the node gives a sign of life.
     async fn announced_holding(&self, node: NodeId, member: &Member, index: LogIndex) -> Option<Holding> {
-        self.group().answers((node, member), ROUND_TRIP).await.then_some(())?;
+        self.replica.group().answers((node, member), ROUND_TRIP).await.then_some(())?;
         let latest = || {
-            let told =
-                self.replication.driver.get()?.with_sources(|sources| sources.announced(node).cloned());
+            let told = self.replication.driver()?.with_sources(|sources| sources.announced(node).cloned());
             told.filter(|told| told.incarnation == member.incarnation)
         };
         let has_all =
             |told: &Announced| told.held_to >= index && told.exceptions.iter().all(|at| *at > index.0);
-        let _either = timeout(ARRIVAL, self.changed.until(|| latest().filter(has_all))).await;
+        let _either = timeout(ARRIVAL, self.replica.changed.until(|| latest().filter(has_all))).await;
         let told = latest()?;
         let (index, mut builder) = (index.min(told.held_to), HoldingBuilder::default());
         let has = |entry: &Entry| match told.holds(entry.id) {
@@ -261,14 +243,13 @@ impl Inner {
             false if entry.origin == node || !self.is_alone_in_batch(entry.id) => Has::Unsure,
             false => Has::No,
         };
-        self.each_entry(index, &mut |entry| builder.note(entry.id, has(entry))).await;
+        self.replica.each_entry(index, &mut |entry| builder.note(entry.id, has(entry))).await;
         Some(builder.finish(index))
     }
 
     fn is_alone_in_batch(&self, id: SegmentId) -> bool {
         let before = SegmentId { index: LogIndex(id.index.0.saturating_sub(1)), ordinal: u32::MAX };
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         state.entries(Some(before)).nth(1).is_none_or(|second| second.id.index != id.index)
     }
 }

@@ -9,13 +9,13 @@ use futures_util::future::join_all;
 
 use super::holdings::{HoldingAnswer, HoldingQuestion, ROUND_TRIP};
 use super::question::{CopyQuestion, CopyVerdict, Departure, Obstacle};
+use super::state::Copies;
 use crate::broken::{self, Broken};
 use crate::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::raft::{Member, MemberState};
-use crate::shard::context::Shard;
 use crate::uring::{Core, yield_now};
 
 /// Time without a question after which the next one begins anew. That only makes the question stricter.
@@ -23,18 +23,18 @@ const FORGOTTEN: Nanos = Nanos::from_secs(60);
 
 type Answers = BTreeMap<NodeId, HoldingAnswer>;
 
-impl Shard {
+impl Copies {
     /// Asks whether a node's copy may go. Any member of the shard's group may ask.
     pub(crate) async fn ask_about_copy(&self, question: &CopyQuestion) -> CopyVerdict {
         let mut obstacle = self.still_changes(question).await;
-        let committed = self.group().read_barrier(ROUND_TRIP).await.ok();
+        let committed = self.replica.group().read_barrier(ROUND_TRIP).await.ok();
         obstacle = committed.map_or(Some(Obstacle::NoLeader), |_| obstacle);
-        let index = committed.unwrap_or_else(|| self.watermarks().applied);
+        let index = committed.unwrap_or_else(|| self.replication.watermarks().applied);
         let due = match question.departure {
             Departure::Leave | Departure::Move => self.due_for(question.node, index, obstacle.is_none()),
             Departure::Dead | Departure::Drain => LogIndex(0),
         };
-        let mut members = self.group().members();
+        let mut members = self.replica.group().members();
         let voters = members.iter().filter(|member| member.voter && stays(question, member.node)).count();
         let is_member = members.iter().any(|member| member.node == question.node);
         members.retain(|member| question.departure != Departure::Dead || member.node != question.node);
@@ -66,7 +66,7 @@ impl Shard {
                 Fate::Short { good } => verdict.short.add(entry.path().as_str(), good),
                 Fate::Lost => verdict.lost.add(entry.path().as_str(), 0),
             };
-            self.0.each_entry(index, &mut judge).await;
+            self.replica.each_entry(index, &mut judge).await;
             if looks || !verdict.is_clear() {
                 return verdict;
             }
@@ -77,7 +77,7 @@ impl Shard {
     /// Asks whether this node may delete its files, after it has left the shard's group. Its manifest is outdated then,
     /// so each holder asks the leader for the commit index, and the files are those of the inventory.
     pub(crate) async fn ask_before_deleting(&self, holders: &BTreeMap<NodeId, Member>) -> CopyVerdict {
-        if self.is_checking() || self.0.replication.deriving.is_due() {
+        if self.health.is_checking() || self.replication.is_deriving() {
             return CopyVerdict::hindered(Obstacle::Silent);
         }
         let mut listed = BTreeSet::new();
@@ -90,16 +90,16 @@ impl Shard {
             false => {
                 let asked = holders
                     .iter()
-                    .map(|(node, member)| self.group().leads_quorum((*node, member), ROUND_TRIP));
+                    .map(|(node, member)| self.replica.group().leads_quorum((*node, member), ROUND_TRIP));
                 let is_led = join_all(asked).await.contains(&true);
                 CopyVerdict { obstacle: (!is_led).then_some(Obstacle::NoLeader), ..CopyVerdict::default() }
             }
         };
         if verdict.obstacle.is_none() {
-            let mut only_here = self.tails_only_here(&holders.keys().copied().collect()).await;
+            let mut only_here = self.tails.only_here(&holders.keys().copied().collect()).await;
             // A file that the holders no longer list was sealed or removed after this node had left the group.
             only_here.retain(|path| {
-                !self.has_exact_holdings() || !self.has_listed_copy(path) || listed.contains(path)
+                !self.has_exact_holdings() || !self.tails.has_listed_copy(path) || listed.contains(path)
             });
             only_here.iter().for_each(|path| verdict.growing.add(path, 0));
         }
@@ -129,18 +129,18 @@ impl Shard {
             due: LogIndex(u64::MAX),
         };
         let mut verdict = CopyVerdict::default();
-        for (count, held) in self.0.store.held_after(None).enumerate() {
+        for (count, held) in self.replica.store.held_after(None).enumerate() {
             // The file of a renamed segment stands for the objects that have not landed from it yet.
-            if let Some(id) = self.0.object_awaiting(held.root)
+            if let Some(id) = self.replication.object_awaiting(held.root)
                 && let Fate::Short { good } = evidence.fate(id)
-                && let Some(entry) = self.group().machine().borrow().entry(&id)
+                && let Some(entry) = self.replica.manifest().entry(&id)
             {
                 verdict.short.add(entry.path().as_str(), good);
             }
             // A deleted segment may stay for readers. Between two files that a holder lacks, it seems lacked too.
             if let Fate::Short { good } = evidence.fate(held.id)
-                && !self.group().machine().borrow().has_removed(&held.id)
-                && let Some(record) = self.0.store.record(held.id)
+                && !self.replica.manifest().has_removed(&held.id)
+                && let Some(record) = self.replica.store.record(held.id)
             {
                 verdict.short.add(record.path.as_str(), good);
             }
@@ -154,9 +154,10 @@ impl Shard {
     /// Returns an obstacle if the leaving node may still commit a change.
     async fn still_changes(&self, question: &CopyQuestion) -> Option<Obstacle> {
         // Below the level of plans, no node learns that it is about to be removed.
-        let is_told = self.0.proposals.level.get() >= Level::DUTIES;
+        let is_told = self.replica.level() >= Level::DUTIES;
         (is_told && matches!(question.departure, Departure::Leave | Departure::Move)).then_some(())?;
-        let leaving = self.group().members().into_iter().find(|member| member.node == question.node)?;
+        let leaving =
+            self.replica.group().members().into_iter().find(|member| member.node == question.node)?;
         let without_files = HoldingQuestion { index: Some(LogIndex(0)), ..HoldingQuestion::default() };
         match self.holding_of(leaving.node, &leaving.member, &without_files).await {
             Some(answer) => answer.may_change.then_some(Obstacle::Busy),
@@ -167,7 +168,7 @@ impl Shard {
     /// Returns the index up to which every voter has to have the node's files: the commit index at the first question
     /// after the node had stopped taking changes.
     fn due_for(&self, node: NodeId, index: LogIndex, has_stopped: bool) -> LogIndex {
-        let (mut all, now) = (self.0.copies.due.borrow_mut(), Core::current().now());
+        let (mut all, now) = (self.due.borrow_mut(), Core::current().now());
         all.retain(|other, (_, asked)| now.since(*asked) < FORGOTTEN && (has_stopped || *other != node));
         let due = all.get(&node).map_or(index, |(due, _)| *due);
         all.extend(has_stopped.then_some((node, (due, now))));
@@ -204,7 +205,7 @@ impl Shard {
     /// go as well, because it may be the last to do so.
     fn lacks_majority(&self, question: &CopyQuestion, answers: &Answers) -> Option<Obstacle> {
         (question.departure != Departure::Drain).then_some(())?;
-        self.group().voter_sets().into_iter().find_map(|mut voters| {
+        self.replica.group().voter_sets().into_iter().find_map(|mut voters| {
             if question.departure != Departure::Dead {
                 let is_silent = |node: &NodeId| *node != question.node && !answers.contains_key(node);
                 voters.retain(|node| stays(question, *node) || is_silent(node));
@@ -219,17 +220,17 @@ impl Shard {
     async fn judge_growing(&self, question: &CopyQuestion, answers: &Answers, verdict: &mut CopyVerdict) {
         let only_there = answers.get(&question.node).into_iter().flat_map(|answer| &answer.growing);
         let mut paths: BTreeMap<String, u32> = only_there.map(|path| (path.clone(), 0)).collect();
-        let mut future: BTreeSet<NodeId> = self.group().voters().into_keys().collect();
+        let mut future: BTreeSet<NodeId> = self.replica.group().voters().into_keys().collect();
         let is_removed = matches!(question.departure, Departure::Leave | Departure::Dead);
         if is_removed && future.remove(&question.node) && !future.is_empty() {
-            match self.tails_at_risk(&future, &answers.keys().copied().collect()).await {
+            match self.tails.at_risk(&future, &answers.keys().copied().collect()).await {
                 Some(at_risk) => at_risk.into_iter().for_each(|path| _ = paths.entry(path).or_insert(1)),
                 None => _ = verdict.obstacle.get_or_insert(Obstacle::NoMajority(Vec::new())),
             }
         }
         paths.iter().for_each(|(path, good)| verdict.growing.add(path, *good));
         if is_removed && question.accepts_loss && !paths.is_empty() {
-            self.accept_tail_loss(&paths.into_keys().collect::<Vec<_>>()).await;
+            self.tails.accept_loss(&paths.into_keys().collect::<Vec<_>>()).await;
         }
     }
 }

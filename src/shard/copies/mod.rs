@@ -3,12 +3,13 @@
 //! - `question` has the question and its verdict.
 //! - `holdings` tells other nodes which files this one has, and gets the same from them.
 //! - `inquire` gathers these answers, and has `cluster::Evidence` judge every file.
+//! - `promotion` compares a learner with the voters by the same answers.
 
 mod holdings;
 mod inquire;
+mod promotion;
 mod question;
 mod state;
 
-pub(crate) use holdings::HoldingQuestion;
 pub(crate) use question::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
-pub(crate) use state::Copies;
+pub use state::Copies;

@@ -4,12 +4,22 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::shard::health::Health;
+use crate::shard::replica::Replica;
+use crate::shard::replication::Replication;
+use crate::shard::tail::Tails;
 
 /// Owner of the state of the question.
-#[derive(Default)]
-pub(crate) struct Copies {
-    /// Returns whether this node refuses new changes, because it gives its copy up.
+pub struct Copies {
+    pub(super) replica: Rc<Replica>,
+    pub(super) tails: Rc<Tails>,
+    pub(super) replication: Rc<Replication>,
+    pub(super) health: Rc<Health>,
+    /// Latest comparison of each learner with the voters, while this node leads and has stuck segments.
+    pub(super) learners: RefCell<BTreeMap<NodeId, Comparison>>,
+
+    /// Returns whether this node refuses new changes because it gives its copy up, and has none queued.
     pub(super) refuses_changes: OnceCell<Box<dyn Fn() -> bool>>,
     /// Number of changes that this node has taken and not answered yet.
     pub(super) changes: Rc<Cell<usize>>,
@@ -18,6 +28,37 @@ pub(crate) struct Copies {
     /// Number of answered scrubs at which this node has verified its files for each leaving node, and the time of the
     /// last question about that.
     pub(super) verifying: RefCell<BTreeMap<NodeId, (u64, Nanos)>>,
+}
+
+impl Copies {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        tails: &Rc<Tails>,
+        replication: &Rc<Replication>,
+        health: &Rc<Health>,
+    ) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            tails: Rc::clone(tails),
+            replication: Rc::clone(replication),
+            health: Rc::clone(health),
+            learners: RefCell::default(),
+            due: RefCell::default(),
+            verifying: RefCell::default(),
+            refuses_changes: OnceCell::default(),
+            changes: Rc::default(),
+        }
+    }
+}
+
+/// Result of comparing a learner's files with those of the voters.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    /// Incarnation of the learner, and the log index up to which the files count.
+    pub(super) of: (Incarnation, LogIndex),
+    pub(super) has_all: bool,
+    /// Time of the next comparison. `None` while one is in progress.
+    pub(super) next: Option<Nanos>,
 }
 
 /// Guard of a change that this node has taken. The node does not give its copy up while there is one.

@@ -4,27 +4,26 @@
 use std::rc::Rc;
 
 use super::codec::{decode_event, encode_event};
-use super::line::{EventsGone, Local};
-use super::state::{EventWriter, ShardEvents};
+use super::log::{EventsGone, Local};
+use super::state::{EventWriter, Events};
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::EventBatch;
 use crate::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
 use crate::manifest::State;
 use crate::problems::{Problem, ProblemReporter};
-use crate::shard::context::{Inner, Shard};
 use crate::types::event::{Event, EventCursor, EventKind};
 use crate::uring::{Core, Errno, Priority, sleep, timeout};
 
 /// Pause after a write. Without it, each registration would cost two writes of its own.
 const GATHER: Nanos = Nanos::from_millis(2);
 
-impl Shard {
+impl Events {
     /// Returns the events after a place, in order and at most `EVENTS_MAX`. The list is empty if there are none yet.
     ///
     /// # Errors
     /// Some of these events are no longer kept, or the place does not belong to this shard on this node.
-    pub async fn events_after(&self, place: EventCursor) -> Result<Vec<Event>, EventsGone> {
-        let ShardEvents { files, log, .. } = &self.0.events;
+    pub async fn after(&self, place: EventCursor) -> Result<Vec<Event>, EventsGone> {
+        let Events { files, log, .. } = self;
         let in_memory = log.borrow().after(place, |life| files.end_of(life));
         if let Some(latest) = in_memory? {
             return Ok(latest);
@@ -39,78 +38,75 @@ impl Shard {
 
     /// Returns the place after the last event, as soon as the manifest here has caught up with the events. After a
     /// start, the log must first be applied again up to there. Returns `None` if the shard stops first.
-    pub async fn events_end(&self) -> Option<EventCursor> {
-        let end = || self.events_end_now().map(Some).or_else(|| self.0.stopped.get().then_some(None));
-        self.0.changed.until(end).await
+    pub async fn end(&self) -> Option<EventCursor> {
+        let end = || self.end_now().map(Some).or_else(|| self.replica.is_stopped().then_some(None));
+        self.replica.changed.until(end).await
     }
 
     /// Returns the place after the last event, or `None` while the manifest here has not caught up with the events.
     #[must_use]
-    pub fn events_end_now(&self) -> Option<EventCursor> {
-        let line = self.0.events.log.borrow();
-        let at = self.0.group.get()?.machine().borrow().applied();
-        (at >= line.applied()).then(|| line.end())
+    pub fn end_now(&self) -> Option<EventCursor> {
+        let log = self.log.borrow();
+        let at = self.replica.started_group()?.machine().borrow().applied();
+        (at >= log.applied()).then(|| log.end())
     }
-}
 
-impl Inner {
     /// Begins to write events, and to report the node's role in its group. No event is emitted before.
-    pub(in crate::shard) fn begin_events(self: &Rc<Self>) {
+    pub(crate) fn begin(self: &Rc<Self>) {
         let core = Core::current();
-        self.events.writer.set(EventWriter::Writes);
+        self.writer.set(EventWriter::Writes);
         drop(core.spawn(Priority::Urgent, Rc::clone(self).watch_role()));
         drop(core.spawn(Priority::Urgent, Rc::clone(self).write_events_forever()));
     }
 
     /// Emits events for the segments that were installed before this start, if no earlier start has reported them.
-    pub(in crate::shard) fn report_held(&self, state: &State) {
-        let mut events = self.events.log.borrow_mut();
+    pub(crate) fn report_held(&self, state: &State) {
+        let mut events = self.log.borrow_mut();
         let told_to = SegmentId { index: events.reported_to(), ordinal: u32::MAX };
-        for entry in state.entries(Some(told_to)).filter(|entry| self.store.is_held(entry.id, entry.root)) {
+        for entry in
+            state.entries(Some(told_to)).filter(|entry| self.replica.store.is_held(entry.id, entry.root))
+        {
             events.change_here(entry, Local::Held);
         }
     }
 
     /// Emits the events that were held back while the log was applied again, if that has ended. This runs in a task of
     /// its own, because the caller may still borrow the manifest.
-    pub(in crate::shard) fn report_held_back(self: &Rc<Self>) {
-        if !self.events.log.borrow().has_held_back() {
+    pub(crate) fn report_held_back(self: &Rc<Self>) {
+        if !self.log.borrow().has_held_back() {
             return;
         }
-        let shard = Rc::clone(self);
+        let this = Rc::clone(self);
         drop(Core::current().spawn(Priority::Urgent, async move {
-            let Some(group) = shard.group.get() else { return };
+            let Some(group) = this.replica.started_group() else { return };
             let machine = group.machine();
             let state = machine.borrow();
-            let mut events = shard.events.log.borrow_mut();
+            let mut events = this.log.borrow_mut();
             for (id, what) in events.take_held_back() {
                 if let Some(entry) = state.entry(&id) {
                     events.change_here(entry, what);
                 }
             }
-            shard.changed.notify();
+            this.replica.changed.notify();
         }));
     }
 
     /// Emits the event that the node's data root was empty although the cluster knew the node.
-    pub(in crate::shard) fn report_empty_root(&self) {
-        self.events.log.borrow_mut().node_event(EventKind::RootWasEmpty);
-        self.changed.notify();
+    pub fn report_empty_root(&self) {
+        self.log.borrow_mut().node_event(EventKind::RootWasEmpty);
+        self.replica.changed.notify();
     }
 
     async fn watch_role(self: Rc<Self>) {
         let mut before = None;
-        while !self.stopped.get() {
-            let changed = self.group().changed().notified();
-            let at = self.group().watermarks();
+        while !self.replica.is_stopped() {
+            let changed = self.replica.group().changed().notified();
+            let at = self.replica.group().watermarks();
             let now = Some((at.role, at.leader));
             if now != before {
                 before = now;
-                self.events
-                    .log
-                    .borrow_mut()
-                    .node_event(EventKind::RoleChanged { role: at.role, leader: at.leader });
-                self.changed.notify();
+                self.log.borrow_mut().node_event(EventKind::RoleChanged { role: at.role, leader: at.leader });
+                self.replica.changed.notify();
             }
             changed.await;
         }
@@ -118,12 +114,14 @@ impl Inner {
 
     async fn write_events_forever(self: Rc<Self>) {
         // The installed watermark is known once the missing segments are derived.
-        self.changed.until(|| (!self.replication.deriving.is_due() || self.is_last()).then_some(())).await;
-        let (mut is_first, reporter) = (true, self.problems.reporter());
+        self.replica
+            .changed
+            .until(|| (!self.replication.is_deriving() || self.is_last()).then_some(()))
+            .await;
+        let (mut is_first, reporter) = (true, self.replica.problems.reporter());
         while !self.is_last() {
-            let is_due =
-                || (is_first || self.events.log.borrow().is_unwritten() || self.is_last()).then_some(());
-            let done = match timeout(EVENTS_SYNC_INTERVAL, self.changed.until(is_due)).await {
+            let is_due = || (is_first || self.log.borrow().is_unwritten() || self.is_last()).then_some(());
+            let done = match timeout(EVENTS_SYNC_INTERVAL, self.replica.changed.until(is_due)).await {
                 Ok(()) => self.write_events(false).await,
                 Err(_) => self.write_progress().await,
             };
@@ -136,68 +134,68 @@ impl Inner {
             Err(errno) => Err(errno),
         };
         if let Err(errno) = closed {
-            tracing::warn!(%errno, shard = %self.id, "the last events cannot be written");
+            tracing::warn!(%errno, shard = %self.replica.id, "the last events cannot be written");
         }
-        self.events.writer.set(EventWriter::Ended);
-        self.changed.notify();
+        self.writer.set(EventWriter::Ended);
+        self.replica.changed.notify();
     }
 
     /// Returns whether the task must write the last events.
     fn is_last(&self) -> bool {
-        self.events.writer.get() == EventWriter::Closing
+        self.writer.get() == EventWriter::Closing
     }
 
     /// Writes all remaining events, and marks the files as complete. With this mark a restart causes no gap for
     /// consumers.
-    pub(in crate::shard) async fn close_events(&self) {
-        if self.events.writer.get() == EventWriter::Writes {
-            self.events.writer.set(EventWriter::Closing);
-            self.changed.notify();
-            self.changed.until(|| (self.events.writer.get() == EventWriter::Ended).then_some(())).await;
+    pub(crate) async fn close(&self) {
+        if self.writer.get() == EventWriter::Writes {
+            self.writer.set(EventWriter::Closing);
+            self.replica.changed.notify();
+            self.replica.changed.until(|| (self.writer.get() == EventWriter::Ended).then_some(())).await;
         }
     }
 
     /// Records the applied log index after a while without events.
     async fn write_progress(&self) -> Result<(), Errno> {
-        if self.events.log.borrow().applied() > self.events.progress.get() {
+        if self.log.borrow().applied() > self.progress.get() {
             self.write_events(false).await?;
         }
         self.sync_events().await
     }
 
     async fn sync_events(&self) -> Result<(), Errno> {
-        self.events.synced.set(Core::current().now());
-        self.events.files.sync().await
+        self.synced.set(Core::current().now());
+        self.files.sync().await
     }
 
     /// Handles an error of a write: tells it as a problem, and pauses before the next attempt.
     async fn handle_write_error(&self, done: Result<(), Errno>, reporter: &ProblemReporter) {
         let Err(errno) = done else { return reporter.clear() };
-        self.events.log.borrow_mut().refused();
-        self.changed.notify();
-        reporter.set([Problem::unwritable("the log of events", &errno).in_shard(self.id)]);
-        let is_over = self.changed.until(|| self.is_last().then_some(()));
+        self.log.borrow_mut().refused();
+        self.replica.changed.notify();
+        reporter.set([Problem::unwritable("the log of events", &errno).in_shard(self.replica.id)]);
+        let is_over = self.replica.changed.until(|| self.is_last().then_some(()));
         let _either = timeout(EVENTS_SYNC_INTERVAL, is_over).await;
     }
 
     async fn write_events(&self, closed: bool) -> Result<(), Errno> {
-        if self.events.log.borrow().is_broken() {
-            self.events.files.clear().await?;
-            self.events.log.borrow_mut().mended();
+        if self.log.borrow().is_broken() {
+            self.files.clear().await?;
+            self.log.borrow_mut().mended();
         }
-        let installed = self.replication.installed.borrow().installed();
+        let installed = self.replication.installed().installed();
         let (head, batch, last) = {
-            let line = self.events.log.borrow();
-            let (head, events) = line.unwritten(installed);
+            let log = self.log.borrow();
+            let (head, events) = log.unwritten(installed);
             let last = head.after + events.len() as u64;
             let events = events.map(encode_event).collect();
-            (head, EventBatch { applied: line.applied(), installed, closed, events }, last)
+            (head, EventBatch { applied: log.applied(), installed, closed, events }, last)
         };
-        self.events.files.append(head, &batch).await?;
-        self.events.progress.set(batch.applied);
-        self.events.log.borrow_mut().wrote(last);
-        self.changed.notify();
-        let is_due = Core::current().now().since(self.events.synced.get()) >= EVENTS_SYNC_INTERVAL;
+        self.files.append(head, &batch).await?;
+        self.progress.set(batch.applied);
+        self.log.borrow_mut().wrote(last);
+        self.replica.changed.notify();
+        let is_due = Core::current().now().since(self.synced.get()) >= EVENTS_SYNC_INTERVAL;
         if is_due { self.sync_events().await } else { Ok(()) }
     }
 }

@@ -2,7 +2,7 @@
 //! survive restarts. A consumer can continue from any place that is still kept.
 //!
 //! - `event` has the type, and `codec` its encoding.
-//! - `line` holds the latest events in memory. It decides which changes are news.
+//! - `log` holds the latest events in memory. It decides which changes are news.
 //! - `keep` writes the events to the disk, and reads old events from there.
 //!
 //! A consumer receives an event only after it is written. So a kill cannot take back an event that a consumer has seen.
@@ -10,10 +10,11 @@
 
 mod codec;
 mod keep;
-mod line;
+mod log;
 mod state;
 
 pub use codec::{decode_event, encode_event};
-pub use line::EventsGone;
-pub(crate) use line::Local;
-pub(crate) use state::ShardEvents;
+pub use log::EventsGone;
+pub(crate) use log::Local;
+pub use state::Events;
+pub(crate) use state::open_events;

@@ -1,11 +1,14 @@
 //! Events of a shard in memory, and the files that keep them.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, RefCell, RefMut};
+use std::rc::Rc;
 
 use super::codec::decode_event;
-use super::line::EventLog;
+use super::log::EventLog;
 use crate::ids::{LogIndex, Nanos};
 use crate::journal::EventFiles;
+use crate::shard::replica::Replica;
+use crate::shard::replication::Replication;
 use crate::types::event::EventCursor;
 use crate::uring::{Core, Dir, Errno};
 
@@ -24,8 +27,11 @@ pub(crate) enum EventWriter {
 }
 
 /// Events of a shard: those in memory, the files that keep them, and the progress of the writer.
-pub(crate) struct ShardEvents {
-    pub(in crate::shard) log: RefCell<EventLog>,
+pub struct Events {
+    pub(super) replica: Rc<Replica>,
+    pub(super) replication: Rc<Replication>,
+
+    pub(super) log: RefCell<EventLog>,
     pub(super) files: EventFiles,
     pub(super) writer: Cell<EventWriter>,
     /// Log index that the event files have recorded as applied.
@@ -34,31 +40,47 @@ pub(crate) struct ShardEvents {
     pub(super) synced: Cell<Nanos>,
 }
 
-impl ShardEvents {
-    /// Opens the events that earlier starts have left in a shard's folder. New events continue after them. Unreadable
-    /// events do not prevent the start: consumers learn of a gap instead.
-    ///
-    /// # Errors
-    /// The disk refuses an operation.
-    pub(in crate::shard) async fn open(dir: &Dir) -> Result<Self, Errno> {
-        let (files, found) = EventFiles::open(dir.clone()).await?;
-        let life = u64::from_le_bytes(Core::current().random());
-        let mut line = EventLog::new(life, found);
-        if found.is_some_and(|found| !found.closed) {
-            files
-                .all(|bytes| {
-                    if let Ok(event) = decode_event(bytes, EventCursor::default()) {
-                        line.restore(&event);
-                    }
-                })
-                .await?;
-        }
-        Ok(Self {
-            log: RefCell::new(line),
+impl Events {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        replication: &Rc<Replication>,
+        files: EventFiles,
+        log: EventLog,
+    ) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            replication: Rc::clone(replication),
+            log: RefCell::new(log),
             files,
             writer: Cell::default(),
             progress: Cell::default(),
             synced: Cell::default(),
-        })
+        }
     }
+
+    /// Borrows the events in memory, to add one.
+    pub(crate) fn log(&self) -> RefMut<'_, EventLog> {
+        self.log.borrow_mut()
+    }
+}
+
+/// Opens the events that earlier starts have left in a shard's folder. New events continue after them. Unreadable
+/// events do not prevent the start: consumers learn of a gap instead.
+///
+/// # Errors
+/// The disk refuses an operation.
+pub(crate) async fn open_events(dir: &Dir) -> Result<(EventFiles, EventLog), Errno> {
+    let (files, found) = EventFiles::open(dir.clone()).await?;
+    let life = u64::from_le_bytes(Core::current().random());
+    let mut log = EventLog::new(life, found);
+    if found.is_some_and(|found| !found.closed) {
+        files
+            .all(|bytes| {
+                if let Ok(event) = decode_event(bytes, EventCursor::default()) {
+                    log.restore(&event);
+                }
+            })
+            .await?;
+    }
+    Ok((files, log))
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::scrub::seconds;
+use super::state::Health;
 use crate::ids::{Nanos, SegmentId};
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::Identity;
-use crate::shard::context::Inner;
 use crate::uring::{Core, sleep, yield_now};
 
 /// Pause between two looks.
@@ -21,17 +21,17 @@ const PAUSE_FACTOR: u64 = 100;
 /// Age in seconds above which an engine's file counts as changed. Before, the engine may still register it.
 const CHANGED_AGE: u64 = 300;
 
-impl Inner {
-    pub(in crate::shard) async fn look_forever(self: Rc<Self>) {
-        let reporter = self.problems.reporter();
-        while !self.stopped.get() {
+impl Health {
+    pub(super) async fn look_forever(self: Rc<Self>) {
+        let reporter = self.replica.problems.reporter();
+        while !self.replica.is_stopped() {
             let began = Core::current().now();
             reporter.set(self.look_at_files().await);
             let took = Core::current().now().since(began);
             // The pause counts the files of the next look, which may be many more than this one has seen.
             let mut paused = 0;
             loop {
-                let files = self.store.last_and_count().map_or(0, |(_, count)| count);
+                let files = self.replica.store.last_and_count().map_or(0, |(_, count)| count);
                 let pause = PAUSE_PER_FILE.0.saturating_mul(files).clamp(PAUSE.0, PAUSE_FOR_FILES_MAX.0);
                 let pause = pause.max(took.0.saturating_mul(PAUSE_FACTOR));
                 if pause <= paused {
@@ -48,6 +48,7 @@ impl Inner {
         let (mut after, mut changed, mut oldest) = (None, BTreeMap::new(), None::<u64>);
         loop {
             let page: Vec<SegmentId> = self
+                .replica
                 .store
                 .held_after(after)
                 .take(crate::limits::PAGE_ENTRIES_MAX)
@@ -57,9 +58,10 @@ impl Inner {
             oldest = oldest.into_iter().chain(verified).min();
             let Some(to) = page.last().copied() else { break };
             while after.is_none_or(|after| after < to) {
-                match self.store.look_at_files(after).await {
+                match self.replica.store.look_at_files(after).await {
                     Ok((Some(last), found)) => {
-                        changed.extend(found.into_iter().filter_map(|found| self.is_changed(found)));
+                        changed
+                            .extend(found.into_iter().filter_map(|(id, found)| self.is_changed(id, found)));
                         after = Some(last);
                     }
                     Ok((None, _)) => break,
@@ -67,21 +69,21 @@ impl Inner {
                         let what = format!("the node cannot look for removed and changed files: {error}");
                         let remedy = "check the disk, and the rights of the node's user";
                         return Some(
-                            Problem::new(ProblemKind::FileUnchecked, what, remedy).in_shard(self.id),
+                            Problem::new(ProblemKind::FileUnchecked, what, remedy).in_shard(self.replica.id),
                         );
                     }
                 }
                 yield_now().await;
             }
         }
-        self.health.figures.borrow_mut().oldest = oldest;
-        self.health.changed.borrow_mut().retain(|id, _| changed.contains_key(id));
+        self.figures.borrow_mut().oldest = oldest;
+        self.changed.borrow_mut().retain(|id, _| changed.contains_key(id));
         for (id, (found, path)) in changed {
-            let is_known = self.health.changed.borrow().get(&id).is_some_and(|(known, _)| *known == found);
-            let entry = self.group().machine().borrow().entry(&id).cloned();
+            let is_known = self.changed.borrow().get(&id).is_some_and(|(known, _)| *known == found);
+            let entry = self.replica.manifest().entry(&id).cloned();
             let Some(entry) = entry.filter(|_| !is_known) else { continue };
             if self.settle_name(&entry).await {
-                self.health.changed.borrow_mut().insert(id, (found, path));
+                self.changed.borrow_mut().insert(id, (found, path));
             }
         }
         self.recheck_unavailable().await;
@@ -89,9 +91,8 @@ impl Inner {
     }
 
     /// Returns the path of an engine's file that has other content than was registered for a while.
-    fn is_changed(&self, (id, found): (SegmentId, Identity)) -> Option<(SegmentId, (Identity, String))> {
-        let machine = self.group().machine();
-        let state = machine.borrow();
+    fn is_changed(&self, id: SegmentId, found: Identity) -> Option<(SegmentId, (Identity, String))> {
+        let state = self.replica.manifest();
         let age = seconds().saturating_sub(found.modified.0 / Nanos::SECOND.0);
         let entry = state.entry(&id).filter(|_| age >= CHANGED_AGE)?;
         Some((id, (found, entry.path().as_str().to_owned())))

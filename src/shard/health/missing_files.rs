@@ -1,27 +1,32 @@
 //! Brings back the files of the manifest that somebody has removed from this node's directory.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
+use super::state::Health;
 use crate::ids::{Nanos, SegmentId};
 use crate::segment::{DiskError, Named};
-use crate::shard::context::Shard;
 use crate::types::absence::MissingFiles;
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the files that are being fetched.
 const LOOK: Nanos = Nanos::from_millis(100);
 
-impl Shard {
+impl Health {
     /// Gives paths of the manifest their files again, from the pins or from other nodes. No file is replaced.
     ///
     /// # Errors
     /// The directory cannot be opened or made.
-    pub async fn restore_missing(&self, paths: Vec<String>, until: Nanos) -> Result<MissingFiles, DiskError> {
-        let store = &self.0.store;
+    pub async fn restore_missing(
+        self: &Rc<Self>,
+        paths: Vec<String>,
+        until: Nanos,
+    ) -> Result<MissingFiles, DiskError> {
+        let store = &self.replica.store;
         store.reopen_directory(!paths.is_empty()).await?;
         let (mut done, mut left, mut fetched) = (MissingFiles::default(), paths, BTreeSet::new());
         while !left.is_empty() {
-            let is_late = Core::current().now() >= until || self.0.stopped.get();
+            let is_late = Core::current().now() >= until || self.replica.is_stopped();
             for path in std::mem::take(&mut left) {
                 match self.restore_name(&path, &mut fetched).await {
                     Ok(true) => done.restored.push(path),
@@ -44,11 +49,15 @@ impl Shard {
     }
 
     /// Returns whether a path has its file now. `fetched` has the segments whose fetch the caller has begun.
-    async fn restore_name(&self, path: &str, fetched: &mut BTreeSet<SegmentId>) -> Result<bool, String> {
-        let (inner, store) = (&self.0, &self.0.store);
-        let id = self.group().machine().borrow().by_path(path).map(|entry| entry.id);
+    async fn restore_name(
+        self: &Rc<Self>,
+        path: &str,
+        fetched: &mut BTreeSet<SegmentId>,
+    ) -> Result<bool, String> {
+        let store = &self.replica.store;
+        let id = self.replica.manifest().by_path(path).map(|entry| entry.id);
         let id = id.ok_or("the manifest does not have the path")?;
-        if let Some(why) = inner.absence(id) {
+        if let Some(why) = self.replication.absence(id) {
             return Err(why.to_string());
         }
         match store.name_again(id).await.map_err(|error| error.to_string())? {
@@ -56,7 +65,7 @@ impl Shard {
             Named::Taken => Err("another file has the path now".to_owned()),
             Named::NoFile => {
                 if store.record(id).is_some() && fetched.insert(id) {
-                    inner.heal(id, 0).await;
+                    self.heal(id, 0).await;
                 }
                 Ok(false)
             }

@@ -1,4 +1,8 @@
-//! Health of a shard's segments on this node: scrubs, repairs, and the comparison of manifests.
+//! Health of a shard's segments on this node.
+//!
+//! - `scrub` reads the segments again, those in `requests` first, and `look` checks the metadata of their files.
+//! - `repair` has the damaged ones fetched, and `missing_files` brings back those that somebody has removed.
+//! - `compare` compares this node's manifest with those of the others.
 
 mod compare;
 mod look;
@@ -9,5 +13,4 @@ mod scrub;
 mod state;
 
 pub(crate) use scrub::load_times;
-pub(crate) use state::HealthState;
-pub use state::{HealthOptions, OwnDataHook};
+pub use state::{Health, HealthOptions, OwnDataHook};

@@ -24,26 +24,26 @@ enum Request {
 pub(crate) type Next = (SegmentId, Option<SegmentId>);
 
 impl Requests {
-    pub(in crate::shard) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the number of requests.
-    pub(in crate::shard) fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Returns whether a segment was requested by its id.
-    pub(in crate::shard) fn has(&self, id: SegmentId) -> bool {
+    pub(super) fn has(&self, id: SegmentId) -> bool {
         self.0.iter().any(|request| matches!(request, Request::One(one) if *one == id))
     }
 
-    pub(in crate::shard) fn add(&mut self, id: SegmentId) {
+    pub(super) fn add(&mut self, id: SegmentId) {
         self.0.push_back(Request::One(id));
     }
 
     /// Requests all segments that the store has. Returns their number.
-    pub(in crate::shard) fn add_all(&mut self, store: &Store) -> u64 {
+    pub(super) fn add_all(&mut self, store: &Store) -> u64 {
         let Some((last, left)) = store.last_and_count() else { return 0 };
         self.0.push_back(Request::All { done: None, last, left });
         left
@@ -51,7 +51,7 @@ impl Requests {
 
     /// Takes the next segment. Also returns the number of requested segments that this answers. It is more than one if
     /// segments were deleted since the request.
-    pub(in crate::shard) fn next(&mut self, store: &Store) -> Option<(Option<Next>, u64)> {
+    pub(super) fn next(&mut self, store: &Store) -> Option<(Option<Next>, u64)> {
         match self.0.front_mut()? {
             Request::One(id) => {
                 let id = *id;

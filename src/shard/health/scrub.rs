@@ -4,13 +4,13 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use super::state::Health;
 use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::replace;
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::repair::{ScrubSchedule, VERIFIED, VerifiedTimes};
 use crate::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
-use crate::shard::context::{Inner, Shard};
 use crate::uring::{Buffer, Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
 /// Level of the cluster from which on the times are written. Older builds do not read them.
@@ -36,41 +36,38 @@ pub(crate) async fn load_times(journal: &Dir) -> VerifiedTimes {
     read.await.unwrap_or_default()
 }
 
-impl Shard {
+impl Health {
     /// Reads segments again as soon as possible: these, or all that this node holds if `ids` is `None`. Returns the
     /// number of requested segments since the node started. The request is fulfilled once as many are answered.
     pub fn scrub(&self, ids: Option<Vec<SegmentId>>) -> u64 {
-        let health = &self.0.health;
-        let mut asked = health.asked.borrow_mut();
+        let mut asked = self.asked.borrow_mut();
         let added = match ids {
             Some(ids) => ids.into_iter().map(|id| asked.add(id)).count() as u64,
-            None => asked.add_all(&self.0.store),
+            None => asked.add_all(&self.replica.store),
         };
-        let mut figures = health.figures.borrow_mut();
+        let mut figures = self.figures.borrow_mut();
         figures.asked += added;
-        health.wake.notify();
+        self.wake.notify();
         figures.asked
     }
-}
 
-impl Inner {
     /// Reads segments until the shard stops.
-    pub(in crate::shard) async fn scrub_forever(self: Rc<Self>) {
+    pub(super) async fn scrub_forever(self: Rc<Self>) {
         // A kill has come between the discovery of these and their repair.
-        let mut left = self.health.times.borrow().damaged.clone();
-        left.extend(self.events.log.borrow().damaged());
+        let mut left = self.times.borrow().damaged.clone();
+        left.extend(self.events.log().damaged());
         for id in left {
-            self.scrub_one((id, None), false).await;
+            self.scrub_one(id, None, false).await;
         }
-        while !self.stopped.get() {
-            let next = self.health.asked.borrow_mut().next(&self.store);
-            match (next, self.health.schedule) {
+        while !self.replica.is_stopped() {
+            let next = self.asked.borrow_mut().next(&self.replica.store);
+            match (next, self.schedule) {
                 (Some((next, answers)), _) => {
-                    if let Some(next) = next {
-                        self.scrub_one(next, false).await;
+                    if let Some((id, after)) = next {
+                        self.scrub_one(id, after, false).await;
                     }
-                    self.health.figures.borrow_mut().answered += answers;
-                    self.changed.notify();
+                    self.figures.borrow_mut().answered += answers;
+                    self.replica.changed.notify();
                 }
                 (None, Some(schedule)) => self.go_on(schedule).await,
                 (None, None) => self.rest_scrub(Nanos(u64::MAX)).await,
@@ -80,25 +77,25 @@ impl Inner {
 
     /// Waits for this time, or until a scrub is requested.
     async fn rest_scrub(&self, time: Nanos) {
-        let is_asked = || (!self.health.asked.borrow().is_empty() || self.stopped.get()).then_some(());
+        let is_asked = || (!self.asked.borrow().is_empty() || self.replica.is_stopped()).then_some(());
         match time {
-            Nanos(u64::MAX) => self.health.wake.until(is_asked).await,
+            Nanos(u64::MAX) => self.wake.until(is_asked).await,
             // The time is over, or a request has come.
-            time => drop(timeout(time, self.health.wake.until(is_asked)).await),
+            time => drop(timeout(time, self.wake.until(is_asked)).await),
         }
     }
 
     /// Continues the pass over all segments with the next one that is due.
     async fn go_on(self: &Rc<Self>, schedule: ScrubSchedule) {
         let core = Core::current();
-        let cursor = self.health.times.borrow().cursor;
+        let cursor = self.times.borrow().cursor;
         let now = seconds();
         let is_due = |id: SegmentId| {
             let age = now.saturating_sub(self.verified_at(id).unwrap_or_default());
             schedule.is_due(Nanos::from_secs(age))
         };
         let (mut last, mut due) = (cursor, None);
-        for held in self.store.held_after(cursor).take(PAGE_ENTRIES_MAX) {
+        for held in self.replica.store.held_after(cursor).take(PAGE_ENTRIES_MAX) {
             if is_due(held.id) {
                 due = Some(held);
                 break;
@@ -107,71 +104,72 @@ impl Inner {
         }
         let Some(held) = due else {
             let is_over = last == cursor;
-            self.health.times.borrow_mut().cursor = if is_over { None } else { last };
+            self.times.borrow_mut().cursor = if is_over { None } else { last };
             yield_now().await;
             if is_over {
                 self.rest_scrub(schedule.pause()).await;
             }
             return;
         };
-        let total = self.group().machine().borrow().bytes_total();
+        let total = self.replica.manifest().bytes_total();
         let (slot, began) = (schedule.slot(held.len, total), core.now());
-        while self.is_busy() && core.now().since(began) < slot && !self.stopped.get() {
+        while self.is_busy() && core.now().since(began) < slot && !self.replica.is_stopped() {
             self.rest_scrub(IDLE_LOOK).await;
-            if !self.health.asked.borrow().is_empty() {
+            if !self.asked.borrow().is_empty() {
                 return;
             }
         }
-        self.scrub_one((held.id, last), true).await;
-        self.health.times.borrow_mut().cursor = Some(held.id);
+        self.scrub_one(held.id, last, true).await;
+        self.times.borrow_mut().cursor = Some(held.id);
         self.rest_scrub(Nanos(slot.0.saturating_sub(core.now().since(began).0))).await;
     }
 
     fn is_busy(&self) -> bool {
-        let driver = self.replication.driver.get();
-        self.serve_limiter.serving() > 0
+        let driver = self.replication.driver();
+        self.replica.serve_limiter.serving() > 0
             || driver.is_some_and(|driver| driver.with_plan(|plan| plan.in_flight() > 0))
     }
 
-    /// Returns the time at which a segment was last verified: by a scrub, or when it landed.
-    pub(in crate::shard) fn verified_at(&self, id: SegmentId) -> Option<u64> {
-        let modified = self.store.record(id)?.identity.modified;
+    /// Returns the time at which a segment was last verified, by a scrub or when it landed, in seconds since 1970.
+    #[must_use]
+    pub fn verified_at(&self, id: SegmentId) -> Option<u64> {
+        let modified = self.replica.store.record(id)?.identity.modified;
         // A file with attributes has the time of its original. It has landed after its registration.
-        let registered = self.group.get().and_then(|group| {
+        let registered = self.replica.started_group().and_then(|group| {
             let entry = group.machine().borrow().entry(&id).cloned()?;
             entry.label(ATTRIBUTES_LABEL).map(|_| entry.sealed_at)
         });
         let landed = registered.unwrap_or(modified).0 / Nanos::SECOND.0;
-        let (read, now) = (self.health.times.borrow().of(id).unwrap_or_default(), seconds());
+        let (read, now) = (self.times.borrow().of(id).unwrap_or_default(), seconds());
         // A time in the future comes from a wrong clock, and says nothing.
         [landed, read].into_iter().filter(|at| *at <= now).max().or(Some(0))
     }
 
     /// Reads one segment, and repairs it if it is damaged.
-    async fn scrub_one(self: &Rc<Self>, (id, after): (SegmentId, Option<SegmentId>), is_gentle: bool) {
+    async fn scrub_one(self: &Rc<Self>, id: SegmentId, after: Option<SegmentId>, is_gentle: bool) {
         let core = Core::current();
-        let (health, resumed) = (&self.health, Cell::new(core.now()));
+        let resumed = Cell::new(core.now());
         let pass = async |bytes: usize| {
             if is_gentle {
                 sleep(Nanos(core.now().since(resumed.get()).0 * GENTLE)).await;
             }
-            health.options.pace.pass(bytes).await;
+            self.options.pace.pass(bytes).await;
             resumed.set(core.now());
-            health.figures.borrow_mut().bytes += bytes as u64;
+            self.figures.borrow_mut().bytes += bytes as u64;
         };
         let began = seconds();
-        let found = self.store.scrub(id, pass).await;
-        health.figures.borrow_mut().segments += u64::from(found.is_ok());
-        health.unread.borrow_mut().remove(&id);
+        let found = self.replica.store.scrub(id, pass).await;
+        self.figures.borrow_mut().segments += u64::from(found.is_ok());
+        self.unread.borrow_mut().remove(&id);
         match found {
             Ok(Scrubbed::Sound) => {
-                let span = health.schedule.map_or(3600, |schedule| schedule.pause().0 / Nanos::SECOND.0);
-                let mut times = health.times.borrow_mut();
+                let span = self.schedule.map_or(3600, |schedule| schedule.pause().0 / Nanos::SECOND.0);
+                let mut times = self.times.borrow_mut();
                 times.verified(id, began, after, span);
                 times.damaged.remove(&id);
-                health.note_times();
-                self.events.log.borrow_mut().verified(id);
-                self.report_held_back();
+                self.note_times();
+                self.events.log().verified(id);
+                self.events.report_held_back();
             }
             Ok(Scrubbed::Damaged { chunks }) => {
                 self.heal(id, u32::try_from(chunks.len()).unwrap_or(u32::MAX)).await;
@@ -180,41 +178,40 @@ impl Inner {
             Err(ReadError::Changed { .. }) => {}
             // It is on its way, or gone from the manifest.
             Err(ReadError::NotHeld) => {
-                if self.group().machine().borrow().entry(&id).is_none()
-                    && health.times.borrow_mut().damaged.remove(&id)
+                if self.replica.manifest().entry(&id).is_none() && self.times.borrow_mut().damaged.remove(&id)
                 {
-                    health.note_times();
+                    self.note_times();
                 }
             }
             Err(ReadError::Disk(error)) if !error.errno.is_unreadable() => {
-                health.unread.borrow_mut().insert(id, error.to_string());
+                self.unread.borrow_mut().insert(id, error.to_string());
             }
             Err(error) => {
-                tracing::warn!(%error, shard = %self.id, segment = %id, "a segment cannot be read");
+                tracing::warn!(%error, shard = %self.replica.id, segment = %id, "a segment cannot be read");
                 self.heal(id, 0).await;
             }
         }
     }
 
     /// Writes the times of verification whenever they have changed.
-    pub(in crate::shard) async fn write_times_forever(self: Rc<Self>) {
-        while !self.stopped.get() {
-            let is_due = || (self.health.is_unwritten.get() || self.stopped.get()).then_some(());
-            self.health.times_changed.until(is_due).await;
+    pub(super) async fn write_times_forever(self: Rc<Self>) {
+        while !self.replica.is_stopped() {
+            let is_due = || (self.is_unwritten.get() || self.replica.is_stopped()).then_some(());
+            self.times_changed.until(is_due).await;
             sleep(WRITE_INTERVAL).await;
             self.write_times().await;
         }
     }
 
-    pub(in crate::shard) async fn write_times(&self) {
-        let is_due = self.proposals.level.get() >= RECORD_LEVEL && self.health.is_unwritten.replace(false);
+    pub(super) async fn write_times(&self) {
+        let is_due = self.replica.level() >= RECORD_LEVEL && self.is_unwritten.replace(false);
         if !is_due {
             return;
         }
-        let bytes = self.health.times.borrow().encode();
-        if let Err(errno) = replace(&self.journal, VERIFIED, async |_| Ok(bytes)).await {
-            tracing::debug!(%errno, shard = %self.id, "the times of verification cannot be recorded");
-            self.health.is_unwritten.set(true);
+        let bytes = self.times.borrow().encode();
+        if let Err(errno) = replace(&self.replica.journal, VERIFIED, async |_| Ok(bytes)).await {
+            tracing::debug!(%errno, shard = %self.replica.id, "the times of verification cannot be recorded");
+            self.is_unwritten.set(true);
         }
     }
 }

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use super::requests::Requests;
@@ -11,10 +12,12 @@ use crate::ids::{Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::FINDINGS_MAX;
 use crate::repair::{Comparisons, Parted, ScrubSchedule, VerifiedTimes};
 use crate::segment::Identity;
-use crate::shard::context::Shard;
+use crate::shard::events::Events;
+use crate::shard::replica::Replica;
+use crate::shard::replication::Replication;
 use crate::transfer::Pace;
 use crate::types::health::OwnData;
-use crate::uring::Notify;
+use crate::uring::{Notify, Priority};
 
 /// Shared [`OwnData`]. A panic of the engine's code does not end the core.
 #[derive(Clone)]
@@ -26,11 +29,11 @@ impl OwnDataHook {
         Self(Arc::new(own))
     }
 
-    pub(in crate::shard) fn summary(&self, shard: ShardId) -> Vec<u8> {
+    pub(super) fn summary(&self, shard: ShardId) -> Vec<u8> {
         self.call(|own| own.summary(shard)).unwrap_or_default()
     }
 
-    pub(in crate::shard) fn compare(&self, shard: ShardId, node: NodeId, summary: &[u8]) {
+    pub(super) fn compare(&self, shard: ShardId, node: NodeId, summary: &[u8]) {
         self.call(|own| own.compare(shard, node, summary));
     }
 
@@ -97,35 +100,44 @@ pub struct HealthFigures {
 }
 
 /// Owner of the state of scrubs, repairs and comparisons.
-pub(crate) struct HealthState {
-    pub(in crate::shard) options: HealthOptions,
-    pub(in crate::shard) schedule: Option<ScrubSchedule>,
-    pub(in crate::shard) times: RefCell<VerifiedTimes>,
+pub struct Health {
+    pub(super) replica: Rc<Replica>,
+    pub(super) replication: Rc<Replication>,
+    pub(super) events: Rc<Events>,
+
+    pub(super) options: HealthOptions,
+    pub(super) schedule: Option<ScrubSchedule>,
+    pub(super) times: RefCell<VerifiedTimes>,
     /// Whether the times have changed since they were written.
-    pub(in crate::shard) is_unwritten: Cell<bool>,
-    pub(in crate::shard) times_changed: Notify,
-    pub(in crate::shard) asked: RefCell<Requests>,
-    pub(in crate::shard) wake: Notify,
-    pub(in crate::shard) figures: RefCell<HealthFigures>,
-    pub(in crate::shard) findings: RefCell<VecDeque<Finding>>,
-    /// Segments whose files were found gone or changed, and are yet to be hashed.
-    pub(in crate::shard) checking: RefCell<BTreeSet<SegmentId>>,
+    pub(super) is_unwritten: Cell<bool>,
+    pub(super) times_changed: Notify,
+    pub(super) asked: RefCell<Requests>,
+    pub(super) wake: Notify,
+    pub(super) figures: RefCell<HealthFigures>,
+    pub(super) findings: RefCell<VecDeque<Finding>>,
     /// Number of repairs whose fetch is not planned yet.
-    pub(in crate::shard) beginning: Cell<usize>,
-    /// Damaged segments that are not repaired yet.
-    pub(in crate::shard) repairing: RefCell<BTreeSet<SegmentId>>,
+    pub(super) beginning: Cell<usize>,
     /// Engine's files whose names have other content than was registered, with that content's file.
-    pub(in crate::shard) changed: RefCell<BTreeMap<SegmentId, (Identity, String)>>,
+    pub(super) changed: RefCell<BTreeMap<SegmentId, (Identity, String)>>,
     /// Segments that the last scrub could not read although the disk may be sound, with the error.
-    pub(in crate::shard) unread: RefCell<BTreeMap<SegmentId, String>>,
-    pub(in crate::shard) comparisons: RefCell<Comparisons>,
+    pub(super) unread: RefCell<BTreeMap<SegmentId, String>>,
+    pub(super) comparisons: RefCell<Comparisons>,
     /// Segments that arrived damaged, by the node that is to be told.
-    pub(in crate::shard) suspects: RefCell<BTreeMap<NodeId, BTreeSet<SegmentId>>>,
+    pub(super) suspects: RefCell<BTreeMap<NodeId, BTreeSet<SegmentId>>>,
 }
 
-impl HealthState {
-    pub(in crate::shard) fn new(options: HealthOptions, times: VerifiedTimes) -> Self {
+impl Health {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        replication: &Rc<Replication>,
+        events: &Rc<Events>,
+        options: HealthOptions,
+        times: VerifiedTimes,
+    ) -> Self {
         Self {
+            replica: Rc::clone(replica),
+            replication: Rc::clone(replication),
+            events: Rc::clone(events),
             schedule: options.period.map(ScrubSchedule::new),
             options,
             times: RefCell::new(times),
@@ -135,9 +147,9 @@ impl HealthState {
             wake: Notify::default(),
             figures: RefCell::default(),
             findings: RefCell::default(),
-            checking: RefCell::default(),
+
             beginning: Cell::default(),
-            repairing: RefCell::default(),
+
             changed: RefCell::default(),
             unread: RefCell::default(),
             comparisons: RefCell::default(),
@@ -146,17 +158,13 @@ impl HealthState {
     }
 
     /// Notes that the times differ from their record on the disk.
-    pub(in crate::shard) fn note_times(&self) {
+    pub(super) fn note_times(&self) {
         self.is_unwritten.set(true);
         self.times_changed.notify();
     }
 
-    pub(in crate::shard) fn is_repairing(&self, id: SegmentId) -> bool {
-        self.repairing.borrow().contains(&id)
-    }
-
     /// Records a damaged segment.
-    pub(in crate::shard) fn found(&self, id: SegmentId, path: &str, chunks: u32) {
+    pub(super) fn found(&self, id: SegmentId, path: &str, chunks: u32) {
         let mut figures = self.figures.borrow_mut();
         figures.damaged += 1;
         figures.damaged_chunks += u64::from(chunks);
@@ -176,9 +184,9 @@ impl HealthState {
     }
 
     /// Ends the repair of a segment, which is sound again or no longer needed. Returns whether there was a repair.
-    pub(in crate::shard) fn is_over(&self, id: SegmentId) -> bool {
+    pub(crate) fn close_finding(&self, id: SegmentId) -> bool {
         self.changed.borrow_mut().remove(&id);
-        if !self.repairing.borrow_mut().remove(&id) {
+        if !self.replication.end_repair(id) {
             return false;
         }
         self.times.borrow_mut().damaged.remove(&id);
@@ -187,52 +195,43 @@ impl HealthState {
         findings.iter_mut().filter(|finding| finding.id == id).for_each(|finding| finding.is_over = true);
         true
     }
-}
 
-impl Shard {
     /// Returns the figures of the shard's health on this node.
     #[must_use]
-    pub fn health(&self) -> HealthFigures {
-        self.0.health.figures.borrow().clone()
+    pub fn figures(&self) -> HealthFigures {
+        self.figures.borrow().clone()
     }
 
     /// Returns the damaged segments that were found after the finding of this number, at most `FINDINGS_MAX`.
     #[must_use]
     pub fn findings(&self, after: u64) -> Vec<Finding> {
-        let findings = self.0.health.findings.borrow();
+        let findings = self.findings.borrow();
         findings.iter().filter(|finding| finding.number > after).cloned().collect()
-    }
-
-    /// Returns the time at which a segment was last verified here, in seconds since 1970.
-    #[must_use]
-    pub fn verified_at(&self, id: SegmentId) -> Option<u64> {
-        self.0.verified_at(id)
     }
 
     /// Returns whether the segment was found damaged here, or its file gone or changed, and is not repaired yet.
     #[must_use]
     pub fn is_damaged(&self, id: SegmentId) -> bool {
-        self.0.health.is_repairing(id) || self.0.store.is_suspect(id)
+        self.replication.is_repairing(id) || self.replica.store.is_suspect(id)
     }
 
     /// Returns the engine's files on this node whose names have other content than was registered.
     #[must_use]
     pub fn changed_files(&self) -> Vec<String> {
-        let mut changed = self.0.health.changed.borrow_mut();
+        let mut changed = self.changed.borrow_mut();
         // An update may have come during the check of the file, or by a snapshot.
-        changed.retain(|id, _| self.0.group().machine().borrow().entry(id).is_some());
+        changed.retain(|id, _| self.replica.manifest().entry(id).is_some());
         changed.values().map(|(_, path)| path.clone()).collect()
     }
 
     /// Returns the paths of the segments that the last scrub could not read, with the errors.
     #[must_use]
     pub fn unread_files(&self) -> Vec<(String, String)> {
-        let mut unread = self.0.health.unread.borrow_mut();
+        let mut unread = self.unread.borrow_mut();
         if unread.is_empty() {
             return Vec::new();
         }
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         unread.retain(|id, _| state.entry(id).is_some());
         let named = |(id, error): (&SegmentId, &String)| {
             Some((state.entry(id)?.path().as_str().to_owned(), error.clone()))
@@ -243,6 +242,26 @@ impl Shard {
     /// Returns the nodes whose manifests differ from this node's.
     #[must_use]
     pub fn parted(&self) -> Vec<Parted> {
-        self.0.health.comparisons.borrow().parted().collect()
+        self.comparisons.borrow().parted().collect()
+    }
+
+    pub(crate) fn begin_tasks(self: &Rc<Self>) {
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).scrub_forever());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).write_times_forever());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).heal_found());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).look_forever());
+    }
+
+    /// Lets the tasks see that the replica has stopped, and writes the times of verification.
+    pub(crate) async fn stop(&self) {
+        self.wake.notify();
+        self.times_changed.notify();
+        self.replica.store.end_repairs();
+        self.write_times().await;
+    }
+
+    /// Returns the segments that the last scrub could not read.
+    pub(crate) fn unread_segments(&self) -> Vec<SegmentId> {
+        self.unread.borrow().keys().copied().collect()
     }
 }

@@ -5,18 +5,18 @@ use std::pin::pin;
 
 use futures_util::future::{Either, select};
 
-use super::plan::{Plan, Uploaded};
-use super::request::CommitError;
-use super::state::Claim;
+use super::plan::{Plan, Uploaded, check_batch};
+use super::state::{Claim, Objects};
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{self, Outcome, Reason, Refusal};
-use crate::shard::context::Shard;
-use crate::shard::proposals::{FullDisks, ProposalError, Recognition};
-use crate::types::batch::{CommitRequest, Step};
-use crate::types::change::{BatchRequest, Committed, Durability};
+use crate::shard::commits::Pending;
+use crate::shard::proposals::{Prepared, Recognition, Rules};
+use crate::shard::replica::FullDisks;
+use crate::types::batch::{Batch, Step};
+use crate::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::types::content::PutContent;
 use crate::uring::{self, Core};
 
@@ -27,92 +27,84 @@ const FULL_FOR: Nanos = Nanos::from_millis(500);
 /// Rate at which a slow disk is read.
 const HASHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
 
-impl Shard {
+impl Objects {
     /// Commits a batch. The time-out limits each wait for a leader, and each wait in which no bytes move.
-    pub(crate) async fn commit(
-        &self,
-        mut request: CommitRequest,
-        timeout: Nanos,
-    ) -> Result<Committed, CommitError> {
-        let committed = match self.upload_and_propose(&mut request, timeout).await {
+    pub(crate) async fn commit(&self, mut batch: Batch, timeout: Nanos) -> Result<Committed, ChangeError> {
+        let committed = match self.upload_and_propose(&mut batch, timeout).await {
             // These errors say that nothing was changed, which is wrong for a repetition.
             Err(
-                error @ (CommitError::NoMajority { .. }
-                | CommitError::Proposal(
-                    ProposalError::Disk { .. } | ProposalError::DiskFull(_) | ProposalError::TooMany,
-                )),
-            ) => self.earlier_commit(&request).ok_or(error),
+                error @ (ChangeError::NoMajority { .. }
+                | ChangeError::Disk { .. }
+                | ChangeError::DiskFull { .. }
+                | ChangeError::TooMany),
+            ) => self.earlier_commit(&batch).ok_or(error),
             other => other,
         };
-        self.remove_private(take(&mut request.contents)).await;
-        self.wait_durable(&request, committed?, timeout).await
+        self.remove_private(take(&mut batch.contents)).await;
+        self.wait_durable(&batch, committed?, timeout).await
     }
 
-    async fn upload_and_propose(
-        &self,
-        request: &mut CommitRequest,
-        timeout: Nanos,
-    ) -> Result<Committed, CommitError> {
-        request.check()?;
-        self.check_private(request)?;
-        let bytes = request.contents.iter().map(PutContent::memory_bytes).sum();
-        let mut claim = Claim::new(&self.0.puts, bytes).ok_or(ProposalError::TooMany)?;
-        let lost_before = self.0.rights_lost();
+    async fn upload_and_propose(&self, batch: &mut Batch, timeout: Nanos) -> Result<Committed, ChangeError> {
+        check_batch(batch)?;
+        self.check_private(batch)?;
+        let bytes = batch.contents.iter().map(PutContent::memory_bytes).sum();
+        let mut claim = Claim::new(self, bytes).ok_or(ChangeError::TooMany)?;
+        let lost_before = self.proposals.rights_lost();
         // The rare steps are boxed, to keep the future of a small put small.
-        if request.has_files() && self.0.proposals.level.get() < Level::OBJECTS {
+        if batch.has_files() && self.replica.level() < Level::OBJECTS {
             Box::pin(self.wait_for_level(timeout)).await?;
         }
-        if !request.contents.is_empty() && self.has_backlog() {
+        if !batch.contents.is_empty() && self.has_backlog() {
             Box::pin(self.wait_for_landings(timeout)).await?;
         }
-        let mut uploaded = self.take_small(request).await;
+        let mut uploaded = self.take_small(batch).await;
         let _room = self.admit(&uploaded).await?;
         let large = uploaded.iter().filter(|one| one.is_none()).count();
         if large > 0 {
-            request.check_length(large)?;
-            if self.check_conditions(request).is_err() {
+            batch.check_length(large)?;
+            if self.check_conditions(batch).is_err() {
                 Box::pin(self.apply_committed(timeout)).await?;
-                self.check_conditions(request)?;
+                self.check_conditions(batch)?;
             }
-            Box::pin(self.upload_large(request, &mut uploaded, &mut claim, timeout)).await?;
+            Box::pin(self.upload_large(batch, &mut uploaded, &mut claim, timeout)).await?;
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
-        if let Some((cell, first)) = request.root.as_ref().zip(uploaded.first()) {
+        if let Some((cell, first)) = batch.root.as_ref().zip(uploaded.first()) {
             cell.get_or_init(|| match first {
                 Uploaded::Inline(content) => content.root,
                 Uploaded::Hidden(entry) => entry.root,
             });
         }
-        self.propose_steps(request, &uploaded, lost_before, timeout).await
+        self.propose_steps(batch, &uploaded, lost_before, timeout).await
     }
 
     /// Plans and proposes a batch. The plan is made again if a source changes before the commit.
     async fn propose_steps(
         &self,
-        request: &CommitRequest,
+        batch: &Batch,
         uploaded: &[Uploaded],
         lost_before: u64,
         timeout: Nanos,
-    ) -> Result<Committed, CommitError> {
+    ) -> Result<Committed, ChangeError> {
         // The first plan needs no current manifest, because its conditions name its sources.
         let mut until = None;
         loop {
-            let planned = Plan::new(&request.steps, uploaded, &self.group().machine().borrow());
+            let planned = Plan::new(&batch.steps, uploaded, &self.replica.manifest());
             match planned {
                 Ok(plan) => {
-                    if let Some(committed) = self.propose_plan(request, plan, lost_before, timeout).await? {
+                    if let Some(committed) = self.propose_plan(batch, plan, lost_before, timeout).await? {
                         return Ok(committed);
                     }
                 }
                 Err(error) if until.is_some() => {
-                    self.check_conditions(request)?;
-                    return self.earlier_commit(request).ok_or(error);
+                    self.check_conditions(batch)?;
+                    return self.earlier_commit(batch).ok_or(error);
                 }
                 Err(_) => {}
             }
             let now = Core::current().now();
             if now > *until.get_or_insert(now.plus(timeout)) {
-                return Err(ProposalError::TooMany.into());
+                return Err(ChangeError::TooMany);
             }
             Box::pin(self.apply_committed(timeout)).await?;
         }
@@ -121,46 +113,50 @@ impl Shard {
     /// Returns `None` if the plan was not applied because a source has changed.
     async fn propose_plan(
         &self,
-        request: &CommitRequest,
+        batch: &Batch,
         mut plan: Plan,
         lost_before: u64,
         timeout: Nanos,
-    ) -> Result<Option<Committed>, CommitError> {
+    ) -> Result<Option<Committed>, ChangeError> {
         if !plan.sources.is_empty() && !broken::is(Broken::ObjectNamedEarly) {
             Box::pin(self.secure_sources(&mut plan, timeout)).await?;
         }
-        self.0.check_right(lost_before)?;
-        plan.date(&request.times);
-        let batch = BatchRequest {
-            conditions: request.conditions.iter().cloned().chain(plan.conditions()).collect(),
-            changes: plan.changes,
-            captured: Vec::new(),
-            durability: Durability::Committed,
-            timeout,
-            compacts: request.compacts,
+        self.proposals.check_right(lost_before)?;
+        plan.date(&batch.times);
+        let prepared = Prepared {
+            conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),
+            rules: if batch.has_files() { Rules::Objects } else { Rules::Files },
+            compacts: batch.compacts,
+            recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
+            ..Prepared::default()
         };
-        let recognition = request.token.clone().map_or(Recognition::Results, Recognition::Token);
-        let objects = request.has_files().then_some(&plan.objects[..]);
-        match self.perform_with(batch, recognition, objects).await {
-            Err(ProposalError::Refused(
-                Refusal::OtherSegment { condition, .. } | Refusal::NotThere { condition },
-            )) if condition as usize >= request.conditions.len() => Ok(None),
-            Err(ProposalError::Refused(Refusal::Operation { ordinal, reason })) => {
-                let step = plan.steps.get(ordinal as usize).copied().unwrap_or_default();
-                let why = Box::pin(self.explain(&request.steps[..=step as usize], reason, timeout)).await;
-                Err(CommitError::Refused { step, why })
+        let mut pending = Pending::begin(&self.commits, prepared).await?;
+        let added = plan.prepare(&mut pending).await;
+        match pending.finish(added, &plan.changes, ChangeOptions::default().within(timeout)).await? {
+            Err(Refusal::OtherSegment { condition, .. } | Refusal::NotThere { condition })
+                if condition as usize >= batch.conditions.len() =>
+            {
+                Ok(None)
             }
-            done => Ok(Some(done?)),
+            Err(Refusal::Operation { ordinal, reason }) => {
+                let step = plan.steps.get(ordinal as usize).copied().unwrap_or_default();
+                let why = Box::pin(self.explain(&batch.steps[..=step as usize], reason, timeout)).await;
+                Err(ChangeError::Refused { ordinal: Some(step), why })
+            }
+            finished => finished.map(Some).map_err(ChangeError::refused),
         }
     }
 
     /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
-    async fn secure_sources(&self, plan: &mut Plan, timeout: Nanos) -> Result<(), CommitError> {
-        let has_landed = |id| self.0.has_reached(Durability::LandedQuorum, &[id]);
-        let logged =
-            plan.sources.iter().filter(|(_, source)| self.0.is_inline(source) && !has_landed(source.id));
+    async fn secure_sources(&self, plan: &mut Plan, timeout: Nanos) -> Result<(), ChangeError> {
+        let has_landed = |id| self.replication.has_reached(Durability::LandedQuorum, &[id]);
+        let logged = plan
+            .sources
+            .iter()
+            .filter(|(_, source)| self.replication.is_inline(source) && !has_landed(source.id));
         for (at, source) in logged.take(INLINE_CHANGES_MAX) {
-            let found = self.0.inline_file(source).await.map(|file| self.digest_inline(file.content));
+            let found =
+                self.replication.inline_file(source).await.map(|file| self.digest_inline(file.content));
             if let Some((object, found)) = plan.objects[*at].as_mut().zip(found) {
                 object.inline = found.inline.filter(|_| found.root == source.root);
             }
@@ -170,7 +166,7 @@ impl Shard {
         if plan.sources.values().any(|source| !source.is_hidden()) && timeout > ANNOUNCED_WITHIN {
             let announced =
                 self.wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN).await;
-            if announced.is_ok() || self.has_majority(&ids).await {
+            if announced.is_ok() || self.copies.has_majority(&ids).await {
                 return Ok(());
             }
         }
@@ -184,20 +180,23 @@ impl Shard {
                 Either::Right(_) => Err(0),
             }
         };
-        landed.map_err(|at| match self.0.lacks_majority_with_space() {
-            true if self.0.is_reserve_reached() => ProposalError::DiskFull(FullDisks::Own).into(),
-            true => ProposalError::DiskFull(FullDisks::Others).into(),
-            false => CommitError::NoMajority { path: paths[at].to_owned() },
+        landed.map_err(|at| match self.replication.lacks_majority_with_space() {
+            true if self.replica.is_reserve_reached() => ChangeError::from(FullDisks::Own),
+            true => ChangeError::from(FullDisks::Others),
+            false => ChangeError::NoMajority { path: paths[at].to_owned() },
         })
     }
 
     /// Waits until no majority can take the new contents of a plan. A refusal has to last: a trash may give way.
     async fn until_full(&self, plan: &Plan) {
         let has_new = plan.sources.values().any(|source| source.is_hidden());
-        let is_full = || has_new && self.0.lacks_majority_with_space();
+        let is_full = || has_new && self.replication.lacks_majority_with_space();
         loop {
-            self.0.changed.until(|| is_full().then_some(())).await;
-            if uring::timeout(FULL_FOR, self.0.changed.until(|| (!is_full()).then_some(()))).await.is_err() {
+            self.replica.changed.until(|| is_full().then_some(())).await;
+            if uring::timeout(FULL_FOR, self.replica.changed.until(|| (!is_full()).then_some(())))
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -208,14 +207,14 @@ impl Shard {
         &self,
         paths: &[String],
         timeout: Nanos,
-    ) -> Result<(), CommitError> {
-        let machine = self.group().machine();
+    ) -> Result<(), ChangeError> {
+        let machine = self.replica.group().machine();
         let listed = paths.iter().filter_map(|path| Some((machine.borrow().by_path(path)?.id, path)));
         let (ids, paths): (Vec<_>, Vec<_>) = listed.unzip();
         match self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await {
             // Announcements go by log entries, so a file that stays missing hides the others of its entry.
-            Err(at) if !self.has_majority(&ids).await => {
-                Err(CommitError::NoMajority { path: paths[at].clone() })
+            Err(at) if !self.copies.has_majority(&ids).await => {
+                Err(ChangeError::NoMajority { path: paths[at].clone() })
             }
             Ok(()) | Err(_) => Ok(()),
         }
@@ -224,23 +223,27 @@ impl Shard {
     /// Waits for the durability of a batch that is committed. Its objects are on a majority already.
     async fn wait_durable(
         &self,
-        request: &CommitRequest,
+        batch: &Batch,
         committed: Committed,
         timeout: Nanos,
-    ) -> Result<Committed, CommitError> {
-        let files = request.steps.iter().filter(|step| step.target().is_some()).zip(&committed.segments);
+    ) -> Result<Committed, ChangeError> {
+        let files = batch.steps.iter().filter(|step| step.target().is_some()).zip(&committed.segments);
         let awaited =
-            files.filter(|(step, _)| request.durability.is_some() || matches!(step, Step::Register(_)));
+            files.filter(|(step, _)| batch.durability.is_some() || matches!(step, Step::Register(_)));
         let ids = Vec::from_iter(awaited.map(|(_, id)| *id));
         if ids.is_empty() {
-            let voters = self.group().voter_sets().into_iter().map(|set| set.len()).min().unwrap_or_default();
+            let voters =
+                self.replica.group().voter_sets().into_iter().map(|set| set.len()).min().unwrap_or_default();
             let majority = u32::try_from(voters / 2 + 1).unwrap_or(u32::MAX);
             return Ok(Committed { landed: committed.landed.max(majority), ..committed });
         }
-        let durability = request.durability.unwrap_or(Durability::LandedQuorum);
+        let durability = batch.durability.unwrap_or(Durability::LandedQuorum);
         let reached = Box::pin(self.wait_while_bytes_move(&ids, durability, timeout)).await;
-        reached.map_err(|_| ProposalError::OutcomeUnknown)?;
-        Ok(Committed { landed: self.0.landed_on(&self.0.members(), &ids).max(1), ..committed })
+        reached.map_err(|_| ChangeError::OutcomeUnknown)?;
+        Ok(Committed {
+            landed: self.replication.landed_on(&self.replica.members(), &ids).max(1),
+            ..committed
+        })
     }
 
     /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
@@ -251,13 +254,16 @@ impl Shard {
         durability: Durability,
         timeout: Nanos,
     ) -> Result<(), usize> {
-        let (inner, stats) = (&self.0, &self.0.replication.stats);
+        let stats = self.replication.stats();
         let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
         let (mut done, mut most, first) = (0, None, moved());
         loop {
             let before = (done, moved());
-            let all = inner.changed.until(|| {
-                done += ids[done..].iter().take_while(|id| inner.has_reached(durability, &[**id])).count();
+            let all = self.replica.changed.until(|| {
+                done += ids[done..]
+                    .iter()
+                    .take_while(|id| self.replication.has_reached(durability, &[**id]))
+                    .count();
                 (done == ids.len()).then_some(())
             });
             if uring::timeout(timeout, all).await.is_ok() {
@@ -273,26 +279,24 @@ impl Shard {
 
     /// Returns the bytes that bring these segments, and the hidden ones beside them, to all members.
     fn bytes_to_move(&self, ids: &[SegmentId]) -> u64 {
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         let entries = ids.iter().filter_map(|id| state.entry(id)).chain(state.hidden());
-        entries.map(|entry| entry.bytes).sum::<u64>() * self.0.members().len() as u64
+        entries.map(|entry| entry.bytes).sum::<u64>() * self.replica.members().len() as u64
     }
 
     /// Checks the conditions on this node's manifest, unless the batch was committed before.
-    fn check_conditions(&self, request: &CommitRequest) -> Result<(), ProposalError> {
-        if self.earlier_commit(request).is_some() {
+    fn check_conditions(&self, batch: &Batch) -> Result<(), ChangeError> {
+        if self.earlier_commit(batch).is_some() {
             return Ok(());
         }
-        let conditions = request.conditions.iter().cloned().map(manifest::Condition::from).collect();
-        self.group().machine().borrow().check_now(conditions).map_err(ProposalError::Refused)
+        let conditions = batch.conditions.iter().cloned().map(manifest::Condition::from).collect();
+        self.replica.manifest().check_now(conditions).map_err(ChangeError::refused)
     }
 
-    /// Returns the commit that has the token and the paths of this request. The sources of a repeated rename are gone.
-    fn earlier_commit(&self, request: &CommitRequest) -> Option<Committed> {
-        let (token, paths) = (request.token.as_ref()?, Vec::from_iter(request.paths()));
-        let machine = self.group().machine();
-        let state = machine.borrow();
+    /// Returns the commit that has the token and the paths of this batch. The sources of a repeated rename are gone.
+    fn earlier_commit(&self, batch: &Batch) -> Option<Committed> {
+        let (token, paths) = (batch.token.as_ref()?, Vec::from_iter(batch.paths()));
+        let state = self.replica.manifest();
         let Outcome::Applied { index, .. } = state.outcome_of_token(token, &paths)? else { return None };
         let files = (0..).zip(paths).filter(|(_, (_, has_file))| *has_file);
         // A registration that changed nothing has kept an older segment.
@@ -300,7 +304,7 @@ impl Shard {
             |path, than: LogIndex| state.by_path(path).map(|entry| entry.id).filter(|id| id.index < than);
         let segments =
             files.map(|(ordinal, (path, _))| older(path, index).unwrap_or(SegmentId { index, ordinal }));
-        let replicas = u32::try_from(self.0.members().len()).unwrap_or(u32::MAX);
+        let replicas = u32::try_from(self.replica.members().len()).unwrap_or(u32::MAX);
         Some(Committed { index, segments: segments.collect(), landed: 0, replicas, reached: true })
     }
 
@@ -309,9 +313,9 @@ impl Shard {
         let path = steps.last().map_or("", Step::path);
         let Reason::Obstructed { by } = reason else { return format!("{path}: {reason}") };
         let _at_best = self.apply_committed(timeout).await;
-        let listed = self.group().machine().borrow().entry(&by).map(|entry| entry.shared_path());
+        let listed = self.replica.manifest().entry(&by).map(|entry| entry.shared_path());
         let is_below =
-            |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
+            |path: &str, outer: &str| path.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
         let mut own = steps.iter().rev().filter_map(|step| Some(step.target()?.path.as_str()));
         match listed.as_deref().or_else(|| own.find(|other| is_below(other, path) || is_below(path, other))) {
             Some(other) => {
@@ -322,17 +326,21 @@ impl Shard {
     }
 
     /// Waits for level 13. A node that has just started may know an earlier level until it has a leader.
-    async fn wait_for_level(&self, timeout: Nanos) -> Result<(), CommitError> {
+    async fn wait_for_level(&self, timeout: Nanos) -> Result<(), ChangeError> {
         self.apply_committed(timeout).await?;
-        if self.0.reaches_level(Level::OBJECTS).await { Ok(()) } else { Err(CommitError::Level) }
+        if self.replica.reaches_level(Level::OBJECTS).await {
+            Ok(())
+        } else {
+            Err(ChangeError::NeedsLevel { level: Level::OBJECTS.0 })
+        }
     }
 
     /// Waits until this node has applied all entries that are committed now.
-    async fn apply_committed(&self, timeout: Nanos) -> Result<(), ProposalError> {
-        match self.become_current(Core::current().now().plus(timeout)).await {
+    async fn apply_committed(&self, timeout: Nanos) -> Result<(), ChangeError> {
+        match self.replica.become_current(Core::current().now().plus(timeout)).await {
             Some(_) => Ok(()),
-            None if self.is_stopped() => Err(ProposalError::Stopped),
-            None => Err(ProposalError::NoLeader { last: self.group().leader() }),
+            None if self.replica.is_stopped() => Err(ChangeError::Stopped),
+            None => Err(ChangeError::NoLeader { last: self.replica.group().leader() }),
         }
     }
 }

@@ -1,16 +1,35 @@
-//! Turns the steps of a request into changes of the manifest. The module does no I/O.
+//! Turns the steps of a batch into operations, and finds the sources of its copies.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::rc::Rc;
 
-use super::request::CommitError;
-use crate::ids::{SegmentId, UnixNanos};
+use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::journal::{Change, NewSegment};
-use crate::manifest::{Entry, RENAME_REASON, Reason, State};
-use crate::shard::proposals::ObjectContent;
+use crate::manifest::{
+    Entry, InlineFile, NO_ORIGIN, Operation, PUTS_FOLDER, RENAME_REASON, Reason, Refusal, Registration,
+    State, check_labels,
+};
+use crate::segment::CUTS_FOLDER;
+use crate::shard::commits::{FileError, Pending, check_path, registration};
 use crate::shard::tail::TAIL_LABEL;
-use crate::types::batch::Step;
+use crate::tail::is_log_file;
+use crate::types::batch::{Batch, Step};
+use crate::types::change::ChangeError;
 use crate::types::condition::Condition;
+
+/// Content of an object, for which no file is read.
+#[derive(Clone)]
+pub(super) struct ObjectContent {
+    pub(super) bytes: u64,
+    pub(super) root: Digest,
+    /// Bytes that travel in the entry.
+    pub(super) inline: Option<Rc<Vec<u8>>>,
+    /// Path of the source, if the object is a copy.
+    pub(super) copy_of: Option<String>,
+    /// Time of the object, if that is not the present one.
+    pub(super) put_at: Option<UnixNanos>,
+}
 
 /// Content of a put after its upload.
 pub(super) enum Uploaded {
@@ -20,7 +39,7 @@ pub(super) enum Uploaded {
     Hidden(Rc<Entry>),
 }
 
-/// Changes that perform a request, for as long as the manifest has their sources.
+/// Changes that perform a batch, for as long as the manifest has their sources.
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
@@ -37,7 +56,7 @@ type Found = (NewSegment, ObjectContent, Option<Rc<Entry>>);
 
 impl Plan {
     /// Plans steps on a manifest. `uploaded` has the content of each put.
-    pub(super) fn new(steps: &[Step], uploaded: &[Uploaded], state: &State) -> Result<Self, CommitError> {
+    pub(super) fn new(steps: &[Step], uploaded: &[Uploaded], state: &State) -> Result<Self, ChangeError> {
         let (mut plan, mut uploaded) = (Self::default(), uploaded.iter());
         let (mut last_changes, mut hidden) = (BTreeMap::new(), Vec::new());
         for (at, step) in (0..).zip(steps) {
@@ -47,7 +66,7 @@ impl Plan {
                 Step::Put(new) => match uploaded.next().expect("each put has a content") {
                     Uploaded::Inline(content) => plan.push_object(at, (new.clone(), content.clone(), None)),
                     Uploaded::Hidden(entry) if state.entry(&entry.id).is_none() => {
-                        return Err(CommitError::NoMajority { path: new.path.clone() });
+                        return Err(ChangeError::NoMajority { path: new.path.clone() });
                     }
                     Uploaded::Hidden(entry) => {
                         plan.push_object(at, (new.clone(), content_of(entry), Some(Rc::clone(entry))));
@@ -60,8 +79,8 @@ impl Plan {
                         None => find(from, state),
                     };
                     let (mut old, content, source) = found
-                        .map_err(|why| CommitError::Refused { step: at, why })?
-                        .ok_or_else(|| CommitError::NotFound { path: from.clone() })?;
+                        .map_err(|why| ChangeError::Refused { ordinal: Some(at), why })?
+                        .ok_or_else(|| ChangeError::NotFound { path: from.clone() })?;
                     if matches!(step, Step::Copy { has_labels: false, .. }) {
                         old.labels.clear();
                     }
@@ -81,6 +100,33 @@ impl Plan {
             plan.push(at, Change::delete(entry.path().as_str(), "put"), None);
         }
         Ok(plan)
+    }
+
+    /// Adds the operations to a batch. Only the files that it registers are read.
+    pub(super) async fn prepare(&self, pending: &mut Pending<'_>) -> Result<(), FileError> {
+        let changes = || self.changes.iter().zip(&self.objects);
+        let others = changes().filter(|(_, object)| object.is_none()).map(|(change, _)| change.clone());
+        pending.add_files(&Vec::from_iter(others)).await?;
+        pending.is_object = self.objects.iter().map(Option::is_some).collect();
+        let batch = &mut pending.batch;
+        let mut operations = (0..).zip(take(&mut batch.operations));
+        let mut files = take(&mut batch.files).into_iter().peekable();
+        for (ordinal, planned) in (0..).zip(changes()) {
+            if let (Change::Update(new), Some(object)) = planned {
+                let now = registration(new, object.bytes, object.root, NO_ORIGIN);
+                let sealed_at = object.put_at.unwrap_or(now.sealed_at);
+                batch.operations.push(Operation::Update(Registration { sealed_at, ..now }));
+                let file = |content| InlineFile { ordinal, inode: 0, modified: UnixNanos(0), content };
+                batch.files.extend(object.inline.as_deref().cloned().map(file));
+                batch.copies.extend(object.copy_of.clone().map(|source| (ordinal as usize, source)));
+            } else {
+                let (read_at, operation) = operations.next().expect("only updates make objects");
+                batch.operations.push(operation);
+                let file = files.next_if(|file| file.ordinal == read_at);
+                batch.files.extend(file.map(|file| InlineFile { ordinal, ..file }));
+            }
+        }
+        Ok(())
     }
 
     /// Gives the objects of these steps their times.
@@ -112,7 +158,8 @@ impl Plan {
         self.steps.push(step);
     }
 
-    fn push_object(&mut self, step: u32, (new, content, source): Found) {
+    fn push_object(&mut self, step: u32, found: Found) {
+        let (new, content, source) = found;
         self.sources.extend(source.map(|source| (self.changes.len(), source)));
         self.push(step, Change::Update(new), Some(content));
     }
@@ -125,6 +172,25 @@ impl Plan {
         })?;
         Ok(Some((new.clone(), content, self.sources.get(&at).cloned())))
     }
+}
+
+/// Checks the rules that depend neither on the manifest nor on the contents.
+pub(super) fn check_batch(batch: &Batch) -> Result<(), ChangeError> {
+    batch.check_length(0)?;
+    for (ordinal, step) in (0..).zip(&batch.steps) {
+        for path in step.source().into_iter().chain([step.path()]) {
+            check_path(path)?;
+            let (top, is_deleted) = (path.split('/').next(), matches!(step, Step::Delete { .. }));
+            if top == Some(PUTS_FOLDER) || (!is_deleted && (top == Some(CUTS_FOLDER) || is_log_file(path))) {
+                let why = "the name is reserved for the files of puts, cuts and logs".to_owned();
+                return Err(ChangeError::Path { path: path.to_owned(), why });
+            }
+        }
+        let labels = step.target().map_or(&[][..], |new| &new.labels);
+        check_labels(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+            .map_err(|reason| ChangeError::refused(Refusal::Operation { ordinal, reason }))?;
+    }
+    Ok(())
 }
 
 fn find(path: &str, state: &State) -> Result<Option<Found>, String> {

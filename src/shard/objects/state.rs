@@ -6,12 +6,21 @@ use std::rc::Rc;
 
 use crate::limits::PUT_BYTES_WAITING_MAX;
 use crate::manifest::hidden_path;
-use crate::shard::readers::Turns;
+use crate::shard::commits::Commits;
+use crate::shard::copies::Copies;
+use crate::shard::proposals::Proposals;
+use crate::shard::replica::{Replica, Turns};
+use crate::shard::replication::Replication;
 use crate::uring::{Core, Notify};
 
 /// Owner of the state of a shard's puts.
-#[derive(Default)]
-pub(crate) struct Puts {
+pub struct Objects {
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    pub(super) replication: Rc<Replication>,
+    pub(super) commits: Rc<Commits>,
+    pub(super) copies: Rc<Copies>,
+
     /// Hidden paths that a call may still rename.
     pub(super) claimed: RefCell<BTreeSet<String>>,
     /// Notified when a call gives up its hidden paths.
@@ -23,35 +32,56 @@ pub(crate) struct Puts {
     waiting_bytes: Cell<usize>,
 }
 
-impl Puts {
+impl Objects {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        proposals: &Rc<Proposals>,
+        replication: &Rc<Replication>,
+        commits: &Rc<Commits>,
+        copies: &Rc<Copies>,
+    ) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            proposals: Rc::clone(proposals),
+            replication: Rc::clone(replication),
+            commits: Rc::clone(commits),
+            copies: Rc::clone(copies),
+            claimed: RefCell::default(),
+            released: Notify::default(),
+            is_sweeping: Cell::default(),
+            waiting_bytes: Cell::default(),
+            turns: Rc::default(),
+        }
+    }
+
     /// Returns whether a call may still rename a hidden path.
-    pub(in crate::shard) fn is_claimed(&self, path: &str) -> bool {
+    pub(crate) fn is_claimed(&self, path: &str) -> bool {
         self.claimed.borrow().contains(path)
     }
 }
 
 /// Guard of one call, with its share of the memory and its hidden paths.
 pub(super) struct Claim<'a> {
-    puts: &'a Puts,
+    objects: &'a Objects,
     bytes: usize,
     paths: Vec<String>,
 }
 
 impl<'a> Claim<'a> {
     /// Returns the guard of a call with this many bytes in memory, or `None` if the earlier calls are at the limit.
-    pub(super) fn new(puts: &'a Puts, bytes: usize) -> Option<Self> {
-        let before = puts.waiting_bytes.get();
+    pub(super) fn new(objects: &'a Objects, bytes: usize) -> Option<Self> {
+        let before = objects.waiting_bytes.get();
         if bytes > 0 && before >= PUT_BYTES_WAITING_MAX {
             return None;
         }
-        puts.waiting_bytes.set(before + bytes);
-        Some(Self { puts, bytes, paths: Vec::new() })
+        objects.waiting_bytes.set(before + bytes);
+        Some(Self { objects, bytes, paths: Vec::new() })
     }
 
     /// Returns a new hidden path, which this node does not sweep while the guard exists.
     pub(super) fn hide(&mut self) -> String {
         let path = hidden_path(Core::current().random());
-        self.puts.claimed.borrow_mut().insert(path.clone());
+        self.objects.claimed.borrow_mut().insert(path.clone());
         self.paths.push(path.clone());
         path
     }
@@ -59,10 +89,10 @@ impl<'a> Claim<'a> {
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.puts.waiting_bytes.set(self.puts.waiting_bytes.get() - self.bytes);
+        self.objects.waiting_bytes.set(self.objects.waiting_bytes.get() - self.bytes);
         for path in &self.paths {
-            self.puts.claimed.borrow_mut().remove(path);
-            self.puts.released.notify();
+            self.objects.claimed.borrow_mut().remove(path);
+            self.objects.released.notify();
         }
     }
 }

@@ -5,12 +5,12 @@
 
 use std::rc::Rc;
 
+use super::state::Objects;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{CommandV13, Entry};
-use crate::shard::context::Inner;
 use crate::shard::proposals::Encoded;
 use crate::uring::{Core, Priority, timeout};
 
@@ -19,57 +19,53 @@ const INTERVAL: Nanos = Nanos::from_millis(500);
 /// Time without an answer of a node after which the leader ends the large puts of that node.
 const SILENCE_MAX: Nanos = Nanos::from_secs(5);
 
-impl Inner {
+impl Objects {
     /// Begins to watch the hidden segments, if any of these entries is one.
-    pub(in crate::shard) fn watch_hidden<'a>(
-        self: &Rc<Self>,
-        mut entries: impl Iterator<Item = &'a Rc<Entry>>,
-    ) {
-        let is_due = self.group.get().is_some() && entries.any(|entry| entry.is_hidden());
-        if is_due && !self.puts.is_sweeping.replace(true) {
-            self.spawn(Priority::Urgent, Rc::clone(self).sweep_hidden());
+    pub(crate) fn watch_hidden<'a>(self: &Rc<Self>, mut entries: impl Iterator<Item = &'a Rc<Entry>>) {
+        let is_due = self.replica.started_group().is_some() && entries.any(|entry| entry.is_hidden());
+        if is_due && !self.is_sweeping.replace(true) {
+            self.replica.spawn(Priority::Urgent, Rc::clone(self).sweep_hidden());
         }
     }
 
     async fn sweep_hidden(self: Rc<Self>) {
         let mut listens_since = None;
-        while !self.stopped.get() && self.group().machine().borrow().hidden().next().is_some() {
-            let released = self.puts.released.notified();
+        while !self.replica.is_stopped() && self.replica.manifest().hidden().next().is_some() {
+            let released = self.released.notified();
             let ids = self.abandoned(&mut listens_since);
             // A node that replays its log sees segments that are long gone.
             let is_current =
-                self.replication.due.get().is_some() && self.proposals.level.get() >= Level::OBJECTS;
+                self.replication.readiness_target().is_some() && self.replica.level() >= Level::OBJECTS;
             if is_current && !ids.is_empty() && !broken::is(Broken::ObjectLeftoversKept) {
                 let (count, bytes) = (ids.len(), CommandV13::Discard(ids).encode());
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-                let error = self.propose_until_answered(Encoded::v13(&bytes), until).await.err();
-                tracing::debug!(shard = %self.id, count, ?error, "proposed to delete the files of failed puts");
+                let error = self.proposals.propose_until_answered(Encoded::v13(&bytes), until).await.err();
+                tracing::debug!(shard = %self.replica.id, count, ?error, "proposed to delete the files of failed puts");
             }
             let _either = timeout(INTERVAL, released).await;
-            if listens_since.is_some() && self.group().machine().borrow().hidden().next().is_some() {
+            if listens_since.is_some() && self.replica.manifest().hidden().next().is_some() {
                 // A group that sleeps hears no member.
-                let _awake = self.group().read_barrier(INTERVAL).await;
+                let _awake = self.replica.group().read_barrier(INTERVAL).await;
             }
         }
-        self.puts.is_sweeping.set(false);
+        self.is_sweeping.set(false);
     }
 
     /// Returns the hidden segments that this node should delete. `listens_since` is the time since which it leads.
     fn abandoned(&self, listens_since: &mut Option<Nanos>) -> Vec<SegmentId> {
-        let (now, members) = (Core::current().now(), self.members());
-        let answered = self.group().answered();
+        let (now, members) = (Core::current().now(), self.replica.members());
+        let answered = self.replica.group().answered();
         *listens_since = answered.is_some().then(|| listens_since.unwrap_or(now));
         let is_abandoned = |entry: &&Rc<Entry>| {
-            if entry.origin == self.node {
-                return !self.puts.claimed.borrow().contains(entry.path().as_str());
+            if entry.origin == self.replica.node {
+                return !self.claimed.borrow().contains(entry.path().as_str());
             }
             let Some(answered) = &answered else { return false };
             let heard = answered.get(&entry.origin).copied().flatten().unwrap_or(Nanos(0));
             let is_silent = listens_since.is_some_and(|since| now > since.max(heard).plus(SILENCE_MAX));
             is_silent || !members.contains(&entry.origin)
         };
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         state.hidden().filter(is_abandoned).map(|entry| entry.id).take(BATCH_OPERATIONS_MAX).collect()
     }
 }

@@ -6,32 +6,32 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
-use super::plan::Uploaded;
-use super::request::CommitError;
-use super::state::Claim;
+use super::plan::{ObjectContent, Uploaded};
+use super::state::{Claim, Objects};
 use crate::digest::TreeHasher;
 use crate::ids::Nanos;
 use crate::journal::Change;
 use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
 use crate::segment::{DigestError, DiskError};
-use crate::shard::context::Shard;
-use crate::shard::proposals::{FullDisks, ObjectContent, ProposalError, Recognition};
-use crate::shard::space::Grants;
-use crate::types::batch::{CommitRequest, Step};
-use crate::types::change::{BatchRequest, Durability};
+use crate::shard::commits::{FileError, FileSource, Pending};
+use crate::shard::proposals::{Prepared, Rules};
+use crate::shard::replica::FullDisks;
+use crate::shard::replication::Grants;
+use crate::types::batch::{Batch, Step};
+use crate::types::change::{ChangeError, ChangeOptions, Committed};
 use crate::types::content::{PrivateFile, PutContent};
-use crate::uring::{self, Room};
+use crate::uring::{self, Priority, Room};
 
 /// Files of one batch that are written and registered at a time.
 const UPLOADS_MAX: usize = 16;
 
-impl Shard {
+impl Objects {
     /// Creates an empty private file.
-    pub(crate) async fn create_private(&self) -> Result<PrivateFile, ProposalError> {
-        let _turn = self.0.puts.turns.take().await;
+    pub(crate) async fn create_private(&self) -> Result<PrivateFile, ChangeError> {
+        let _turn = self.turns.take().await;
         let name = self.write_private(&[]).await?;
-        Ok(PrivateFile { folder: self.0.store.checkpoints_folder(), name })
+        Ok(PrivateFile { folder: self.replica.store.checkpoints_folder(), name })
     }
 
     /// Writes pieces into a private file, from an offset on.
@@ -40,9 +40,9 @@ impl Shard {
         file: &PrivateFile,
         offset: u64,
         pieces: Vec<&[u8]>,
-    ) -> Result<(), ProposalError> {
-        let _turn = self.0.puts.turns.take().await;
-        self.0.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk)
+    ) -> Result<(), ChangeError> {
+        let _turn = self.turns.take().await;
+        self.replica.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk)
     }
 
     /// Returns another private file with these parts of one, or with all of it.
@@ -50,19 +50,20 @@ impl Shard {
         &self,
         file: &PrivateFile,
         parts: Option<&[Range<u64>]>,
-    ) -> Result<PrivateFile, ProposalError> {
-        let _turn = self.0.puts.turns.take().await;
+    ) -> Result<PrivateFile, ChangeError> {
+        let _turn = self.turns.take().await;
         let name = match parts {
-            Some(parts) => self.0.store.join_private(&file.name, parts).await,
-            None => self.0.store.link_private(&file.name).await,
+            Some(parts) => self.replica.store.join_private(&file.name, parts).await,
+            None => self.replica.store.link_private(&file.name).await,
         };
         Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk)? })
     }
 
     /// Removes a private file a little later.
-    pub(crate) fn discard(&self, file: PrivateFile) {
-        let shard = self.clone();
-        self.spawn_read(async move { shard.remove_private(vec![PutContent::File(file)]).await });
+    pub(crate) fn discard(self: &Rc<Self>, file: PrivateFile) {
+        let this = Rc::clone(self);
+        self.replica
+            .spawn(Priority::Bulk, async move { this.remove_private(vec![PutContent::File(file)]).await });
     }
 
     /// Removes the private files among these contents.
@@ -71,29 +72,29 @@ impl Shard {
             if let PutContent::File(file) = content
                 && self.owns(&file)
             {
-                Box::pin(self.0.store.remove_private(&file.into_name())).await;
+                Box::pin(self.replica.store.remove_private(&file.into_name())).await;
             }
         }
     }
 
     /// Returns whether so many small files wait to land that puts have to wait too. The log keeps their entries.
     pub(super) fn has_backlog(&self) -> bool {
-        self.0.replication.inline.borrow().waiting() >= PUTS_UNLANDED_MAX
+        self.replication.waiting_in_log() >= PUTS_UNLANDED_MAX
     }
 
-    pub(super) async fn wait_for_landings(&self, timeout: Nanos) -> Result<(), ProposalError> {
+    pub(super) async fn wait_for_landings(&self, timeout: Nanos) -> Result<(), ChangeError> {
         let end = || match self.has_backlog() {
-            true => self.0.takes_no_data().then_some(Err(ProposalError::DiskFull(FullDisks::Own))),
+            true => self.replication.takes_no_data().then_some(Err(ChangeError::from(FullDisks::Own))),
             false => Some(Ok(())),
         };
-        uring::timeout(timeout, self.0.changed.until(end)).await.unwrap_or(Err(ProposalError::TooMany))
+        uring::timeout(timeout, self.replica.changed.until(end)).await.unwrap_or(Err(ChangeError::TooMany))
     }
 
     /// Grants the room of a batch's small contents, which are digested. A large one gets its room with its file.
     pub(super) async fn admit(
         &self,
         uploaded: &[Option<Uploaded>],
-    ) -> Result<Option<Grants<'_>>, ProposalError> {
+    ) -> Result<Option<Grants<'_>>, ChangeError> {
         if uploaded.is_empty() {
             return Ok(None);
         }
@@ -102,21 +103,21 @@ impl Shard {
             Some(Uploaded::Hidden(_)) | None => 0,
         });
         let files = sizes.clone().map(Room::of_file).fold(Room::default(), Room::plus);
-        self.0.admit_puts(files, sizes.sum()).await.map(Some).map_err(ProposalError::DiskFull)
+        self.replication.admit_puts(files, sizes.sum()).await.map(Some).map_err(ChangeError::from)
     }
 
     /// Takes the contents that travel in the entry, and digests them. The others are `None`.
-    pub(super) async fn take_small(&self, request: &mut CommitRequest) -> Vec<Option<Uploaded>> {
+    pub(super) async fn take_small(&self, batch: &mut Batch) -> Vec<Option<Uploaded>> {
         // Each copy of a small file may carry its content again.
-        let copies = request.steps.iter().filter_map(Step::source).count();
+        let copies = batch.steps.iter().filter_map(Step::source).count();
         let mut room = PUT_BYTES_INLINE_MAX.saturating_sub(copies * INLINE_FILE_BYTES_MAX as usize);
-        let mut small = Vec::with_capacity(request.contents.len());
-        for content in &mut request.contents {
+        let mut small = Vec::with_capacity(batch.contents.len());
+        for content in &mut batch.contents {
             let fits = |bytes: &[u8]| bytes.len() <= room && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
             let bytes = match content {
                 PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),
                 PutContent::File(file) => {
-                    Box::pin(self.0.store.read_private(&file.name)).await.filter(|bytes| fits(bytes))
+                    Box::pin(self.replica.store.read_private(&file.name)).await.filter(|bytes| fits(bytes))
                 }
             };
             room -= bytes.as_ref().map_or(0, Vec::len);
@@ -126,7 +127,7 @@ impl Shard {
     }
 
     pub(super) fn digest_inline(&self, content: Vec<u8>) -> ObjectContent {
-        let mut hasher = TreeHasher::with_chunks(self.0.store.kernel(), 1);
+        let mut hasher = TreeHasher::with_chunks(self.replica.store.kernel(), 1);
         hasher.update(&content);
         let (bytes, root) = (content.len() as u64, hasher.finish().root);
         ObjectContent {
@@ -141,19 +142,18 @@ impl Shard {
     /// Registers the contents that `take_small` has left, each under a hidden path.
     pub(super) async fn upload_large(
         &self,
-        request: &mut CommitRequest,
+        batch: &mut Batch,
         uploaded: &mut [Option<Uploaded>],
         claim: &mut Claim<'_>,
         timeout: Nanos,
-    ) -> Result<(), CommitError> {
-        let (puts, terms) =
-            (request.steps.iter().filter(|step| matches!(step, Step::Put(_))), (request.compacts, timeout));
-        let all = puts.zip(&mut request.contents).zip(uploaded);
+    ) -> Result<(), ChangeError> {
+        let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));
+        let all = puts.zip(&mut batch.contents).zip(uploaded);
         let mut large = Vec::from_iter(all.filter(|(_, uploaded)| uploaded.is_none()));
         for some in large.chunks_mut(UPLOADS_MAX) {
             let uploads = some.iter_mut().map(|((step, content), _)| {
                 let content = replace(&mut **content, PutContent::Bytes(Vec::new()));
-                self.upload(content, step.path(), claim.hide(), terms)
+                self.upload(content, step.path(), claim.hide(), batch.compacts, timeout)
             });
             let entries = join_all(uploads).await;
             for ((_, uploaded), entry) in some.iter_mut().zip(entries) {
@@ -169,61 +169,72 @@ impl Shard {
         content: PutContent,
         path: &str,
         hidden: String,
-        (compacts, timeout): (bool, Nanos),
-    ) -> Result<Rc<Entry>, CommitError> {
-        let path = path.to_owned();
+        compacts: bool,
+        timeout: Nanos,
+    ) -> Result<Rc<Entry>, ChangeError> {
         let name = match content {
             PutContent::Bytes(bytes) => self.write_private(&bytes).await?,
             PutContent::File(file) => file.into_name(),
         };
-        let request = BatchRequest {
-            conditions: Vec::new(),
-            changes: vec![Change::register(&hidden)],
-            captured: vec![name.clone()],
-            durability: Durability::Committed,
-            timeout,
-            compacts,
-        };
-        let registered = self.perform_with(request, Recognition::Results, Some(&[])).await;
-        self.0.store.remove_private(&name).await;
-        let entry = self.group().machine().borrow().by_path(&hidden).cloned();
+        let registered = self.register_hidden(&name, path, &hidden, compacts, timeout).await;
+        self.replica.store.remove_private(&name).await;
+        let entry = self.replica.manifest().by_path(&hidden).cloned();
         match registered {
             // The caller's batch was not sent, so its outcome is not in doubt.
-            Ok(_) | Err(ProposalError::OutcomeUnknown) => {
-                entry.filter(|_| registered.is_ok()).ok_or(CommitError::NoMajority { path })
-            }
-            Err(ProposalError::Digest { error: DigestError::Disk(error), .. }) if error.is_disk_full() => {
-                Err(disk(error).into())
-            }
-            Err(ProposalError::Digest { error, .. }) => Err(ProposalError::Digest { path, error }.into()),
-            Err(error) => Err(error.into()),
+            Ok(_) | Err(ChangeError::OutcomeUnknown) => entry
+                .filter(|_| registered.is_ok())
+                .ok_or_else(|| ChangeError::NoMajority { path: path.to_owned() }),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Commits a hidden segment with the content of a private file. Errors name the `path` of the put.
+    async fn register_hidden(
+        &self,
+        name: &str,
+        path: &str,
+        hidden: &str,
+        compacts: bool,
+        timeout: Nanos,
+    ) -> Result<Committed, ChangeError> {
+        let prepared = Prepared { rules: Rules::Objects, compacts, ..Prepared::default() };
+        let (mut pending, changes) =
+            (Pending::begin(&self.commits, prepared).await?, [Change::register(hidden)]);
+        let (mut added, mut is_full) = (pending.add(&changes[0], FileSource::Captured(name)).await, false);
+        if let Err(FileError::Digest { path: named, error }) = &mut added {
+            path.clone_into(named);
+            is_full = matches!(error, DigestError::Disk(error) if error.is_disk_full());
+        }
+        match pending.finish(added, &changes, ChangeOptions::default().within(timeout)).await {
+            Err(_) if is_full => Err(FullDisks::Own.into()),
+            finished => finished?.map_err(ChangeError::refused),
         }
     }
 
     /// Refuses a private file that another shard or node has created.
-    pub(super) fn check_private(&self, request: &CommitRequest) -> Result<(), CommitError> {
-        let puts = (0..).zip(&request.steps).filter(|(_, step)| matches!(step, Step::Put(_)));
-        for ((step, _), content) in puts.zip(&request.contents) {
+    pub(super) fn check_private(&self, batch: &Batch) -> Result<(), ChangeError> {
+        let puts = (0..).zip(&batch.steps).filter(|(_, step)| matches!(step, Step::Put(_)));
+        for ((step, _), content) in puts.zip(&batch.contents) {
             if matches!(content, PutContent::File(file) if !self.owns(file)) {
                 let why = "another shard or node has created the file; put it there".to_owned();
-                return Err(CommitError::Refused { step, why });
+                return Err(ChangeError::Refused { ordinal: Some(step), why });
             }
         }
         Ok(())
     }
 
     fn owns(&self, file: &PrivateFile) -> bool {
-        file.folder == self.0.store.checkpoints_folder()
+        file.folder == self.replica.store.checkpoints_folder()
     }
 
-    async fn write_private(&self, content: &[u8]) -> Result<String, ProposalError> {
-        self.0.store.create_private(content).await.map_err(disk)
+    async fn write_private(&self, content: &[u8]) -> Result<String, ChangeError> {
+        self.replica.store.create_private(content).await.map_err(disk)
     }
 }
 
-fn disk(error: DiskError) -> ProposalError {
+fn disk(error: DiskError) -> ChangeError {
     match error.is_disk_full() {
-        true => ProposalError::DiskFull(FullDisks::Own),
-        false => ProposalError::Disk { why: error.to_string() },
+        true => ChangeError::from(FullDisks::Own),
+        false => ChangeError::Disk { why: error.to_string() },
     }
 }

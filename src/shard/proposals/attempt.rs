@@ -14,22 +14,22 @@ pub(crate) struct Encoded<'a> {
 
 impl<'a> Encoded<'a> {
     /// Returns the bytes of a `Command`.
-    pub(in crate::shard) fn v1(bytes: &'a [u8]) -> Self {
+    pub(crate) fn v1(bytes: &'a [u8]) -> Self {
         Self { bytes, format: CommandFormat::V1 }
     }
 
     /// Returns the bytes of a `CommandV3`.
-    pub(in crate::shard) fn v3(bytes: &'a [u8]) -> Self {
+    pub(super) fn v3(bytes: &'a [u8]) -> Self {
         Self { bytes, format: CommandFormat::V3 }
     }
 
     /// Returns the bytes of a `CommandV7`.
-    pub(in crate::shard) fn v7(bytes: &'a [u8]) -> Self {
+    pub(super) fn v7(bytes: &'a [u8]) -> Self {
         Self { bytes, format: CommandFormat::V7 }
     }
 
     /// Returns the bytes of a `CommandV9`.
-    pub(in crate::shard) fn v9(bytes: &'a [u8]) -> Self {
+    pub(super) fn v9(bytes: &'a [u8]) -> Self {
         Self {
             bytes,
             format: if CommandV9::has_files(bytes) { CommandFormat::V9Inline } else { CommandFormat::V9 },
@@ -37,18 +37,18 @@ impl<'a> Encoded<'a> {
     }
 
     /// Returns the bytes of a `CommandV10`.
-    pub(in crate::shard) fn v10(bytes: &'a [u8]) -> Self {
+    pub(crate) fn v10(bytes: &'a [u8]) -> Self {
         Self { bytes, format: CommandFormat::V10 }
     }
 
     /// Returns the bytes of a `CommandV13`.
-    pub(in crate::shard) fn v13(bytes: &'a [u8]) -> Self {
+    pub(crate) fn v13(bytes: &'a [u8]) -> Self {
         let format = if CommandV13::has_files(bytes) { CommandFormat::V13Inline } else { CommandFormat::V13 };
         Self { bytes, format }
     }
 
     /// Copies the bytes into a buffer with the alignment that the log needs.
-    pub(in crate::shard) fn to_command(self) -> CommandBytes {
+    pub(super) fn to_command(self) -> CommandBytes {
         CommandBytes::copy_of(self.bytes).in_format(self.format)
     }
 }

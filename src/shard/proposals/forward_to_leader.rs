@@ -8,23 +8,23 @@ use futures_util::future::{Either, select};
 
 use super::attempt::{Attempt, Encoded};
 use super::forwarder::Forwarder;
+use super::state::Proposals;
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
-use crate::shard::context::{Inner, Shard};
-use crate::transport::{Peer, Stream, StreamReceiver};
+use crate::transport::{Stream, StreamReceiver};
 use crate::uring::{Core, Priority, Semaphore};
 use crate::wire::{Body, Class, ProposeReply, Purpose};
 
-impl Inner {
+impl Proposals {
     /// Makes one attempt at a proposal, at this node or at the leader.
-    pub(in crate::shard) async fn attempt(&self, command: Encoded<'_>) -> Attempt {
+    pub(super) async fn attempt(&self, command: Encoded<'_>) -> Attempt {
         // A sole voter leads without any stream.
-        match self.group().watermarks().leader.filter(|_| !self.transport.is_silent()) {
+        match self.replica.group().watermarks().leader.filter(|_| !self.replica.transport.is_silent()) {
             None => Attempt::NotTaken(None),
-            Some(leader) if leader == self.node => {
-                Attempt::of(self.group().propose(command.to_command(), PROPOSE_TIMEOUT).await)
+            Some(leader) if leader == self.replica.node => {
+                Attempt::of(self.replica.group().propose(command.to_command(), PROPOSE_TIMEOUT).await)
             }
             // Boxed, to keep the future of a proposal small on the leader.
             Some(leader) => Box::pin(self.forward(leader, command)).await,
@@ -45,29 +45,100 @@ impl Inner {
         }
     }
 
-    async fn forwarder(&self, leader: NodeId) -> Option<Rc<Forwarder>> {
-        let kept = self
-            .proposals
-            .forwarder
-            .borrow()
-            .clone()
-            .filter(|kept| kept.leader == leader && !kept.broken.get());
+    pub(super) async fn forwarder(&self, leader: NodeId) -> Option<Rc<Forwarder>> {
+        let kept = self.forwarder.borrow().clone().filter(|kept| kept.leader == leader && !kept.broken.get());
         if kept.is_some() {
             return kept;
         }
-        let address = self.addresses.borrow().get(&leader).copied()?;
-        let peer = Peer { node: Some(leader), address };
-        let opening = self.transport.open_stream(peer, self.id.group(), Class::Control, Purpose::Manifest);
-        let succeeded = || self.group().leader().is_some_and(|now| now != leader).then_some(());
-        let succeeded = self.group().changed().until(succeeded);
+        let peer = self.replica.peer(leader)?;
+        let opening = self.replica.transport.open_stream(
+            peer,
+            self.replica.id.group(),
+            Class::Control,
+            Purpose::Manifest,
+        );
+        let succeeded = || self.replica.group().leader().is_some_and(|now| now != leader).then_some(());
+        let succeeded = self.replica.group().changed().until(succeeded);
         let Either::Left((opened, _)) = select(pin!(opening), pin!(succeeded)).await else { return None };
         let (sender, receiver) = opened.ok()?.split();
         let forwarder = Rc::new(Forwarder::new(leader, sender));
         let core = Core::current();
         drop(core.spawn(Priority::Urgent, answers(Rc::downgrade(&forwarder), receiver)));
-        drop(core.spawn(Priority::Urgent, succession(Rc::downgrade(&forwarder), self.group().clone())));
-        self.proposals.forwarder.replace(Some(Rc::clone(&forwarder)));
+        drop(
+            core.spawn(Priority::Urgent, succession(Rc::downgrade(&forwarder), self.replica.group().clone())),
+        );
+        self.forwarder.replace(Some(Rc::clone(&forwarder)));
         Some(forwarder)
+    }
+
+    /// Answers the proposals of a peer until its stream ends.
+    ///
+    /// A peer may have as many proposals under way as a node, over all of its streams together. A proposal counts until
+    /// its answer is sent. So this node stops reading from a peer that does not read its answers.
+    pub async fn serve(self: Rc<Self>, stream: Stream) {
+        let Some(peer) = stream.peer().node else { return };
+        let places = self.places_of(peer);
+        let (sender, mut receiver) = stream.split();
+        let sender = Rc::new(sender);
+        loop {
+            places.room().await;
+            let Ok(message) = receiver.receive().await else { return };
+            let (id, command) = match message.decode() {
+                Ok(Body::Propose(propose)) => (propose.id, Encoded::v1(propose.bytes)),
+                Ok(Body::ProposeV3(propose)) => (propose.id, Encoded::v3(propose.bytes)),
+                Ok(Body::ProposeV7(propose)) => (propose.id, Encoded::v7(propose.bytes)),
+                Ok(Body::ProposeV9(propose)) => (propose.id, Encoded::v9(propose.bytes)),
+                Ok(Body::ProposeV10(propose)) => (propose.id, Encoded::v10(propose.bytes)),
+                Ok(Body::ProposeV13(propose)) => (propose.id, Encoded::v13(propose.bytes)),
+                Ok(_) | Err(_) => return,
+            };
+            let (this, sender, command) = (Rc::clone(&self), Rc::clone(&sender), command.to_command());
+            let place = places.take();
+            let answer = async move {
+                let (status, bytes) = this.take_from(peer, command).await.encode();
+                let _gone = sender.send(ProposeReply { id, status, bytes: &bytes }).await;
+                drop(place);
+            };
+            drop(Core::current().spawn(Priority::Urgent, answer));
+        }
+    }
+
+    /// Sets whether only members of the shard's group may propose changes to this node.
+    pub fn takes_members_only(&self, members_only: bool) {
+        self.members_only.set(members_only);
+    }
+
+    fn places_of(&self, peer: NodeId) -> Semaphore {
+        let mut all = self.answering.borrow_mut();
+        all.entry(peer).or_insert_with(|| Semaphore::new(PROPOSALS_IN_FLIGHT_MAX)).clone()
+    }
+
+    /// Proposes a peer's batch if it is in a session of that peer. Otherwise the batch is refused.
+    async fn take_from(&self, peer: NodeId, command: CommandBytes) -> Attempt {
+        // A node that has left the group is no source any more for the segments that it would register.
+        if self.members_only.get() && !self.replica.members().contains(&peer) {
+            return Attempt::NotTaken(None);
+        }
+        let proposer = match command.format() {
+            CommandFormat::V3 => CommandV3::proposer(&command, peer),
+            CommandFormat::V7 => CommandV7::proposer(&command),
+            CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::proposer(&command),
+            CommandFormat::V10 => CommandV10::proposer(&command, peer),
+            CommandFormat::V13 | CommandFormat::V13Inline => CommandV13::proposer(&command, peer),
+            CommandFormat::V1
+            | CommandFormat::V2
+            | CommandFormat::V5
+            | CommandFormat::V6
+            | CommandFormat::V11 => Command::proposer(&command),
+        };
+        if proposer.is_ok_and(|proposer| proposer == Some(peer)) {
+            return Attempt::of(self.replica.group().propose(command, PROPOSE_TIMEOUT).await);
+        }
+        self.foreign.set(self.foreign.get() + 1);
+        if self.foreign_told.is_due(Core::current().now()) {
+            tracing::warn!(%peer, shard = %self.replica.id, "refused a proposal in the session of another node");
+        }
+        Attempt::Foreign
     }
 }
 
@@ -98,81 +169,5 @@ async fn answers(forwarder: Weak<Forwarder>, mut receiver: StreamReceiver) {
         if let Some(answer) = forwarder.waiting.borrow_mut().remove(&reply.id) {
             let _gone = answer.give(Attempt::read(&reply));
         }
-    }
-}
-
-impl Shard {
-    /// Answers the proposals of a peer until its stream ends.
-    ///
-    /// A peer may have as many proposals under way as a node, over all of its streams together. A proposal counts until
-    /// its answer is sent. So this node stops reading from a peer that does not read its answers.
-    pub async fn serve_proposals(self, stream: Stream) {
-        let Some(peer) = stream.peer().node else { return };
-        let places = self.0.places_of(peer);
-        let (sender, mut receiver) = stream.split();
-        let sender = Rc::new(sender);
-        loop {
-            places.room().await;
-            let Ok(message) = receiver.receive().await else { return };
-            let (id, command) = match message.decode() {
-                Ok(Body::Propose(propose)) => (propose.id, Encoded::v1(propose.bytes)),
-                Ok(Body::ProposeV3(propose)) => (propose.id, Encoded::v3(propose.bytes)),
-                Ok(Body::ProposeV7(propose)) => (propose.id, Encoded::v7(propose.bytes)),
-                Ok(Body::ProposeV9(propose)) => (propose.id, Encoded::v9(propose.bytes)),
-                Ok(Body::ProposeV10(propose)) => (propose.id, Encoded::v10(propose.bytes)),
-                Ok(Body::ProposeV13(propose)) => (propose.id, Encoded::v13(propose.bytes)),
-                Ok(_) | Err(_) => return,
-            };
-            let (shard, sender, command) = (self.clone(), Rc::clone(&sender), command.to_command());
-            let place = places.take();
-            let answer = async move {
-                let (status, bytes) = shard.0.take_from(peer, command).await.encode();
-                let _gone = sender.send(ProposeReply { id, status, bytes: &bytes }).await;
-                drop(place);
-            };
-            drop(Core::current().spawn(Priority::Urgent, answer));
-        }
-    }
-}
-
-impl Shard {
-    /// Sets whether only members of the shard's group may propose changes to this node.
-    pub fn takes_members_only(&self, members_only: bool) {
-        self.0.proposals.members_only.set(members_only);
-    }
-}
-
-impl Inner {
-    fn places_of(&self, peer: NodeId) -> Semaphore {
-        let mut all = self.proposals.answering.borrow_mut();
-        all.entry(peer).or_insert_with(|| Semaphore::new(PROPOSALS_IN_FLIGHT_MAX)).clone()
-    }
-
-    /// Proposes a peer's batch if it is in a session of that peer. Otherwise the batch is refused.
-    async fn take_from(&self, peer: NodeId, command: CommandBytes) -> Attempt {
-        // A node that has left the group is no source any more for the segments that it would register.
-        if self.proposals.members_only.get() && !self.members().contains(&peer) {
-            return Attempt::NotTaken(None);
-        }
-        let proposer = match command.format() {
-            CommandFormat::V3 => CommandV3::proposer(&command, peer),
-            CommandFormat::V7 => CommandV7::proposer(&command),
-            CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::proposer(&command),
-            CommandFormat::V10 => CommandV10::proposer(&command, peer),
-            CommandFormat::V13 | CommandFormat::V13Inline => CommandV13::proposer(&command, peer),
-            CommandFormat::V1
-            | CommandFormat::V2
-            | CommandFormat::V5
-            | CommandFormat::V6
-            | CommandFormat::V11 => Command::proposer(&command),
-        };
-        if proposer.is_ok_and(|proposer| proposer == Some(peer)) {
-            return Attempt::of(self.group().propose(command, PROPOSE_TIMEOUT).await);
-        }
-        self.proposals.foreign.set(self.proposals.foreign.get() + 1);
-        if self.proposals.foreign_told.is_due(Core::current().now()) {
-            tracing::warn!(%peer, shard = %self.id, "refused a proposal in the session of another node");
-        }
-        Attempt::Foreign
     }
 }

@@ -1,13 +1,16 @@
-//! Proposals to the shard's log. `propose` turns a batch of changes into a log entry, `forward_to_leader` sends it to
-//! another node, and `session` with `session_numbers` ensures that each proposal is applied at most once.
+//! Proposals to the shard's log.
+//!
+//! - `prepared` is the batch that a caller hands in, and `propose` sends it until the manifest has decided it.
+//! - `shared_entry` lets small batches share an entry, and `repetition` recognises one that its caller repeats.
+//! - `attempt`, `forward_to_leader` and `forwarder` make one attempt, here or on the leader's node.
+//! - `session` and `session_numbers` see to it that each proposal is applied at most once.
+//! - `fencing` refuses the changes of a node that has lost its lease.
 
 mod attempt;
-mod condition;
-mod encoding;
-mod error;
+mod fencing;
 mod forward_to_leader;
 mod forwarder;
-mod prepare;
+mod prepared;
 mod propose;
 mod repetition;
 mod session;
@@ -17,10 +20,9 @@ mod state;
 
 pub use attempt::Attempt;
 pub(crate) use attempt::Encoded;
-pub use error::{FullDisks, ProposalError};
-pub(crate) use prepare::{Content, ObjectContent, check_path};
-pub(crate) use propose::{Answered, Preparing};
-pub use repetition::Recognition;
-pub(crate) use session::load;
+pub(crate) use prepared::{FileIdentity, Prepared, Rules};
+pub(crate) use propose::{Answered, CONDITIONS_LEVEL, Decision, FOREIGN_SESSION, Performed};
+pub(crate) use repetition::Recognition;
 pub use session_numbers::ProposalId;
-pub(crate) use state::Proposals;
+pub(crate) use state::Preparing;
+pub use state::Proposals;

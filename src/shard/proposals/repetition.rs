@@ -6,27 +6,26 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::rc::Rc;
 
-use super::error::ProposalError;
-use super::prepare::Prepared;
+use super::prepared::{Prepared, Rules};
 use super::propose::Performed;
+use super::state::Proposals;
 use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos};
 use crate::journal::Change;
 use crate::limits::RECEIPTS_MAX;
 use crate::manifest::{self, BatchName, Label, Operation, Outcome, Tier, is_hidden};
-use crate::shard::context::{Inner, Shard};
-use crate::types::condition::Condition;
-use crate::uring::{Core, deadline};
+use crate::types::change::ChangeError;
 
 /// Function that returns whether a caller has stopped waiting without its answer.
-pub type HasLeft = Rc<dyn Fn() -> bool>;
+type HasLeft = Rc<dyn Fn() -> bool>;
 
 /// Means by which the repetition of a batch is recognised.
-pub enum Recognition {
+#[derive(Default)]
+pub(crate) enum Recognition {
     /// The operations find their results in the manifest, which is enough for a batch without conditions.
+    #[default]
     Results,
     /// The batch has the same conditions and the very same files.
     Files(HasLeft),
@@ -53,55 +52,46 @@ impl Winners {
     }
 }
 
-impl Inner {
+impl Proposals {
     /// Returns the name under which a batch leaves a receipt, if it leaves one.
-    pub(super) fn name_of(
-        &self,
-        recognition: &Recognition,
-        conditions: &[Condition],
-        Prepared { operations, identities, is_v13, copies, .. }: &Prepared,
-    ) -> Option<BatchName> {
+    pub(super) fn name_of(&self, batch: &Prepared) -> Option<BatchName> {
+        let Prepared { conditions, operations, rules, recognition, identities, copies, .. } = batch;
         // After a start, the manifest may show the level before the cluster group does.
-        let has_level = || {
-            self.proposals.level.get() >= Level::RECEIPTS || self.group().machine().borrow().has_receipts()
-        };
+        let has_level = || self.replica.level() >= Level::RECEIPTS || self.replica.manifest().has_receipts();
         match recognition {
-            Recognition::Token(token) if *is_v13 => {
+            Recognition::Token(token) if *rules == Rules::Objects => {
                 Some(BatchName::of_token(token, &as_asked(operations, copies)))
             }
             Recognition::Token(token) => Some(BatchName::of_token(token, operations)),
             Recognition::Files(_) if !identities.is_empty() && has_level() => {
                 let conditions: Vec<manifest::Condition> =
                     conditions.iter().cloned().map(Into::into).collect();
-                Some(BatchName::of_files(self.node, &conditions, operations, identities))
+                Some(BatchName::of_files(self.replica.node, &conditions, operations, identities))
             }
             Recognition::Files(_) | Recognition::Results => None,
         }
     }
-}
 
-impl Shard {
     /// Returns the batch with these paths that was applied with this token. A repetition needs this if its files are
     /// gone: a later change may have deleted them.
-    pub(super) async fn applied_with(
+    pub(crate) async fn applied_with(
         &self,
         token: &str,
         changes: &[Change],
-        timeout: Nanos,
-    ) -> Result<Option<(Performed, Nanos)>, ProposalError> {
-        let until = Core::current().now().plus(timeout);
+        until: Nanos,
+    ) -> Result<Option<Performed>, ChangeError> {
         // Without the leader's word, an earlier attempt may have been applied.
-        let due = self.due(until).await.map_err(|_| ProposalError::OutcomeUnknown)?;
-        let is_applied = || (self.group().watermarks().applied >= due).then_some(());
-        let applied = deadline(until, self.0.changed.until(is_applied)).await;
-        applied.map_err(|_| ProposalError::OutcomeUnknown)?;
+        let due = self.replica.committed_index(until).await.map_err(|_| ChangeError::OutcomeUnknown)?;
+        if !self.replica.has_applied(due, until).await {
+            return Err(ChangeError::OutcomeUnknown);
+        }
         let paths = changes.iter().filter(|change| !is_hidden(change.path())).map(|change| match change {
             Change::Register(new) | Change::Update(new) => (new.path.as_str(), true),
             Change::Delete { path, .. } => (path.as_str(), false),
         });
-        let outcome = self.group().machine().borrow().outcome_of_token(token, &paths.collect::<Vec<_>>());
+        let outcome = self.replica.manifest().outcome_of_token(token, &paths.collect::<Vec<_>>());
         let Some(Outcome::Applied { index, unchanged, .. }) = outcome else { return Ok(None) };
-        Ok(Some((Performed { index, unchanged, first: 0 }, until)))
+        Ok(Some(Performed { index, unchanged, first: 0 }))
     }
 }
 
@@ -117,14 +107,4 @@ fn as_asked(operations: &[Operation], copies: &[(usize, String)]) -> Vec<Operati
     }
     asked.retain(|operation| !matches!(operation, Operation::Delete { path, .. } if is_hidden(path)));
     asked
-}
-
-impl fmt::Debug for Recognition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Results => f.write_str("Results"),
-            Self::Files(_) => f.write_str("Files"),
-            Self::Token(token) => write!(f, "Token({token:?})"),
-        }
-    }
 }

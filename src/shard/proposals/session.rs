@@ -8,68 +8,81 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::attempt::Encoded;
-use super::error::ProposalError;
 use super::session_numbers::{NoProposalId, ProposalId, Session, StoredSession};
+use super::state::Proposals;
 use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, Nanos, NodeId, SessionId, ShardId};
+use crate::ids::{LogIndex, Nanos, NodeId, SessionId};
 use crate::journal::{SessionFileError, SessionRecord};
 use crate::limits::{PROPOSE_TIMEOUT, SESSION_NUMBERS_RESERVED, SESSIONS_MAX};
 use crate::manifest::{Command, Outcome, Refusal};
 use crate::raft::GroupRole;
-use crate::shard::context::Inner;
-use crate::uring::{Core, Dir, Errno, Priority, deadline};
+use crate::types::change::ChangeError;
+use crate::uring::{Core, Errno, Priority, deadline};
 
 /// Longest time for which a node applies missing entries before it continues the session of an earlier process.
 const APPLIED_WITHIN: Nanos = Nanos::from_secs(3);
 
 /// Guard of the one task that may open the session or reserve numbers.
-struct Turn<'a>(&'a Inner);
+struct Turn<'a>(&'a Proposals);
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        self.0.proposals.session_busy.set(false);
-        self.0.changed.notify();
+        self.0.session_busy.set(false);
+        self.0.replica.changed.notify();
     }
 }
 
-/// Reads the session record of an earlier process. A damaged record is set aside: a session under a new id replaces the
-/// old one, which is retired.
-pub(crate) async fn load(dir: &Dir, shard: ShardId) -> Result<StoredSession, SessionFileError> {
-    match SessionRecord::load(dir).await {
-        Ok(record) => Ok(StoredSession::Earlier(record)),
-        Err(error) if error.is_damage() => {
-            tracing::error!(%error, %shard, "the damaged session file is set aside, and a new session begins");
-            let aside = SessionRecord::set_damaged_aside(dir).await;
-            aside.map_err(|errno| SessionFileError::Disk { errno })?;
-            Ok(StoredSession::Earlier(None))
+impl Proposals {
+    /// Reads the session record of an earlier process. A damaged record is set aside: a session under a new id replaces
+    /// the old one, which is retired.
+    pub(crate) async fn load_session(&self) -> Result<(), SessionFileError> {
+        let record = match SessionRecord::load(&self.replica.journal).await {
+            Err(error) if error.is_damage() => {
+                let shard = self.replica.id;
+                tracing::error!(%error, %shard, "the damaged session file is set aside, and a new session begins");
+                let aside = SessionRecord::set_damaged_aside(&self.replica.journal).await;
+                aside.map_err(|errno| SessionFileError::Disk { errno })?;
+                None
+            }
+            loaded => loaded?,
+        };
+        self.kept_session.set(StoredSession::Earlier(record));
+        Ok(())
+    }
+
+    /// Sets whether new proposals wait for the outcome of one that an earlier process has made. A newer number would
+    /// make the manifest forget that outcome.
+    pub(crate) fn hold_numbers(&self, is_held: bool) {
+        self.is_held.set(is_held);
+    }
+
+    /// Notes that the outcome of this number will not be asked for again.
+    pub(crate) fn finish(&self, session: SessionId, number: u64) {
+        if let Some(open) = self.session.borrow_mut().as_mut().filter(|open| open.id() == session) {
+            open.finish(number);
         }
-        Err(error) => Err(error),
     }
-}
 
-impl Inner {
     /// Returns a number to propose under. The session is open, and the number is reserved on this disk.
-    pub(in crate::shard) async fn ticket(self: &Rc<Self>, until: Nanos) -> Result<ProposalId, ProposalError> {
-        // Waits until the registrar's proposal of an earlier process is settled. A newer number would make the manifest
-        // forget the outcome of that proposal.
-        let is_settled = || (!self.queue.unsettled.get()).then_some(());
-        let settled = deadline(until, self.changed.until(is_settled)).await;
-        settled.map_err(|_| ProposalError::NoLeader { last: self.group().leader() })?;
+    pub(super) async fn ticket(self: &Rc<Self>, until: Nanos) -> Result<ProposalId, ChangeError> {
+        let is_settled = || (!self.is_held.get()).then_some(());
+        let settled = deadline(until, self.replica.changed.until(is_settled)).await;
+        settled.map_err(|_| ChangeError::NoLeader { last: self.replica.group().leader() })?;
         loop {
-            let ticket = self.proposals.session.borrow_mut().as_mut().map(Session::ticket);
+            let ticket = self.session.borrow_mut().as_mut().map(Session::ticket);
             match ticket {
                 Some(Ok(ticket)) => return Ok(ticket),
-                Some(Err(NoProposalId::Full)) => return Err(ProposalError::TooMany),
+                Some(Err(NoProposalId::Full)) => return Err(ChangeError::TooMany),
                 Some(Err(NoProposalId::Unreserved)) | None => {}
             }
-            if self.proposals.session_busy.replace(true) {
-                let is_free = || (!self.proposals.session_busy.get()).then_some(());
-                let free = deadline(until, self.changed.until(is_free)).await;
-                free.map_err(|_| ProposalError::NoLeader { last: self.group().leader() })?;
+            if self.session_busy.replace(true) {
+                let is_free = || (!self.session_busy.get()).then_some(());
+                let free = deadline(until, self.replica.changed.until(is_free)).await;
+                free.map_err(|_| ChangeError::NoLeader { last: self.replica.group().leader() })?;
                 continue;
             }
             let _turn = Turn(self);
-            let open = self.proposals.session.borrow().as_ref().map(|open| (open.id(), open.reserved()));
+            let open = self.session.borrow().as_ref().map(|open| (open.id(), open.reserved()));
             // Both calls are rare. They are boxed to keep the future of a proposal small.
             match open {
                 None => Box::pin(self.open_session(until)).await?,
@@ -79,18 +92,18 @@ impl Inner {
     }
 
     /// Forgets a session that the manifest no longer has. The next proposal opens another one, under a new id.
-    pub(in crate::shard) fn forget_session(&self, session: SessionId) {
-        let mut open = self.proposals.session.borrow_mut();
+    pub(crate) fn forget_session(&self, session: SessionId) {
+        let mut open = self.session.borrow_mut();
         if open.as_ref().is_some_and(|open| open.id() == session) {
             *open = None;
-            self.proposals.kept_session.set(StoredSession::Earlier(None));
+            self.kept_session.set(StoredSession::Earlier(None));
         }
     }
 
-    async fn reserve(&self, session: SessionId, reserved: u64) -> Result<(), ProposalError> {
+    pub(super) async fn reserve(&self, session: SessionId, reserved: u64) -> Result<(), ChangeError> {
         let record = SessionRecord { session, reserved: reserved + SESSION_NUMBERS_RESERVED };
-        record.store(&self.journal).await.map_err(disk)?;
-        if let Some(open) = self.proposals.session.borrow_mut().as_mut().filter(|open| open.id() == session) {
+        record.store(&self.replica.journal).await.map_err(disk)?;
+        if let Some(open) = self.session.borrow_mut().as_mut().filter(|open| open.id() == session) {
             open.reserve(record.reserved);
         }
         Ok(())
@@ -98,7 +111,7 @@ impl Inner {
 
     /// Opens the session of an earlier start again, or one under a new id. The session's record is durable before the
     /// first proposal in it.
-    async fn open_session(self: &Rc<Self>, until: Nanos) -> Result<(), ProposalError> {
+    async fn open_session(self: &Rc<Self>, until: Nanos) -> Result<(), ChangeError> {
         loop {
             let (record, first) = self.reserved_record().await?;
             let session = record.session;
@@ -107,47 +120,49 @@ impl Inner {
                 .await
             {
                 // Only the opening has an unknown outcome. The change itself was never sent.
-                Err(ProposalError::OutcomeUnknown) => {
-                    return Err(ProposalError::NoLeader { last: self.group().leader() });
+                Err(ChangeError::OutcomeUnknown) => {
+                    return Err(ChangeError::NoLeader { last: self.replica.group().leader() });
                 }
                 opened => opened?,
             };
             match opened.outcome {
                 Outcome::SessionOpened if !self.is_current(session, first, opened.index).await => {}
                 Outcome::SessionOpened => {
-                    self.proposals.session.replace(Some(Session::new(session, first, record.reserved)));
+                    self.session.replace(Some(Session::new(session, first, record.reserved)));
                     self.session_opened(opened.index);
                     self.retire_soon();
                     return Ok(());
                 }
                 // This node was removed, or has come back in another incarnation.
                 Outcome::Refused(Refusal::SessionRetired) => {
-                    self.proposals.kept_session.set(StoredSession::Earlier(None))
+                    self.kept_session.set(StoredSession::Earlier(None))
                 }
-                Outcome::Refused(refusal) => return Err(ProposalError::Refused(refusal)),
+                Outcome::Refused(refusal) => return Err(ChangeError::refused(refusal)),
                 // Only a faulty member, or one of another build, answers this.
                 Outcome::Applied { .. } | Outcome::SessionRetired => {
-                    tracing::error!(shard = %self.id, "a member gave the opening of a session another answer");
-                    return Err(ProposalError::OutcomeUnknown);
+                    tracing::error!(shard = %self.replica.id, "a member gave the opening of a session another answer");
+                    return Err(ChangeError::OutcomeUnknown);
                 }
             }
         }
     }
 
     /// Returns the session record on the disk, and the first of its reserved numbers that was never used.
-    async fn reserved_record(&self) -> Result<(SessionRecord, u64), ProposalError> {
-        let earlier = match self.proposals.kept_session.get() {
+    async fn reserved_record(&self) -> Result<(SessionRecord, u64), ChangeError> {
+        let earlier = match self.kept_session.get() {
             StoredSession::Reserved { record, first } => return Ok((record, first)),
             StoredSession::Earlier(earlier) => earlier,
         };
-        let fresh =
-            || SessionRecord { session: SessionId::of(self.node, Core::current().random()), reserved: 0 };
+        let fresh = || SessionRecord {
+            session: SessionId::of(self.replica.node, Core::current().random()),
+            reserved: 0,
+        };
         let earlier = earlier.unwrap_or_else(fresh);
         // A data root that was restored from a backup may have an older record than the manifest.
         let first = earlier.reserved.max(self.number_after_known(earlier.session));
         let record = SessionRecord { reserved: first + SESSION_NUMBERS_RESERVED, ..earlier };
-        record.store(&self.journal).await.map_err(disk)?;
-        self.proposals.kept_session.set(StoredSession::Reserved { record, first });
+        record.store(&self.replica.journal).await.map_err(disk)?;
+        self.kept_session.set(StoredSession::Reserved { record, first });
         Ok((record, first))
     }
 
@@ -160,26 +175,25 @@ impl Inner {
             return true;
         }
         let end = Core::current().now().plus(APPLIED_WITHIN);
-        let is_applied = || (self.group().machine().borrow().applied() >= index).then_some(());
-        let applied = deadline(end, self.changed.until(is_applied)).await.is_ok();
+        let is_applied = || (self.replica.manifest().applied() >= index).then_some(());
+        let applied = deadline(end, self.replica.changed.until(is_applied)).await.is_ok();
         if applied && self.number_after_known(session) <= first {
             return true;
         }
         let record = SessionRecord { session, reserved: first };
-        self.proposals.kept_session.set(StoredSession::Earlier(applied.then_some(record)));
+        self.kept_session.set(StoredSession::Earlier(applied.then_some(record)));
         false
     }
 
     fn number_after_known(&self, session: SessionId) -> u64 {
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         state.session(session).map_or(0, |session| session.next_number())
     }
 
     /// Starts a task that retires the sessions in which no node proposes any more.
-    pub(in crate::shard) fn retire_soon(self: &Rc<Self>) {
-        if self.group.get().is_some() && !self.proposals.retiring.replace(true) {
-            self.spawn(Priority::Urgent, Rc::clone(self).retire());
+    pub(crate) fn retire_soon(self: &Rc<Self>) {
+        if self.replica.started_group().is_some() && !self.retiring.replace(true) {
+            self.replica.spawn(Priority::Urgent, Rc::clone(self).retire());
         }
     }
 
@@ -187,37 +201,36 @@ impl Inner {
         let until = Core::current().now().plus(PROPOSE_TIMEOUT);
         // Waits until the opening of this node's own session is applied here: older sessions are told by it.
         let is_known = || {
-            let open = self.proposals.session.borrow().as_ref().map(Session::id);
-            open.is_none_or(|id| self.group().machine().borrow().session(id).is_some()).then_some(())
+            let open = self.session.borrow().as_ref().map(Session::id);
+            open.is_none_or(|id| self.replica.manifest().session(id).is_some()).then_some(())
         };
-        let _in_time = deadline(until, self.changed.until(is_known)).await;
+        let _in_time = deadline(until, self.replica.changed.until(is_known)).await;
         for session in self.left_behind() {
             let retired = self
                 .propose_until_answered(Encoded::v1(&Command::RetireSession { session }.encode()), until)
                 .await;
             match retired {
-                Ok(_) => tracing::debug!(%session, shard = %self.id, "an old session is retired"),
+                Ok(_) => tracing::debug!(%session, shard = %self.replica.id, "an old session is retired"),
                 // The next derivation, or the next change of members, tries again to retire the session.
                 Err(error) => {
-                    tracing::debug!(?error, %session, shard = %self.id, "an old session stays for now");
+                    tracing::debug!(?error, %session, shard = %self.replica.id, "an old session stays for now");
                     break;
                 }
             }
         }
-        self.proposals.retiring.set(false);
+        self.retiring.set(false);
     }
 
     fn left_behind(&self) -> Vec<SessionId> {
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         let sessions: Vec<_> = state.sessions().map(|(id, session)| (id, session.opened)).collect();
-        let is_leader = self.group().watermarks().role == GroupRole::Leader;
+        let is_leader = self.replica.group().watermarks().role == GroupRole::Leader;
         // A node that returns asks for the outcome of its last proposal, so its session goes only to make room.
         let is_crowded = sessions.len() > SESSIONS_MAX / 2;
         let members: Option<BTreeSet<NodeId>> =
-            (is_leader && is_crowded).then(|| self.members().into_iter().collect());
-        let open = self.proposals.session.borrow().as_ref().map(Session::id);
-        left_behind(&sessions, self.node, open, members.as_ref())
+            (is_leader && is_crowded).then(|| self.replica.members().into_iter().collect());
+        let open = self.session.borrow().as_ref().map(Session::id);
+        left_behind(&sessions, self.replica.node, open, members.as_ref())
     }
 }
 
@@ -239,8 +252,8 @@ fn left_behind(
     sessions.iter().filter(is_left).map(|(id, _)| *id).collect()
 }
 
-fn disk(errno: Errno) -> ProposalError {
-    ProposalError::Disk { why: format!("the session's file: {errno}") }
+fn disk(errno: Errno) -> ChangeError {
+    ChangeError::Disk { why: format!("the session's file: {errno}") }
 }
 
 #[cfg(test)]

@@ -4,14 +4,14 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::error::ProposalError;
-use super::prepare::Prepared;
-use super::propose::Performed;
+use super::prepared::{Prepared, Rules};
+use super::propose::{Decision, Performed};
 use super::repetition::Recognition;
+use super::state::Proposals;
 use crate::ids::Nanos;
 use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{Operation, Refusal};
-use crate::shard::context::Inner;
+use crate::types::change::ChangeError;
 use crate::uring::{Core, OneshotSender, Priority, oneshot};
 
 const CALLS_MAX: usize = INLINE_CHANGES_MAX / 2;
@@ -25,53 +25,51 @@ pub(super) struct Sharing(RefCell<Vec<Call>>);
 struct Call {
     prepared: Prepared,
     until: Nanos,
-    /// Value of `Inner::rights_lost` under which the call may be proposed.
+    /// Value of `Proposals::rights_lost` under which the call may be proposed.
     rights_lost: u64,
     answer: OneshotSender<Shared>,
 }
 
 /// Result of a call that has offered to share an entry.
 pub(super) enum Shared {
-    Decided(Result<Performed, ProposalError>),
+    Decided(Result<Decision, ChangeError>),
     /// Nothing of the call was applied.
     Alone(Prepared),
 }
 
 impl Prepared {
-    /// Returns the path if the batch is one registration whose file travels in the log.
+    /// Returns the path if the batch is one plain registration or put whose file travels in the log.
     fn small_path(&self) -> Option<&str> {
+        let is_plain =
+            self.conditions.is_empty() && !self.compacts && matches!(self.recognition, Recognition::Results);
         match (&self.operations[..], &self.files[..]) {
+            _ if !is_plain => None,
             ([Operation::Register(new)], [_]) => Some(&new.path),
-            ([Operation::Update(new)], [_]) if self.is_v13 => Some(&new.path),
+            ([Operation::Update(new)], [_]) if self.rules == Rules::Objects => Some(&new.path),
             _ => None,
         }
     }
 }
 
-impl Inner {
-    /// Proposes a batch without conditions together with others, if there are any.
+impl Proposals {
+    /// Proposes a small batch together with others, if there are any.
     pub(super) async fn share_entry(self: &Rc<Self>, prepared: Prepared, until: Nanos) -> Shared {
         // A put reads no file, so it does not count among the batches in progress.
         let is_put = prepared.identities.is_empty();
         if prepared.small_path().is_none() || !(is_put || self.has_many_batches()) {
             return Shared::Alone(prepared);
         }
-        if self.proposals.sharing.0.borrow().is_empty() {
-            let shard = Rc::clone(self);
-            self.spawn(Priority::Urgent, async move { shard.form_entries() });
+        if self.sharing.0.borrow().is_empty() {
+            let this = Rc::clone(self);
+            self.replica.spawn(Priority::Urgent, async move { this.form_entries() });
         }
         let (answer, answered) = oneshot();
-        self.proposals.sharing.0.borrow_mut().push(Call {
-            prepared,
-            until,
-            rights_lost: self.rights_lost(),
-            answer,
-        });
-        answered.await.unwrap_or(Shared::Decided(Err(ProposalError::Stopped)))
+        self.sharing.0.borrow_mut().push(Call { prepared, until, rights_lost: self.rights_lost(), answer });
+        answered.await.unwrap_or(Shared::Decided(Err(ChangeError::Stopped)))
     }
 
     fn form_entries(self: Rc<Self>) {
-        let mut waiting = self.proposals.sharing.0.take().into_iter().peekable();
+        let mut waiting = self.sharing.0.take().into_iter().peekable();
         while let Some(first) = waiting.next() {
             let (times, mut calls) = (first.until..=first.until.plus(SLACK), vec![first]);
             while let Some(next) = waiting.next_if(|next| {
@@ -81,7 +79,7 @@ impl Inner {
             }) {
                 calls.push(next);
             }
-            self.spawn(Priority::Urgent, Rc::clone(&self).propose_shared(calls));
+            self.replica.spawn(Priority::Urgent, Rc::clone(&self).propose_shared(calls));
         }
     }
 
@@ -90,30 +88,29 @@ impl Inner {
         let decided = if is_due { self.propose_together(&mut calls).await } else { None };
         for (first, call) in (0..).zip(calls) {
             let _gone = call.answer.give(match decided.clone() {
-                Some(result) => Shared::Decided(result.map(|performed| Performed { first, ..performed })),
+                Some(result) => Shared::Decided(result.map(|all| all.map(|all| Performed { first, ..all }))),
                 None => Shared::Alone(call.prepared),
             });
         }
     }
 
     /// Returns the result of all calls, or `None` if the manifest has refused one of them.
-    async fn propose_together(
-        self: &Rc<Self>,
-        calls: &mut [Call],
-    ) -> Option<Result<Performed, ProposalError>> {
+    async fn propose_together(self: &Rc<Self>, calls: &mut [Call]) -> Option<Result<Decision, ChangeError>> {
         let (mut all, begun) = (Prepared::default(), Core::current().now());
         for (ordinal, Call { prepared, .. }) in (0..).zip(&mut *calls) {
             prepared.files[0].ordinal = ordinal;
-            all.is_v13 |= prepared.is_v13;
+            if prepared.rules == Rules::Objects {
+                all.rules = Rules::Objects;
+            }
             all.operations.append(&mut prepared.operations);
             all.files.append(&mut prepared.files);
         }
         let until = calls.iter().map(|call| call.until).max()?;
-        match self.propose_once(&mut all, (&[], &Recognition::Results, false), until).await {
-            Err(ProposalError::Refused(Refusal::Operation { .. } | Refusal::EntryTooLong { .. })) => {}
-            Ok(performed) => {
+        match self.propose_alone(&mut all, until).await {
+            Ok(Err(Refusal::Operation { .. } | Refusal::EntryTooLong { .. })) => {}
+            Ok(Ok(performed)) => {
                 (1..calls.len()).for_each(|_| self.count_commit(begun));
-                return Some(Ok(performed));
+                return Some(Ok(Ok(performed)));
             }
             failed => return Some(failed),
         }

@@ -4,50 +4,60 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::fencing::Fencing;
 use super::forwarder::Forwarder;
 use super::repetition::Winners;
 use super::session_numbers::{Session, StoredSession};
 use super::shared_entry::Sharing;
-use crate::cluster::Level;
 use crate::ids::NodeId;
+use crate::shard::replica::Replica;
 use crate::stats::{LogThrottle, ProposalStats};
+use crate::types::change::ChangeError;
 use crate::uring::Semaphore;
 
+/// Batches in progress from which on the rate counts more than the latency of each.
+const BUSY_BATCHES: usize = 3;
+
 /// Owner of the session and of everything that waits for an outcome.
-pub(crate) struct Proposals {
-    pub(in crate::shard) stats: ProposalStats,
-    /// Level of the cluster, as far as this node knows.
-    pub(in crate::shard) level: Cell<Level>,
+pub struct Proposals {
+    pub(super) replica: Rc<Replica>,
+    pub(super) fencing: Fencing,
+    /// Whether a proposal of an earlier process may still be applied. No number is given out meanwhile.
+    pub(super) is_held: Cell<bool>,
+    pub(super) stats: ProposalStats,
     /// Number of batches whose files are being digested.
-    pub(in crate::shard) preparing: Cell<usize>,
+    pub(super) preparing: Cell<usize>,
     /// Whether the drafts of an earlier process are being released. No file is digested meanwhile.
-    pub(in crate::shard) sweeping: Cell<bool>,
-    pub(in crate::shard) session: RefCell<Option<Session>>,
+    pub(super) sweeping: Cell<bool>,
+    pub(super) session: RefCell<Option<Session>>,
     /// Session record on the disk, as known while no session is open.
-    pub(in crate::shard) kept_session: Cell<StoredSession>,
+    pub(super) kept_session: Cell<StoredSession>,
     /// Whether a task is opening the session or reserving numbers.
-    pub(in crate::shard) session_busy: Cell<bool>,
+    pub(super) session_busy: Cell<bool>,
     /// Whether old sessions are being retired.
-    pub(in crate::shard) retiring: Cell<bool>,
+    pub(super) retiring: Cell<bool>,
     pub(super) winners: Winners,
     pub(super) sharing: Sharing,
     /// Stream that carries proposals to a leader on another node.
-    pub(in crate::shard) forwarder: RefCell<Option<Rc<Forwarder>>>,
+    pub(super) forwarder: RefCell<Option<Rc<Forwarder>>>,
     /// Semaphore of each peer for its proposals that are being answered.
-    pub(in crate::shard) answering: RefCell<BTreeMap<NodeId, Semaphore>>,
+    pub(super) answering: RefCell<BTreeMap<NodeId, Semaphore>>,
     /// Number of proposals that peers have made in another node's session.
-    pub(in crate::shard) foreign: Cell<u64>,
-    pub(in crate::shard) foreign_told: LogThrottle,
+    pub(super) foreign: Cell<u64>,
+    pub(super) foreign_told: LogThrottle,
     /// Whether only members of the shard's group may propose changes to this node.
-    pub(in crate::shard) members_only: Cell<bool>,
+    pub(super) members_only: Cell<bool>,
 }
 
 impl Proposals {
     /// Creates the state before the session record was read.
-    pub(in crate::shard) fn new() -> Self {
+    pub(crate) fn new(replica: &Rc<Replica>) -> Self {
         Self {
+            replica: Rc::clone(replica),
+            fencing: Fencing::default(),
+            is_held: Cell::default(),
             stats: ProposalStats::default(),
-            level: Cell::default(),
+
             preparing: Cell::default(),
             sweeping: Cell::default(),
             session: RefCell::default(),
@@ -61,6 +71,83 @@ impl Proposals {
             foreign: Cell::default(),
             foreign_told: LogThrottle::default(),
             members_only: Cell::default(),
+        }
+    }
+
+    /// Waits until no drafts are swept, and counts a batch whose files are digested.
+    pub(crate) async fn begin_preparing(&self) -> Preparing<'_> {
+        self.replica.changed.until(|| (!self.sweeping.get()).then_some(())).await;
+        self.preparing.update(|count| count + 1);
+        Preparing(self)
+    }
+
+    /// Releases the files that an earlier process has digested and not registered. Waits until no file is digested,
+    /// and `is_quiet` holds too.
+    pub(crate) async fn sweep_drafts(&self, is_quiet: impl Fn() -> bool) {
+        self.replica.changed.until(|| (self.preparing.get() == 0 && is_quiet()).then_some(())).await;
+        self.sweeping.set(true);
+        let swept = self.replica.store.sweep_drafts().await;
+        debug_assert_eq!(self.preparing.get(), 0, "a file was digested during the sweep");
+        if swept > 0 {
+            tracing::info!(swept, shard = %self.replica.id, "released files that were never registered");
+        }
+        self.sweeping.set(false);
+        self.replica.changed.notify();
+    }
+
+    /// Returns whether so many batches are in progress that their rate counts more than the latency of each.
+    pub(crate) fn has_many_batches(&self) -> bool {
+        self.preparing.get() >= BUSY_BATCHES
+    }
+
+    /// Number of proposals that were refused because a peer made them in another node's session.
+    #[must_use]
+    pub fn foreign_proposals(&self) -> u64 {
+        self.foreign.get()
+    }
+
+    /// Number of proposals of peers that are being answered now.
+    #[must_use]
+    pub fn answering(&self) -> usize {
+        self.answering.borrow().values().map(Semaphore::taken).sum()
+    }
+
+    /// Returns the counters of the shard's proposals.
+    #[must_use]
+    pub fn stats(&self) -> &ProposalStats {
+        &self.stats
+    }
+
+    /// Counts a batch that has failed.
+    pub(crate) fn count_failure(&self, error: &ChangeError) {
+        let stats = &self.stats;
+        let counter = if matches!(error, ChangeError::NoLeader { .. }) {
+            &stats.not_taken
+        } else if *error == ChangeError::OutcomeUnknown {
+            &stats.unknown
+        } else if matches!(
+            error,
+            ChangeError::TooMany
+                | ChangeError::Disk { .. }
+                | ChangeError::DiskFull { .. }
+                | ChangeError::Stopped
+        ) {
+            &stats.failed
+        } else {
+            &stats.refused
+        };
+        counter.count();
+    }
+}
+
+/// Guard that is held while files are digested. Drafts are not swept meanwhile.
+pub(crate) struct Preparing<'a>(&'a Proposals);
+
+impl Drop for Preparing<'_> {
+    fn drop(&mut self) {
+        self.0.preparing.update(|count| count - 1);
+        if self.0.preparing.get() == 0 {
+            self.0.replica.changed.notify();
         }
     }
 }

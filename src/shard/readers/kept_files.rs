@@ -1,14 +1,16 @@
 //! Keeps the files of removed segments for readers, and gives them up when no reader needs them, when they are too many
 //! or too old, and when the disk is full.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::state::Readers;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
 use crate::manifest::{Entry, State};
-use crate::shard::context::{Inner, segment_want};
-use crate::uring::{Core, Priority, timeout};
+use crate::shard::replica::segment_want;
+use crate::uring::{Core, Priority};
 
 /// Interval at which dropped views are noticed while files are kept for them. Readers drop views on any thread, and
 /// without a notification.
@@ -16,18 +18,18 @@ const LOOK: Nanos = Nanos::from_millis(200);
 /// Interval of the same look while no file is kept.
 const LOOK_IDLE: Nanos = Nanos::from_millis(800);
 
-impl Inner {
+impl Readers {
     /// Notes that the manifest has removed a segment at log index `until`.
-    pub(in crate::shard) fn keep_for_readers(self: &Rc<Self>, entry: &Rc<Entry>, until: LogIndex) {
+    pub(crate) fn keep_for_readers(self: &Rc<Self>, entry: &Rc<Entry>, until: LogIndex) {
         self.keep_for_listings(entry);
-        let is_here = self.store.is_held(entry.id, entry.root);
-        self.readers.borrow_mut().removed(entry, until, is_here, Core::current().now());
+        let is_here = self.replica.store.is_held(entry.id, entry.root);
+        self.versions.borrow_mut().removed(entry, until, is_here, Core::current().now());
     }
 
     /// Notes that a snapshot has replaced the manifest.
-    pub(in crate::shard) fn retire_replaced(&self, previous: &State, state: &State) {
+    pub(crate) fn retire_replaced(&self, previous: &State, state: &State) {
         self.keep_replaced_for_listings(previous, state);
-        let (mut readers, until, now) = (self.readers.borrow_mut(), state.applied(), Core::current().now());
+        let (mut readers, until, now) = (self.versions.borrow_mut(), state.applied(), Core::current().now());
         if readers.is_unread() {
             return readers.skip_to(until);
         }
@@ -35,41 +37,43 @@ impl Inner {
         for entry in previous.entries(None) {
             while listed.next_if(|id| *id < entry.id).is_some() {}
             if listed.peek() != Some(&entry.id) {
-                readers.removed(entry, until, self.store.is_held(entry.id, entry.root), now);
+                readers.removed(entry, until, self.replica.store.is_held(entry.id, entry.root), now);
             }
         }
         readers.pass_over(previous.applied(), until);
     }
 
     /// Raises the readable index as far as segments are here, and removes the files that no reader needs any more.
-    pub(in crate::shard) fn advance_readable(self: &Rc<Self>) {
-        let newest = self.replication.installed.borrow().complete_to();
+    pub(crate) fn advance_readable(self: &Rc<Self>) {
+        let newest = self.replication.installed().complete_to();
         let (has_changed, free) = {
-            let mut readers = self.readers.borrow_mut();
+            let mut readers = self.versions.borrow_mut();
             let has_changed = newest.is_some_and(|newest| readers.advance(newest));
             (has_changed, readers.release())
         };
         self.remove_free(free);
         if has_changed {
-            self.changed.notify();
+            self.replica.changed.notify();
         }
     }
 
     /// Pins the files of removed segments that readers still need.
-    pub(in crate::shard) fn pin_kept<'a>(self: &Rc<Self>, removed: impl Iterator<Item = &'a Rc<Entry>>) {
-        let readers = self.readers.borrow();
+    pub(crate) fn pin_kept<'a>(self: &Rc<Self>, removed: impl Iterator<Item = &'a Rc<Entry>>) {
+        let readers = self.versions.borrow();
         let kept: Vec<Rc<Entry>> = removed.filter(|entry| readers.keeps(entry.id)).cloned().collect();
         if kept.is_empty() {
             return;
         }
-        let shard = Rc::clone(self);
+        let this = Rc::clone(self);
         drop(Core::current().spawn(Priority::Urgent, async move {
             for entry in kept {
-                let (id, root, store) = (entry.id, entry.root, &shard.store);
+                let (id, root, store) = (entry.id, entry.root, &this.replica.store);
                 let is_here = match store.pin_deleted(id).await {
                     Ok(false) => false,
                     Ok(true) if store.is_held(id, root) => true,
-                    Ok(true) => !shard.wait_for_pins().await || store.place_of_kept(id, root).is_some(),
+                    Ok(true) => {
+                        !this.replication.wait_for_pins().await || store.place_of_kept(id, root).is_some()
+                    }
                     Err(error) => {
                         tracing::debug!(%error, segment = %id, "a deleted segment has its name only");
                         true
@@ -77,101 +81,129 @@ impl Inner {
                 };
                 if !is_here {
                     // The node's own engine has put its next file there.
-                    shard.readers.borrow_mut().lose(id);
+                    this.versions.borrow_mut().lose(id);
                 }
             }
-            shard.advance_readable();
+            this.advance_readable();
         }));
     }
 
     /// Gives up all files that are kept for readers only.
-    pub(in crate::shard) fn give_up_kept(self: &Rc<Self>, why: &str) {
-        let applied = self.replication.installed.borrow().applied_to();
+    pub(crate) fn give_up_kept(self: &Rc<Self>, why: &str) {
+        let applied = self.replication.installed().applied_to();
         let (bytes, free) = {
-            let mut readers = self.readers.borrow_mut();
+            let mut readers = self.versions.borrow_mut();
             (readers.bytes(), readers.give_up(applied))
         };
         if bytes > 0 {
-            tracing::warn!(shard = %self.id, bytes, why, "gave up old segment files that readers may still need");
+            tracing::warn!(shard = %self.replica.id, bytes, why, "gave up old segment files that readers may still need");
         }
         self.give_up_for_peers(why);
         self.remove_free(free);
-        self.changed.notify();
+        self.replica.changed.notify();
     }
 
     fn remove_free(self: &Rc<Self>, free: Vec<SegmentId>) {
         if free.is_empty() {
             return;
         }
-        let shard = Rc::clone(self);
+        let this = Rc::clone(self);
         // The caller may still borrow the manifest.
         drop(Core::current().spawn(Priority::Bulk, async move {
             // After a start, the log lists a segment again before it comes to its removal. The file stays until then.
             // What the log removes before the group runs, the first comparison with the inventory finds as surplus.
-            let Some(machine) = shard.group.get().map(|group| group.machine()) else { return };
+            let Some(machine) = this.replica.started_group().map(|group| group.machine()) else { return };
             let removed = free.into_iter().filter(|id| machine.borrow().has_removed(id));
-            removed.for_each(|id| shard.remove_file(id));
+            removed.for_each(|id| this.replication.remove_file(id));
         }));
     }
 
     /// Obtains a new segment. If removed segments that are kept for readers are in the way of its path, their names are
     /// taken away first.
-    pub(in crate::shard) fn obtain_added(self: &Rc<Self>, entry: &Rc<Entry>, work: Work) {
-        let mut in_the_way = self.readers.borrow().in_the_way_of(entry.path().as_str());
+    pub(crate) fn obtain_added(self: &Rc<Self>, entry: &Rc<Entry>, work: Work) {
+        let mut in_the_way = self.versions.borrow().in_the_way_of(entry.path().as_str());
         if let Some(want) = entry.is_object().then(|| segment_want(entry)).flatten() {
             // A reader may hold a deleted object for any time, and needs only its file.
-            in_the_way
-                .extend(self.store.older_in_the_way(&want).into_iter().filter(|id| self.is_pinned(*id)));
+            in_the_way.extend(
+                self.replica
+                    .store
+                    .older_in_the_way(&want)
+                    .into_iter()
+                    .filter(|id| self.replication.is_pinned(*id)),
+            );
         }
         if in_the_way.is_empty() {
-            return self.obtain(entry, work);
+            return self.replication.obtain(entry, work);
         }
-        let (shard, entry) = (Rc::clone(self), Rc::clone(entry));
+        let (this, entry) = (Rc::clone(self), Rc::clone(entry));
         drop(Core::current().spawn(Priority::Urgent, async move {
-            shard.take_names(in_the_way).await;
-            shard.obtain(&entry, work);
+            this.take_names(in_the_way).await;
+            this.replication.obtain(&entry, work);
         }));
     }
 
     async fn take_names(self: &Rc<Self>, segments: Vec<SegmentId>) {
         for id in segments {
-            if let Err(error) = self.store.take_name(id).await {
-                tracing::debug!(%error, shard = %self.id, segment = %id, "the segment stays in the way");
+            if let Err(error) = self.replica.store.take_name(id).await {
+                tracing::debug!(%error, shard = %self.replica.id, segment = %id, "the segment stays in the way");
                 return self.give_up_kept("one of them was in the way of a new path");
             }
         }
     }
 
-    /// Notices dropped views, and limits the bytes and the time for which files are kept. Also removes staged files
-    /// that are of no use any more, and looks for stuck segments.
-    pub(in crate::shard) async fn watch_readers(self: Rc<Self>) {
-        let rest = || if self.readers.borrow().count() == 0 { LOOK_IDLE } else { LOOK };
-        while timeout(rest(), self.changed.until(|| self.stopped.get().then_some(()))).await.is_err() {
-            if self.is_reserve_reached() {
-                self.look_at_reserves().await;
-            }
-            self.look_at_stuck();
-            self.review_kept_for_peers();
-            self.advance_readable();
-            let first = self.replication.installed.borrow().missing().next();
-            if first.is_some_and(|(id, _)| self.absence(id).is_some()) {
-                let free = self.readers.borrow_mut().release_unread();
-                self.remove_free(free);
-            }
-            let (bytes, oldest) = {
-                let readers = self.readers.borrow();
-                (readers.bytes(), readers.oldest())
-            };
-            let listed = self.group().machine().borrow().bytes_total();
-            if bytes > listed.max(KEPT_FOR_READERS_BYTES_MIN) {
-                self.give_up_kept("they take more space than all segments of the manifest");
-            } else if oldest.is_some_and(|at| Core::current().now().since(at) > KEPT_FOR_READERS_TIME) {
-                self.give_up_kept("the oldest was kept for an hour");
-            }
-            self.store_readable().await;
-            self.store.discard_useless().await;
-            let is_listed = |path: &str| self.group().machine().borrow().by_path(path).is_some();
-            self.store.drop_put_drafts(|path| !self.puts.is_claimed(path) && !is_listed(path)).await;
+    /// Notes that the manifest is about to reach a log index.
+    pub(crate) fn reach(&self, index: LogIndex) {
+        self.versions.borrow_mut().reach(index);
+    }
+
+    /// Lets the versions from a log index on become readable.
+    pub(crate) fn begin_at(&self, index: LogIndex) {
+        self.versions.borrow_mut().begin_at(index);
+    }
+
+    /// Has the file of an unlisted segment removed, now or when no reader needs it any more.
+    pub(crate) fn let_go(&self, id: SegmentId) {
+        if self.versions.borrow_mut().leaves(id) {
+            self.replication.remove_file(id);
         }
+    }
+
+    /// Ends all views. A shard that is opened again does not know their versions.
+    pub(crate) fn end_views(&self) {
+        self.versions.borrow().end_all_views();
+    }
+
+    /// Returns the removed segments that are kept for readers.
+    pub(crate) fn kept(&self) -> BTreeSet<SegmentId> {
+        self.versions.borrow().ids().collect()
+    }
+
+    /// Returns the number of those segments.
+    pub(crate) fn kept_count(&self) -> u64 {
+        self.versions.borrow().count()
+    }
+
+    /// Returns the time until the next `review`.
+    pub(crate) fn review_interval(&self) -> Nanos {
+        if self.kept_count() == 0 { LOOK_IDLE } else { LOOK }
+    }
+
+    /// Notices dropped views, and limits the bytes and the time for which files are kept.
+    pub(crate) async fn review(self: &Rc<Self>) {
+        self.review_kept_for_peers();
+        self.advance_readable();
+        let first = self.replication.installed().missing().next();
+        if first.is_some_and(|(id, _)| self.replication.absence(id).is_some()) {
+            let free = self.versions.borrow_mut().release_unread();
+            self.remove_free(free);
+        }
+        let (bytes, oldest) = (self.kept_for_readers(), self.versions.borrow().oldest());
+        let listed = self.replica.manifest().bytes_total();
+        if bytes > listed.max(KEPT_FOR_READERS_BYTES_MIN) {
+            self.give_up_kept("they take more space than all segments of the manifest");
+        } else if oldest.is_some_and(|at| Core::current().now().since(at) > KEPT_FOR_READERS_TIME) {
+            self.give_up_kept("the oldest was kept for an hour");
+        }
+        self.store_readable().await;
     }
 }

@@ -5,17 +5,16 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::state::OpenListing;
+use super::state::{OpenListing, Readers};
 use crate::ids::{LogIndex, SegmentId};
 use crate::manifest::{Entry, State};
-use crate::shard::context::{Inner, Shard};
 
-impl Shard {
+impl Readers {
     /// Begins a listing of the present manifest. The listing is open for as long as the returned log index exists.
     #[must_use]
     pub fn open_listing(&self) -> Arc<LogIndex> {
-        let applied = self.group().machine().borrow().applied();
-        let mut listings = self.0.reads.listings.borrow_mut();
+        let applied = self.replica.manifest().applied();
+        let mut listings = self.listings.borrow_mut();
         if let Some(same) = listings.last().and_then(|last| last.index.upgrade()).filter(|at| **at == applied)
         {
             return same;
@@ -67,16 +66,14 @@ impl Shard {
         index: &Arc<LogIndex>,
         read: impl FnOnce(&State, &OpenListing) -> T,
     ) -> Option<T> {
-        let (machine, listings) = (self.group().machine(), self.0.reads.listings.borrow());
+        let (machine, listings) = (self.replica.group().machine(), self.listings.borrow());
         let listing = listings.iter().find(|listing| listing.index.as_ptr() == Arc::as_ptr(index))?;
         Some(read(&machine.borrow(), listing))
     }
-}
 
-impl Inner {
     /// Keeps a removed entry for the listings whose versions have it.
     pub(super) fn keep_for_listings(&self, entry: &Rc<Entry>) {
-        self.reads.listings.borrow_mut().retain_mut(|listing| {
+        self.listings.borrow_mut().retain_mut(|listing| {
             let Some(index) = listing.index.upgrade() else { return false };
             if entry.id.index <= *index {
                 listing.by_path.insert(entry.shared_path(), Rc::clone(entry));
@@ -88,7 +85,7 @@ impl Inner {
 
     /// Keeps the entries that a snapshot removes.
     pub(super) fn keep_replaced_for_listings(&self, previous: &State, state: &State) {
-        if self.reads.listings.borrow().iter().any(|listing| listing.index.strong_count() > 0) {
+        if self.listings.borrow().iter().any(|listing| listing.index.strong_count() > 0) {
             let removed = previous.entries(None).filter(|entry| state.entry(&entry.id).is_none());
             removed.for_each(|entry| self.keep_for_listings(entry));
         }

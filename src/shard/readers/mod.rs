@@ -9,12 +9,11 @@
 //! - `record` stores the readable version, so that it survives a restart while this node is behind.
 //!
 //! Readers of single objects need no complete version:
-//! - `barrier` makes their reads current, and `listings` keeps the version of a listing.
-//! - `object` reads and verifies the bytes, within the limit of `turns`, and `chunk_cache` keeps verified chunks.
+//! - `listings` keeps the version of a listing.
+//! - `object` reads and verifies the bytes, and `chunk_cache` keeps verified chunks.
 //! - `remote` has other nodes keep a version that a reader on this one has begun to read, and does the same for them.
 //! - `state` has the values that these readers share.
 
-mod barrier;
 mod chunk_cache;
 mod kept_files;
 mod listings;
@@ -23,7 +22,6 @@ mod partial;
 mod record;
 mod remote;
 mod state;
-mod turns;
 mod versions;
 mod view;
 
@@ -31,8 +29,6 @@ pub use chunk_cache::ChunkCache;
 pub use object::{ObjectVersion, Unread};
 pub use record::{decode_readable, encode_readable};
 pub(crate) use record::{load_readable, restore_readable};
-pub(crate) use state::Reads;
-pub(crate) use turns::Turns;
+pub use state::Readers;
 pub use versions::HeldVersion;
-pub(crate) use versions::ReadableVersions;
 pub use view::VersionPage;

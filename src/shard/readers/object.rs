@@ -7,14 +7,15 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 
+use super::state::Readers;
 use crate::broken::{self, Broken};
 use crate::digest::{VerifiedChunks, chunk_offset};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::Entry;
 use crate::segment::{Identity, ReadError, VersionFile, Want};
-use crate::shard::context::{Shard, segment_want};
-use crate::uring::{Buffer, Core, Priority, deadline, yield_now};
+use crate::shard::replica::segment_want;
+use crate::uring::{Buffer, Core, deadline, yield_now};
 
 /// Time in which a peer has to serve a chunk before the next peer is asked. It doubles after each late answer.
 const PEER_TIME_FIRST: Nanos = Nanos::from_secs(1);
@@ -45,7 +46,7 @@ pub enum Unread {
 
 /// Read in progress.
 struct Reading<'a> {
-    shard: &'a Shard,
+    readers: &'a Rc<Readers>,
     version: &'a ObjectVersion,
     out: &'a mut Vec<u8>,
     /// Peers that have not served a chunk since the last pause.
@@ -55,16 +56,11 @@ struct Reading<'a> {
     list: Option<Rc<VerifiedChunks>>,
 }
 
-impl Shard {
-    /// Runs a read until it ends or the shard is closed. Consensus and other calls go first.
-    pub fn spawn_read(&self, work: impl Future<Output = ()> + 'static) {
-        self.0.spawn(Priority::Bulk, work);
-    }
-
+impl Readers {
     /// Returns the version of an entry, or `None` if its path cannot exist on a disk.
     #[must_use]
     pub fn object_version(&self, entry: &Entry) -> Option<ObjectVersion> {
-        let record = self.store().record(entry.id).filter(|record| record.root == entry.root);
+        let record = self.replica.store.record(entry.id).filter(|record| record.root == entry.root);
         let identity = record.map(|record| record.identity);
         Some(ObjectVersion { want: segment_want(entry)?, origin: entry.origin, identity })
     }
@@ -72,7 +68,7 @@ impl Shard {
     /// Returns whether the manifest has a version. After a recovery, other content may have its id.
     #[must_use]
     pub fn lists(&self, version: &ObjectVersion) -> bool {
-        let machine = self.group().machine();
+        let machine = self.replica.group().machine();
         machine.borrow().entry(&version.want.id).is_some_and(|entry| entry.root == version.want.root)
     }
 
@@ -81,15 +77,21 @@ impl Shard {
     /// # Errors
     /// `Unread`.
     pub async fn read_object(
-        &self,
+        self: &Rc<Self>,
         version: &ObjectVersion,
         mut range: Range<u64>,
         out: &mut Vec<u8>,
         within: Nanos,
         is_given_up: &dyn Fn() -> bool,
     ) -> Result<(), Unread> {
-        let mut reading =
-            Reading { shard: self, version, out, tried: Vec::new(), peer_time: PEER_TIME_FIRST, list: None };
+        let mut reading = Reading {
+            readers: self,
+            version,
+            out,
+            tried: Vec::new(),
+            peer_time: PEER_TIME_FIRST,
+            list: None,
+        };
         let mut until = Core::current().now().plus(within);
         while !range.is_empty() {
             if is_given_up() {
@@ -116,7 +118,7 @@ impl Shard {
     pub async fn bring_object(&self, version: &ObjectVersion, until: Nanos) -> Result<VersionFile, Unread> {
         let mut is_hurried = false;
         loop {
-            let turn = self.0.reads.turns.take().await;
+            let turn = self.turns.take().await;
             let was_held = self.holds(version);
             let error = match self.open_here(version).await {
                 Ok(file) => return Ok(file),
@@ -124,7 +126,7 @@ impl Shard {
             };
             drop(turn);
             if !std::mem::replace(&mut is_hurried, true) {
-                self.hurry(version.want.id);
+                self.replication.hurry(version.want.id);
             }
             self.pause(version, error, was_held, until, false).await?;
         }
@@ -139,25 +141,25 @@ impl Shard {
         version: &ObjectVersion,
         file: &VersionFile,
     ) -> Result<VerifiedChunks, Unread> {
-        let chunks = self.store().version_chunks(&version.want, file).await;
+        let chunks = self.replica.store.version_chunks(&version.want, file).await;
         if chunks.is_err() {
-            self.0.is_suspected(version.want.id);
+            self.health.suspect(version.want.id);
         }
         chunks.map_err(Unread::Disk)
     }
 
     fn holds(&self, version: &ObjectVersion) -> bool {
-        self.store().is_held(version.want.id, version.want.root)
+        self.replica.store.is_held(version.want.id, version.want.root)
     }
 
     fn has_replaced_file(&self, version: &ObjectVersion) -> bool {
-        self.store().place_of_kept(version.want.id, version.want.root).is_some()
+        self.replica.store.place_of_kept(version.want.id, version.want.root).is_some()
     }
 
     async fn open_here(&self, version: &ObjectVersion) -> Result<VersionFile, ReadError> {
-        let (want, verified) = (&version.want, &self.0.reads.verified);
+        let (want, verified) = (&version.want, &self.verified);
         let identity = verified.borrow().get(&want.id).copied().or(version.identity);
-        let file = self.store().open_version(want, identity).await?;
+        let file = self.replica.store.open_version(want, identity).await?;
         if identity != Some(file.identity) && !self.holds(version) {
             let mut verified = verified.borrow_mut();
             if verified.len() >= PAGE_ENTRIES_MAX {
@@ -170,7 +172,7 @@ impl Shard {
 
     /// Waits until a version lands that was not held.
     async fn until_landed(&self, version: &ObjectVersion, was_held: bool) {
-        self.0.changed.until(|| (!was_held && self.holds(version)).then_some(())).await;
+        self.replica.changed.until(|| (!was_held && self.holds(version)).then_some(())).await;
     }
 
     /// Waits before the next attempt, or returns the reason for which there is none. `is_read` tells that chunks from
@@ -184,8 +186,8 @@ impl Shard {
         is_read: bool,
     ) -> Result<(), Unread> {
         let now = Core::current().now();
-        let may_come = self.lists(version) || (is_read && self.0.is_kept_elsewhere(version.want.id));
-        let why = if self.is_stopped() {
+        let may_come = self.lists(version) || (is_read && self.is_kept_elsewhere(version.want.id));
+        let why = if self.replica.is_stopped() {
             return Err(Unread::Stopped);
         } else if !may_come {
             Unread::Gone
@@ -202,27 +204,27 @@ impl Shard {
 impl Reading<'_> {
     /// Looks for a part of a chunk on this node, and then at one peer. Returns whether the part was appended.
     async fn attempt(&mut self, index: u32, part: Range<usize>, until: Nanos) -> Result<bool, Unread> {
-        let (shard, version) = (self.shard, self.version);
-        let was_held = shard.holds(version);
-        if !was_held && Core::current().now() < until && !shard.has_replaced_file(version) {
-            let _late = deadline(until, Box::pin(shard.0.borrow_version(&version.want))).await;
+        let (readers, version) = (self.readers, self.version);
+        let was_held = readers.holds(version);
+        if !was_held && Core::current().now() < until && !readers.has_replaced_file(version) {
+            let _late = deadline(until, Box::pin(readers.borrow_version(&version.want))).await;
         }
-        if let Some(chunk) = shard.0.reads.cache.chunk(version.want.root, index) {
+        if let Some(chunk) = readers.cache.chunk(version.want.root, index) {
             self.out.extend_from_slice(&chunk[part]);
             return Ok(true);
         }
         let Err(error) = self.read_here(index, part.clone()).await else { return Ok(true) };
         let now = Core::current().now();
-        let driver = shard.0.replication.driver.get().filter(|_| now < until);
+        let driver = readers.replication.driver().filter(|_| now < until);
         let source =
             driver.and_then(|driver| driver.source_of_chunk(&version.want, version.origin, &self.tried));
         let Some((driver, source)) = driver.zip(source) else {
             self.tried.clear();
-            return shard.pause(version, error, was_held, until, true).await.map(|()| false);
+            return readers.pause(version, error, was_held, until, true).await.map(|()| false);
         };
         let list = self.known_list();
         let fetch = Box::pin(driver.fetch_chunk(source, &version.want, index, list));
-        let landed = pin!(shard.until_landed(version, was_held));
+        let landed = pin!(readers.until_landed(version, was_held));
         match deadline(now.plus(self.peer_time).min(until), select(landed, fetch)).await {
             Ok(Either::Left(_)) => return Ok(false),
             Ok(Either::Right((Ok(chunk), _))) => {
@@ -241,8 +243,8 @@ impl Reading<'_> {
 
     /// Appends a part of a chunk that this node has. The error is that of the version's file.
     async fn read_here(&mut self, index: u32, part: Range<usize>) -> Result<(), ReadError> {
-        let _turn = self.shard.0.reads.turns.take().await;
-        let read = match self.shard.open_here(self.version).await {
+        let _turn = self.readers.turns.take().await;
+        let read = match self.readers.open_here(self.version).await {
             Ok(file) => self.read_file(&file, index, part.clone()).await,
             Err(error) => Err(error),
         };
@@ -257,7 +259,7 @@ impl Reading<'_> {
     fn take(&mut self, index: u32, part: Range<usize>, chunk: Vec<u8>) {
         self.out.extend_from_slice(&chunk[part.clone()]);
         if part.len() < chunk.len() {
-            self.shard.0.reads.cache.keep_chunk(self.version.want.root, index, chunk);
+            self.readers.cache.keep_chunk(self.version.want.root, index, chunk);
         }
     }
 
@@ -268,7 +270,7 @@ impl Reading<'_> {
         index: u32,
         part: Range<usize>,
     ) -> Result<(), ReadError> {
-        let (store, want, offset) = (self.shard.store(), &self.version.want, chunk_offset(index));
+        let (store, want, offset) = (&self.readers.replica.store, &self.version.want, chunk_offset(index));
         let whole = 0..(want.len - offset).min(CHUNK_BYTES as u64) as usize;
         if part != whole && broken::is(Broken::RangesUnverified) {
             return file.read(offset, part, self.out).await;
@@ -304,15 +306,15 @@ impl Reading<'_> {
 
     /// Has the version's file checked and repaired, and returns the error.
     fn damaged(&self, error: ReadError) -> ReadError {
-        self.shard.0.is_suspected(self.version.want.id);
+        self.readers.health.suspect(self.version.want.id);
         error
     }
 
     /// Returns a chunk from the log or from the staging file.
     async fn unlanded(&self, index: u32) -> Option<Buffer> {
-        let (store, want) = (self.shard.store(), &self.version.want);
+        let (store, want) = (&self.readers.replica.store, &self.version.want);
         if want.len <= INLINE_FILE_BYTES_MAX
-            && let Some(content) = self.shard.0.logged_content(want.id).await
+            && let Some(content) = self.readers.replication.logged_content(want.id).await
             && VerifiedChunks::of_content(store.kernel(), content.filled(), want.root).is_ok()
         {
             return Some(content);
@@ -325,11 +327,11 @@ impl Reading<'_> {
     }
 
     fn known_list(&self) -> Option<Rc<VerifiedChunks>> {
-        self.list.clone().or_else(|| self.shard.0.reads.cache.list(self.version.want.root))
+        self.list.clone().or_else(|| self.readers.cache.list(self.version.want.root))
     }
 
     fn keep_list(&mut self, list: Rc<VerifiedChunks>) -> Rc<VerifiedChunks> {
-        self.shard.0.reads.cache.keep_list(Rc::clone(&list));
+        self.readers.cache.keep_list(Rc::clone(&list));
         Rc::clone(self.list.insert(list))
     }
 }

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use super::state::Readers;
 use super::versions::HeldVersion;
 use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::shard::context::{Inner, Shard};
 use crate::types::absence::AbsentFile;
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the missing files. A look after each landing would take quadratic time.
 const LOOK: Nanos = Nanos::from_millis(25);
 
-impl Shard {
+impl Readers {
     /// Returns a version whose log index is at least `from`, as soon as each of its files is here or is stuck.
     ///
     /// # Errors
@@ -21,19 +21,18 @@ impl Shard {
         from: LogIndex,
         until: Nanos,
     ) -> Result<Arc<HeldVersion>, Option<LogIndex>> {
-        let inner = &self.0;
         let mut held: Option<Arc<HeldVersion>> = None;
-        while !inner.stopped.get() {
-            if let Some(applied) = inner.offered_index().filter(|applied| *applied >= from) {
+        while !self.replica.is_stopped() {
+            if let Some(applied) = self.offered_index().filter(|applied| *applied >= from) {
                 // A version ends if one of its files is deleted before it has come.
                 let version = held.take().filter(|version| !version.has_ended());
-                let version = version.unwrap_or_else(|| inner.readers.borrow_mut().hold_partial(applied));
-                if let Some(absent) = inner.absent_to(version.index()) {
+                let version = version.unwrap_or_else(|| self.versions.borrow_mut().hold_partial(applied));
+                if let Some(absent) = self.absent_to(version.index()) {
                     version.lack(absent);
                     return Ok(version);
                 }
                 // Under constant compaction, a later version may be the first that becomes complete.
-                let is_sound = inner.replication.installed.borrow().damaged().is_empty();
+                let is_sound = self.replication.installed().damaged().is_empty();
                 if is_sound && self.readable() >= Some(version.index()) {
                     return self.hold_version(from, until).await;
                 }
@@ -46,34 +45,33 @@ impl Shard {
         }
         Err(self.readable())
     }
-}
 
-impl Inner {
     /// Returns the index of the manifest, if readers may see it and its missing segments are known. A node that has
     /// just started may still apply its log again, or may have an empty disk.
     fn offered_index(&self) -> Option<LogIndex> {
-        let applied = self.group.get()?.machine().borrow().applied();
-        let readable = self.readers.borrow().index();
-        let is_caught_up = readable.map_or(self.replication.due.get().is_some(), |index| applied >= index);
-        (is_caught_up && !self.replication.deriving.is_due()).then_some(applied)
+        let applied = self.replica.started_group()?.machine().borrow().applied();
+        let readable = self.versions.borrow().index();
+        let is_caught_up =
+            readable.map_or(self.replication.readiness_target().is_some(), |index| applied >= index);
+        (is_caught_up && !self.replication.is_deriving()).then_some(applied)
     }
 
     /// Returns the files up to a log index that are not here. `None` if one of them is on its way.
     fn absent_to(&self, index: LogIndex) -> Option<Vec<AbsentFile>> {
-        let (machine, installed) = (self.group().machine(), self.replication.installed.borrow());
+        let (machine, installed) = (self.replica.group().machine(), self.replication.installed());
         let is_listed = |id: &SegmentId| id.index <= index;
         let missing = || installed.missing().map(|(id, _)| id).take_while(is_listed);
         let damaged = || installed.damaged().iter().copied().take_while(is_listed);
         let state = machine.borrow();
         let is_seen = |id: &SegmentId| state.entry(id).is_none_or(|entry| !entry.is_hidden());
         let lacked = || missing().chain(damaged().filter(|id| !installed.lacks_now(*id))).filter(is_seen);
-        if lacked().any(|id| self.absence(id).is_none()) {
+        if lacked().any(|id| self.replication.absence(id).is_none()) {
             return None;
         }
         let file = |id| {
             let entry = state.entry(&id)?;
             let (path, bytes) = (entry.path().as_str().to_owned(), entry.bytes);
-            Some(AbsentFile { id, path, bytes, why: self.absence(id)? })
+            Some(AbsentFile { id, path, bytes, why: self.replication.absence(id)? })
         };
         Some(lacked().filter_map(file).collect())
     }

@@ -6,6 +6,7 @@
 
 use std::rc::Rc;
 
+use super::state::Readers;
 use super::versions::ReadableVersions;
 use crate::cluster::Level;
 use crate::ids::SegmentId;
@@ -13,7 +14,6 @@ use crate::journal::replace;
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::manifest::{Entry, ReadableVersion};
 use crate::segment::Store;
-use crate::shard::context::Inner;
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
 
@@ -72,28 +72,27 @@ pub(crate) fn restore_readable(record: ReadableVersion, store: &Store) -> Readab
     versions
 }
 
-impl Inner {
+impl Readers {
     /// Checks the version of the record against the manifest that this start has found. `was_readable` tells whether
     /// there was a record.
-    pub(in crate::shard) fn confirm_readable(self: &Rc<Self>, was_readable: bool) {
+    pub(crate) fn confirm_readable(self: &Rc<Self>, was_readable: bool) {
         let is_complete = {
-            let machine = self.group().machine();
-            let state = machine.borrow();
-            let mut readers = self.readers.borrow_mut();
+            let state = self.replica.manifest();
+            let mut readers = self.versions.borrow_mut();
             readers.starts_at(state.applied());
             match readers.index() {
                 Some(index) => state
                     .entries(None)
                     .take_while(|entry| entry.id.index <= index)
-                    .all(|entry| self.store.is_held(entry.id, entry.root)),
+                    .all(|entry| self.replica.store.is_held(entry.id, entry.root)),
                 None => readers.count() == 0,
             }
         };
         if !is_complete {
             self.give_up_kept("a file of the readable version is missing since the last start");
         }
-        let applied = self.group().machine().borrow().applied();
-        let mut readers = self.readers.borrow_mut();
+        let applied = self.replica.manifest().applied();
+        let mut readers = self.versions.borrow_mut();
         if was_readable && readers.index().is_none() {
             // The node was readable before, so its present manifest is one that readers may see.
             readers.skip_to(applied);
@@ -102,23 +101,23 @@ impl Inner {
     }
 
     /// Stores the readable version if the manifest is ahead of it, or if a stored one is out of date.
-    pub(in crate::shard) async fn store_readable(&self) {
-        if self.proposals.level.get() < RECORD_LEVEL {
+    pub(super) async fn store_readable(&self) {
+        if self.replica.level() < RECORD_LEVEL {
             return;
         }
         let version = {
-            let readers = self.readers.borrow();
+            let readers = self.versions.borrow();
             let Some(index) = readers.index() else { return };
-            let applied = self.group().machine().borrow().applied();
+            let applied = self.replica.manifest().applied();
             let retired = readers.retired().filter(|one| !one.is_absent);
             let retired: Vec<_> = retired.map(|one| (Rc::clone(&one.entry), one.until)).collect();
             let ids: Vec<SegmentId> = retired.iter().map(|(entry, _)| entry.id).collect();
             // A version without retired segments is found again by any start.
             let mark = if retired.is_empty() { None } else { Some((index, ids)) };
-            if self.readers_stored.borrow().as_ref() == Some(&mark) {
+            if self.stored.borrow().as_ref() == Some(&mark) {
                 return;
             }
-            *self.readers_stored.borrow_mut() = Some(mark);
+            *self.stored.borrow_mut() = Some(mark);
             ReadableVersion { index: Some(index), applied, retired }
         };
         let bytes = encode_readable(&version);
@@ -126,10 +125,10 @@ impl Inner {
             true => bytes,
             false => encode_readable(&ReadableVersion { index: None, retired: Vec::new(), ..version }),
         };
-        let stored: Result<(), Errno> = replace(&self.journal, NAME, async |_| Ok(bytes)).await;
+        let stored: Result<(), Errno> = replace(&self.replica.journal, NAME, async |_| Ok(bytes)).await;
         if let Err(errno) = stored {
-            tracing::debug!(%errno, shard = %self.id, "the readable version cannot be recorded");
-            *self.readers_stored.borrow_mut() = None;
+            tracing::debug!(%errno, shard = %self.replica.id, "the readable version cannot be recorded");
+            *self.stored.borrow_mut() = None;
         }
     }
 }

@@ -8,12 +8,11 @@ use std::rc::Rc;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::state::{Borrowed, Lent};
+use super::state::{Borrowed, Lent, Readers};
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{CHUNK_BYTES, KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
 use crate::segment::{SegmentVersion, Want};
-use crate::shard::context::{Inner, Shard};
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Interval of the requests to keep a version, and time for their answers.
@@ -21,25 +20,25 @@ const ASK_EVERY: Nanos = Nanos::from_secs(1);
 /// Time for which a request counts. A deleted file takes its space for that long after its last reader.
 const KEPT_FOR: Nanos = Nanos::from_secs(10);
 
-impl Shard {
+impl Readers {
     /// Keeps versions for the readers on other nodes from now on.
-    pub(in crate::shard) fn serve_remote_readers(&self) {
-        let shard = Rc::downgrade(&self.0);
-        self.store()
-            .keep_for_peers_by(move |version| shard.upgrade().is_some_and(|shard| shard.lend(version)));
+    pub(crate) fn serve_remote_readers(self: &Rc<Self>) {
+        let this = Rc::downgrade(self);
+        self.replica
+            .store
+            .keep_for_peers_by(move |version| this.upgrade().is_some_and(|this| this.lend(version)));
     }
-}
 
-impl Inner {
     /// Has the other members keep a version that is not here, and waits for their first answers. One chunk is read at
     /// once, and needs none of this.
     pub(super) async fn borrow_version(self: &Rc<Self>, want: &Want) {
         if want.len <= CHUNK_BYTES as u64 || broken::is(Broken::VersionNotKept) {
             return;
         }
-        let borrowed = Rc::clone(self.reads.borrowed.borrow_mut().entry(want.id).or_insert_with(|| {
+        let borrowed = Rc::clone(self.borrowed.borrow_mut().entry(want.id).or_insert_with(|| {
             let borrowed = Rc::<Borrowed>::default();
-            self.spawn(Priority::Bulk, Rc::clone(self).ask_to_keep(want.clone(), Rc::clone(&borrowed)));
+            self.replica
+                .spawn(Priority::Bulk, Rc::clone(self).ask_to_keep(want.clone(), Rc::clone(&borrowed)));
             borrowed
         }));
         borrowed.answered.until(|| borrowed.is_kept.get()).await;
@@ -47,7 +46,7 @@ impl Inner {
 
     /// Returns whether another node keeps a version for the readers on this one.
     pub(super) fn is_kept_elsewhere(&self, id: SegmentId) -> bool {
-        self.reads.borrowed.borrow().get(&id).is_some_and(|borrowed| borrowed.is_kept.get() == Some(true))
+        self.borrowed.borrow().get(&id).is_some_and(|borrowed| borrowed.is_kept.get() == Some(true))
     }
 
     async fn ask_to_keep(self: Rc<Self>, want: Want, borrowed: Rc<Borrowed>) {
@@ -56,12 +55,12 @@ impl Inner {
             borrowed.answered.notify();
         };
         let mut confirmed = None;
-        while let Some(driver) = self.replication.driver.get().filter(|_| !self.stopped.get())
-            && self.is_pinned(want.id)
-            && !self.store.is_held(want.id, want.root)
+        while let Some(driver) = self.replication.driver().filter(|_| !self.replica.is_stopped())
+            && self.replication.is_pinned(want.id)
+            && !self.replica.store.is_held(want.id, want.root)
         {
             let (asked, mut refusals) = (Core::current().now(), 0);
-            let others = self.members().into_iter().filter(|node| *node != self.node);
+            let others = self.replica.members().into_iter().filter(|node| *node != self.replica.node);
             let mut answers = FuturesUnordered::from_iter(
                 others.map(|node| timeout(ASK_EVERY, driver.ask_to_keep(node, &want))),
             );
@@ -82,21 +81,22 @@ impl Inner {
             sleep(ASK_EVERY).await;
         }
         tell(false);
-        self.reads.borrowed.borrow_mut().remove(&want.id);
+        self.borrowed.borrow_mut().remove(&want.id);
     }
 
     /// Keeps a version for a reader on another node, also if its file is still to land. Returns false if the file is
     /// not here, or is about to go.
     fn lend(&self, SegmentVersion { id, root }: SegmentVersion) -> bool {
-        let has_file = self.store.is_held(id, root) || self.store.place_of_kept(id, root).is_some();
-        let may_land = || !self.group().machine().borrow().has_removed(&id);
-        if !(has_file || may_land()) || self.replication.removals.active.borrow().contains(&id) {
+        let has_file =
+            self.replica.store.is_held(id, root) || self.replica.store.place_of_kept(id, root).is_some();
+        let may_land = || !self.replica.manifest().has_removed(&id);
+        if !(has_file || may_land()) || self.replication.is_being_removed(id) {
             return false;
         }
-        let (mut lent, asked) = (self.reads.lent.borrow_mut(), Core::current().now());
-        let bytes = self.store.record(id).map_or(0, |record| record.len);
+        let (mut lent, asked) = (self.lent.borrow_mut(), Core::current().now());
+        let bytes = self.replica.store.record(id).map_or(0, |record| record.len);
         let lent = lent.entry(id).or_insert_with(|| Lent {
-            _pin: self.pin_for_reader(id),
+            _pin: self.replication.pin_for_reader(id),
             bytes,
             asked,
             removed: None,
@@ -107,9 +107,9 @@ impl Inner {
 
     /// Releases the versions for which no node asks any more, and applies the limits.
     pub(super) fn review_kept_for_peers(&self) {
-        let (machine, now) = (self.group().machine(), Core::current().now());
+        let (machine, now) = (self.replica.group().machine(), Core::current().now());
         let (mut bytes, mut is_overdue) = (0, false);
-        self.reads.lent.borrow_mut().retain(|id, lent| {
+        self.lent.borrow_mut().retain(|id, lent| {
             let is_wanted = now.since(lent.asked) < KEPT_FOR;
             if is_wanted && machine.borrow().has_removed(id) {
                 bytes += lent.bytes;
@@ -125,10 +125,10 @@ impl Inner {
     }
 
     /// Gives up all versions that are kept for readers on other nodes.
-    pub(in crate::shard) fn give_up_for_peers(&self, why: &str) {
-        let count = self.reads.lent.take().values().filter(|lent| lent.removed.is_some()).count();
+    pub(crate) fn give_up_for_peers(&self, why: &str) {
+        let count = self.lent.take().values().filter(|lent| lent.removed.is_some()).count();
         if count > 0 {
-            tracing::warn!(shard = %self.id, count, why, "gave up old versions that readers on other nodes still need");
+            tracing::warn!(shard = %self.replica.id, count, why, "gave up old versions that readers on other nodes still need");
         }
     }
 }

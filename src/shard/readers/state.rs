@@ -1,4 +1,4 @@
-//! State that the readers of objects share.
+//! State that the readers of a shard share.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -6,16 +6,24 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use super::chunk_cache::ChunkCache;
-use super::turns::Turns;
+use super::versions::ReadableVersions;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::manifest::Entry;
 use crate::segment::Identity;
+use crate::shard::health::Health;
+use crate::shard::replica::{Replica, Turns};
+use crate::shard::replication::Replication;
 use crate::uring::Notify;
 
-/// State of the reads of one shard.
-#[derive(Default)]
-pub(crate) struct Reads {
-    pub(super) barriers: Barriers,
+/// Owner of a shard's readable versions and of its reads.
+pub struct Readers {
+    pub(super) replica: Rc<Replica>,
+    pub(super) replication: Rc<Replication>,
+    pub(super) health: Rc<Health>,
+    pub(super) versions: RefCell<ReadableVersions>,
+    /// Version that the record on this disk has. `None` until this process has written one.
+    pub(super) stored: RefCell<Option<StoredMark>>,
+
     /// Listings that have further pages. Some of them may have been dropped.
     pub(super) listings: RefCell<Vec<OpenListing>>,
     pub(super) turns: Rc<Turns>,
@@ -26,13 +34,32 @@ pub(crate) struct Reads {
     pub(super) lent: RefCell<BTreeMap<SegmentId, Lent>>,
     /// Identities with which the files of replaced versions were verified, so that each is hashed once.
     pub(super) verified: RefCell<BTreeMap<SegmentId, Identity>>,
-    /// Size at which the table of pins is cleared of the released ones.
-    pub(in crate::shard) pins_cleared_at: Cell<usize>,
 }
 
-impl Reads {
-    pub(in crate::shard) fn new(cache: Rc<ChunkCache>) -> Self {
-        Self { cache, ..Self::default() }
+/// Readable version in the record on this disk, with the ids of its removed segments. `None` if it has none.
+pub(super) type StoredMark = Option<(LogIndex, Vec<SegmentId>)>;
+
+impl Readers {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        replication: &Rc<Replication>,
+        health: &Rc<Health>,
+        versions: ReadableVersions,
+        cache: Rc<ChunkCache>,
+    ) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            replication: Rc::clone(replication),
+            health: Rc::clone(health),
+            versions: RefCell::new(versions),
+            cache,
+            stored: RefCell::default(),
+            listings: RefCell::default(),
+            borrowed: RefCell::default(),
+            lent: RefCell::default(),
+            verified: RefCell::default(),
+            turns: Rc::default(),
+        }
     }
 }
 
@@ -53,18 +80,6 @@ pub(super) struct Lent {
     pub(super) asked: Nanos,
     /// Time at which the manifest was found to have removed it.
     pub(super) removed: Option<Nanos>,
-}
-
-/// Read barriers of a shard. One runs at a time, and they count from 1.
-#[derive(Default)]
-pub(super) struct Barriers {
-    pub(super) begun: Cell<u64>,
-    /// Number of the last barrier that has succeeded, and its log index.
-    pub(super) passed: Cell<(u64, LogIndex)>,
-    /// Latest deadline of the readers that wait for a barrier to begin.
-    pub(super) wanted_until: Cell<Option<Nanos>>,
-    pub(super) has_task: Cell<bool>,
-    pub(super) news: Notify,
 }
 
 /// Version of a listing, with its entries that the manifest has removed since.

@@ -104,7 +104,7 @@ pub(crate) struct ReadableVersions {
 
 impl ReadableVersions {
     /// Notes that no version below `index` can become the readable one. The caller knows too little about them.
-    pub(in crate::shard) fn begin_at(&mut self, index: LogIndex) {
+    pub(super) fn begin_at(&mut self, index: LogIndex) {
         if !self.has_begun {
             self.add_gap(LogIndex(0), index);
             self.has_begun = true;
@@ -129,17 +129,17 @@ impl ReadableVersions {
     }
 
     /// Returns the log index of the readable version.
-    pub(in crate::shard) fn index(&self) -> Option<LogIndex> {
+    pub(super) fn index(&self) -> Option<LogIndex> {
         self.index
     }
 
     /// Number of bytes that are kept for readers only.
-    pub(in crate::shard) fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Number of segments that are kept for readers only.
-    pub(in crate::shard) fn count(&self) -> u64 {
+    pub(super) fn count(&self) -> u64 {
         self.retired.len() as u64
     }
 
@@ -149,7 +149,7 @@ impl ReadableVersions {
     }
 
     /// Returns the ids of all retired segments.
-    pub(in crate::shard) fn ids(&self) -> impl Iterator<Item = SegmentId> {
+    pub(super) fn ids(&self) -> impl Iterator<Item = SegmentId> {
         self.retired.keys().copied()
     }
 
@@ -159,13 +159,7 @@ impl ReadableVersions {
     }
 
     /// Notes that the manifest has removed a segment at log index `until`.
-    pub(in crate::shard) fn removed(
-        &mut self,
-        entry: &Rc<Entry>,
-        until: LogIndex,
-        is_here: bool,
-        now: Nanos,
-    ) {
+    pub(super) fn removed(&mut self, entry: &Rc<Entry>, until: LogIndex, is_here: bool, now: Nanos) {
         let listed = entry.id.index..until;
         if is_here {
             // Before the first complete version there is nobody to keep a file for.
@@ -218,7 +212,7 @@ impl ReadableVersions {
 
     /// Notes that the manifest has reached a log index. If that skips entries whose removals are not known, no version
     /// up to there can be read.
-    pub(in crate::shard) fn reach(&mut self, index: LogIndex) {
+    pub(super) fn reach(&mut self, index: LogIndex) {
         match self.known_to {
             Some(known) if index <= known => {}
             Some(known) if index.0 > known.0 + 1 => self.skip_to(index),
@@ -273,7 +267,7 @@ impl ReadableVersions {
 
     /// Asks for the removal of a segment's file. Returns false if readers need the file. `release` returns the segment
     /// later.
-    pub(in crate::shard) fn leaves(&mut self, id: SegmentId) -> bool {
+    pub(super) fn leaves(&mut self, id: SegmentId) -> bool {
         match self.retired.get_mut(&id).filter(|retired| !retired.is_absent) {
             Some(retired) => {
                 retired.is_leaving = true;
@@ -285,7 +279,7 @@ impl ReadableVersions {
 
     /// Raises the readable index. `newest` is the highest log index below which no listed segment is missing. Returns
     /// whether the index has changed.
-    pub(in crate::shard) fn advance(&mut self, newest: LogIndex) -> bool {
+    pub(super) fn advance(&mut self, newest: LogIndex) -> bool {
         if !self.has_begun {
             return false;
         }
@@ -315,7 +309,7 @@ impl ReadableVersions {
     }
 
     /// Returns the segments that no reader needs any more, and whose files are to be removed.
-    pub(in crate::shard) fn release(&mut self) -> Vec<SegmentId> {
+    pub(super) fn release(&mut self) -> Vec<SegmentId> {
         let Some(index) = self.index else { return Vec::new() };
         if self.by_end.first().is_none_or(|(until, _)| *until > index) {
             return Vec::new();
@@ -330,7 +324,7 @@ impl ReadableVersions {
 
     /// Releases the segments that neither the readable version nor a view has. While a stuck segment stops the readable
     /// index, these would wait for versions that nobody gets. Returns the segments whose files are to be removed.
-    pub(in crate::shard) fn release_unread(&mut self) -> Vec<SegmentId> {
+    pub(super) fn release_unread(&mut self) -> Vec<SegmentId> {
         self.views.retain(|(_, view)| view.strong_count() > 0);
         let read: Vec<LogIndex> = self.views.iter().map(|(at, _)| *at).chain(self.index).collect();
         let unread =
@@ -359,7 +353,7 @@ impl ReadableVersions {
     }
 
     /// Returns the readable version, and holds it.
-    pub(in crate::shard) fn hold(&mut self) -> Option<Arc<HeldVersion>> {
+    pub(super) fn hold(&mut self) -> Option<Arc<HeldVersion>> {
         let index = self.index?;
         let views = self.views.iter().rev().filter(|(at, _)| *at == index);
         let known = views
@@ -374,7 +368,7 @@ impl ReadableVersions {
     }
 
     /// Ends all views. A shard that is opened again does not know their versions.
-    pub(in crate::shard) fn end_all_views(&self) {
+    pub(super) fn end_all_views(&self) {
         for view in self.views.iter().filter_map(|(_, view)| view.upgrade()) {
             view.has_ended.store(true, Ordering::Relaxed);
         }

@@ -1,15 +1,13 @@
 //! Look-ups in one version of the manifest.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::state::Readers;
 use super::versions::HeldVersion;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::shard::context::Shard;
-use crate::shard::tail::TAIL_LABEL;
 use crate::uring::deadline;
 
 /// Page of the segments of one version.
@@ -21,7 +19,7 @@ pub struct VersionPage {
     pub has_more: bool,
 }
 
-impl Shard {
+impl Readers {
     /// Returns the readable version, as soon as there is one whose log index is at least `from`. Returns the log index
     /// of the readable version if the time runs out, or if the shard stops.
     ///
@@ -32,50 +30,35 @@ impl Shard {
         from: LogIndex,
         until: Nanos,
     ) -> Result<Arc<HeldVersion>, Option<LogIndex>> {
-        let inner = &self.0;
-        let index = || inner.readers.borrow().index();
-        let ready = inner.changed.until(|| {
-            if inner.stopped.get() {
+        let index = || self.versions.borrow().index();
+        let ready = self.replica.changed.until(|| {
+            if self.replica.is_stopped() {
                 return Some(None);
             }
             // After a start, the log may first have to be applied again up to the version.
-            let applied = inner.group.get().map(|group| group.machine().borrow().applied());
+            let applied = self.replica.started_group().map(|group| group.machine().borrow().applied());
             let is_there = index().is_some_and(|index| index >= from && applied >= Some(index));
-            is_there.then(|| inner.readers.borrow_mut().hold())
+            is_there.then(|| self.versions.borrow_mut().hold())
         });
         deadline(until, ready).await.unwrap_or_default().ok_or_else(index)
-    }
-
-    /// Returns the sorted paths of the files that have grown since a version, or still grow, and that it lacks.
-    #[must_use]
-    pub fn growing_since(&self, index: LogIndex) -> Vec<String> {
-        let machine = self.group().machine();
-        let state = machine.borrow();
-        let later = state.entries(Some(SegmentId { index, ordinal: u32::MAX }));
-        let sealed = later.filter(|entry| entry.label(TAIL_LABEL).is_some());
-        let sealed = sealed.map(|entry| entry.path().as_str().to_owned());
-        let paths: BTreeSet<String> =
-            self.tails().tails.into_iter().map(|tail| tail.path).chain(sealed).collect();
-        paths.into_iter().filter(|path| self.version_path(index, path).is_none()).collect()
     }
 
     /// Returns the log index of the readable version: every segment that the manifest listed then is here.
     #[must_use]
     pub fn readable(&self) -> Option<LogIndex> {
-        self.0.readers.borrow().index()
+        self.versions.borrow().index()
     }
 
     /// Number of bytes of removed segments that are kept for readers.
     #[must_use]
     pub fn kept_for_readers(&self) -> u64 {
-        self.0.readers.borrow().bytes()
+        self.versions.borrow().bytes()
     }
 
     /// Returns the segments of a version whose paths begin with `prefix`, after a path and in the order of paths.
     #[must_use]
     pub fn version_paths(&self, index: LogIndex, prefix: &str, after: Option<&str>) -> VersionPage {
-        let (machine, readers) = (self.group().machine(), self.0.readers.borrow());
-        let state = machine.borrow();
+        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
         // A page begins after a path, so the path that equals the prefix is looked up by itself.
         let first = after.is_none().then(|| {
             let listed = state.by_path(prefix).filter(|entry| entry.id.index <= index);
@@ -104,8 +87,7 @@ impl Shard {
         value: &str,
         after: Option<SegmentId>,
     ) -> VersionPage {
-        let (machine, readers) = (self.group().machine(), self.0.readers.borrow());
-        let state = machine.borrow();
+        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
         let listed = state.labelled(name, value, after).take_while(|entry| entry.id.index <= index);
         let has_label = |entry: &&Rc<Entry>| entry.labels().any(|label| label == (name, value));
         let retired = readers.retired().filter(|retired| retired.was_listed_at(index));
@@ -121,8 +103,7 @@ impl Shard {
     /// Returns a segment of a version by its id.
     #[must_use]
     pub fn version_entry(&self, index: LogIndex, id: SegmentId) -> Option<Rc<Entry>> {
-        let (machine, readers) = (self.group().machine(), self.0.readers.borrow());
-        let state = machine.borrow();
+        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
         let listed = state.entry(&id).filter(|entry| entry.id.index <= index);
         listed.or_else(|| readers.entry(id, index)).cloned()
     }
@@ -130,8 +111,7 @@ impl Shard {
     /// Returns the segment that a path had in a version.
     #[must_use]
     pub fn version_path(&self, index: LogIndex, path: &str) -> Option<Rc<Entry>> {
-        let (machine, readers) = (self.group().machine(), self.0.readers.borrow());
-        let state = machine.borrow();
+        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
         let listed = state.by_path(path).filter(|entry| entry.id.index <= index);
         listed.or_else(|| readers.at_path(path, index)).cloned()
     }

@@ -6,4 +6,4 @@ mod propose_queued;
 mod queue;
 mod state;
 
-pub(crate) use state::{ChangeQueue, Registrar};
+pub use state::Registrar;

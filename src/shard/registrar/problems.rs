@@ -3,11 +3,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use super::state::Registrar;
 use crate::ids::{Nanos, UnixNanos};
 use crate::limits::REFUSALS_KEPT_MAX;
 use crate::manifest::State;
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::context::Shard;
 use crate::uring::Core;
 
 /// Longest time for which a dropped change is a problem. `Shard::refused_after` still lists it afterwards.
@@ -61,13 +61,12 @@ impl Failures {
     }
 }
 
-impl Shard {
+impl Registrar {
     /// Returns the present problems of the registrar's queue.
     #[must_use]
-    pub fn queue_problems(&self) -> Vec<Problem> {
-        let Some(registrar) = self.0.queue.registrar.get() else { return Vec::new() };
-        let (failures, depth) = (&registrar.failures, registrar.queue.figures().changes);
-        failures.forget(&self.group().machine().borrow(), Core::current().wall());
+    pub fn problems(&self) -> Vec<Problem> {
+        let (failures, depth) = (&self.failures, self.queue.figures().changes);
+        failures.forget(&self.replica.manifest(), Core::current().wall());
         let stuck = failures.attempt.borrow().as_ref().filter(|_| depth > 0).map(|why| {
             let message = format!("the queue cannot be proposed, with {depth} waiting: {why}");
             let remedy = "remove the cause; the node keeps the changes and tries again";
@@ -79,6 +78,6 @@ impl Shard {
             let remedy = "remove the cause, and register or delete the file again";
             Problem::new(ProblemKind::ChangeDropped, message, remedy).at_path(path)
         });
-        stuck.into_iter().chain(dropped).map(|problem| problem.in_shard(self.id())).collect()
+        stuck.into_iter().chain(dropped).map(|problem| problem.in_shard(self.replica.id)).collect()
     }
 }

@@ -17,19 +17,18 @@
 
 use std::rc::Rc;
 
-use super::queue::why;
 use super::state::Registrar;
 use crate::broken::{self, Broken};
-use crate::ids::{Digest, LogIndex, Nanos, SessionId};
+use crate::ids::{LogIndex, Nanos, SessionId};
 use crate::journal::Sent;
 use crate::limits::{
     ENTRY_BYTES_MAX, PROPOSE_TIMEOUT, REGISTRAR_BACKOFF_FIRST, REGISTRAR_BATCH_BYTES_MAX, REGISTRAR_BATCH_MAX,
 };
 use crate::manifest::{Batch, Command, Operation, Outcome, Refusal};
-use crate::segment::RelativePath;
-use crate::shard::context::Inner;
-use crate::shard::proposals::{Answered, Encoded, ProposalError, ProposalId};
-use crate::uring::{Core, Priority};
+use crate::shard::commits::Drafts;
+use crate::shard::proposals::{Answered, Encoded, ProposalId};
+use crate::types::change::ChangeError;
+use crate::uring::{Core, Priority, timeout};
 use crate::wire::ValueBytes;
 
 /// Batch of queued changes that are proposed together.
@@ -58,28 +57,28 @@ impl Registrar {
     /// batch.
     fn next_batch(&self, most: usize) -> Option<QueuedBatch> {
         let ready = self.ready.borrow();
-        let mut lot =
+        let mut queued =
             QueuedBatch { last: ready.front()?.number, operations: Vec::new(), numbers: Vec::new() };
         let mut bytes = 0;
         for item in ready.iter() {
             bytes += item.bytes;
-            let is_full = lot.operations.len() == most || bytes > REGISTRAR_BATCH_BYTES_MAX;
+            let is_full = queued.operations.len() == most || bytes > REGISTRAR_BATCH_BYTES_MAX;
             match &item.operation {
-                Some(_) if is_full && !lot.operations.is_empty() => break,
+                Some(_) if is_full && !queued.operations.is_empty() => break,
                 Some(operation) => {
-                    lot.operations.push(operation.clone());
-                    lot.numbers.push(item.number);
+                    queued.operations.push(operation.clone());
+                    queued.numbers.push(item.number);
                 }
                 None => {}
             }
-            lot.last = item.number;
+            queued.last = item.number;
         }
-        Some(lot)
+        Some(queued)
     }
 
     /// Removes all changes up to `last` from the queue, because their outcome is known. Returns the files that were
     /// digested for them.
-    fn settle(&self, last: u64) -> Vec<(RelativePath, Digest)> {
+    fn settle(&self, last: u64) -> Drafts {
         let mut drafts = Vec::new();
         {
             let mut ready = self.ready.borrow_mut();
@@ -94,33 +93,30 @@ impl Registrar {
         self.queue.settle(last);
         drafts
     }
-}
 
-impl Inner {
     /// Settles the proposal of an earlier process, then proposes prepared changes until the shard stops.
-    pub(in crate::shard) async fn register_forever(self: Rc<Self>) {
+    pub(crate) async fn register_forever(self: Rc<Self>) {
         if !self.settle_earlier().await {
             return;
         }
-        self.spawn(Priority::Urgent, Rc::clone(&self).prepare_forever());
-        let registrar = Rc::clone(self.registrar());
+        self.replica.spawn(Priority::Urgent, Rc::clone(&self).prepare_forever());
         let (mut most, mut rest) = (REGISTRAR_BATCH_MAX, REGISTRAR_BACKOFF_FIRST);
         loop {
-            let next = || self.stopped.get().then_some(None).or_else(|| registrar.next_batch(most).map(Some));
-            let Some(lot) = registrar.queue.moved().until(next).await else { return };
-            if lot.operations.is_empty() {
-                registrar.settle(lot.last);
-                self.release_number(&registrar).await;
+            let next =
+                || self.replica.is_stopped().then_some(None).or_else(|| self.next_batch(most).map(Some));
+            let Some(queued) = self.queue.moved().until(next).await else { return };
+            if queued.operations.is_empty() {
+                self.settle(queued.last);
+                self.release_number().await;
                 continue;
             }
-            let came = self.register_batch(&registrar, lot).await;
-            match came {
+            match self.register_batch(queued).await {
                 BatchOutcome::Applied => most = REGISTRAR_BATCH_MAX.min(2 * most),
                 // Each refusal costs a commit. Smaller batches limit the bytes that are proposed again where refused
                 // changes are close together.
                 BatchOutcome::Refused => most = (most / 2).max(1),
                 BatchOutcome::Again(why) => {
-                    registrar.failed(why);
+                    self.failed(why);
                     if !self.rest(&mut rest).await {
                         return;
                     }
@@ -134,21 +130,20 @@ impl Inner {
 
     /// Settles the proposal of an earlier process. Returns false if the shard stops first.
     async fn settle_earlier(&self) -> bool {
-        let registrar = self.registrar();
-        let Some(sent) = registrar.queue.sent().filter(|_| !broken::is(Broken::AskedAgain)) else {
-            self.queue.unsettled.set(false);
+        let Some(sent) = self.queue.sent().filter(|_| !broken::is(Broken::AskedAgain)) else {
+            self.proposals.hold_numbers(false);
             return true;
         };
         let Sent { last, session, number } = sent;
         let bytes = batch(session, number, number, Vec::new());
-        let Some(answered) = self.propose_until_known(registrar, &bytes).await else { return false };
+        let Some(answered) = self.propose_until_known(&bytes).await else { return false };
         let answered = self.before_fence(session, number, Answered { is_first: false, ..answered }).await;
         match answered.outcome {
             Outcome::Applied { .. } | Outcome::Refused(Refusal::Expired { .. }) => {
-                let (queue, from) = (&registrar.queue, registrar.queue.done() + 1);
+                let (queue, from) = (&self.queue, self.queue.done() + 1);
                 let count = (from..=last).filter(|number| !queue.is_refused(*number)).count() as u64;
-                registrar.count(|figures| figures.applied += count);
-                registrar.settled_at.set(answered.index);
+                self.count(|figures| figures.applied += count);
+                self.settled_at.set(answered.index);
                 queue.settle(last);
             }
             // Under this number the proposal will never be applied.
@@ -156,83 +151,83 @@ impl Inner {
                 let is_sure =
                     matches!(outcome, Outcome::Refused(Refusal::BatchEmpty | Refusal::Operation { .. }));
                 if !is_sure && !answered.is_first {
-                    let shard = self.id;
+                    let shard = self.replica.id;
                     tracing::warn!(%shard, %outcome, "a change proposed before the start may be applied twice");
                 }
-                if !self.note_idle(registrar).await {
+                if !self.note_idle().await {
                     return false;
                 }
             }
         }
-        registrar.failures.set_attempt(None);
-        self.queue.unsettled.set(false);
-        self.changed.notify();
+        self.failures.set_attempt(None);
+        self.proposals.hold_numbers(false);
+        self.replica.changed.notify();
         true
     }
 
     /// Proposes one batch, and settles it if it was applied.
-    async fn register_batch(self: &Rc<Self>, registrar: &Rc<Registrar>, lot: QueuedBatch) -> BatchOutcome {
-        let QueuedBatch { last, operations, numbers } = lot;
+    async fn register_batch(self: &Rc<Self>, queued: QueuedBatch) -> BatchOutcome {
+        let QueuedBatch { last, operations, numbers } = queued;
         let count = operations.len() as u64;
-        if self.refuse_fenced(registrar, &numbers, false).await {
+        if self.refuse_fenced(&numbers, false).await {
             return BatchOutcome::Refused;
         }
         let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-        let ProposalId { session, number, low_water } = match self.ticket_for(false, until).await {
+        let ProposalId { session, number, low_water } = match self.proposals.ticket_for(false, until).await {
             Ok(ticket) => ticket,
-            Err(ProposalError::Refused(Refusal::Fenced { .. })) => {
-                self.refuse_fenced(registrar, &numbers, true).await;
+            Err(ChangeError::NotHolder { .. }) => {
+                self.refuse_fenced(&numbers, true).await;
                 return BatchOutcome::Refused;
             }
-            Err(ProposalError::Stopped) => return BatchOutcome::Stopped,
+            Err(ChangeError::Stopped) => return BatchOutcome::Stopped,
             Err(error) => return BatchOutcome::Again(why(&error)),
         };
         let bytes = batch(session, number, low_water, operations);
         if bytes.len() > ENTRY_BYTES_MAX && count > 1 {
-            self.finish((session, number));
+            self.proposals.finish(session, number);
             return BatchOutcome::Refused;
         }
         let mut rest = REGISTRAR_BACKOFF_FIRST;
-        while let Err(errno) = registrar.queue.send(Sent { last, session, number }).await {
-            registrar.failed(format!("the queue's file cannot be written: {errno}"));
+        while let Err(errno) = self.queue.send(Sent { last, session, number }).await {
+            self.failed(format!("the queue's file cannot be written: {errno}"));
             if !self.rest(&mut rest).await {
                 return BatchOutcome::Stopped;
             }
         }
-        let before = registrar.number.replace(Some((session, number)));
-        before.into_iter().for_each(|before| self.finish(before));
-        let Some(answered) = self.propose_until_known(registrar, &bytes).await else {
+        let before = self.number.replace(Some((session, number)));
+        before.into_iter().for_each(|(session, number)| self.proposals.finish(session, number));
+        let Some(answered) = self.propose_until_known(&bytes).await else {
             return BatchOutcome::Stopped;
         };
         let answered = self.before_fence(session, number, answered).await;
         match answered.outcome {
             Outcome::Applied { index, .. } => {
-                registrar.number.take();
-                self.finish((session, number));
-                registrar.count(|figures| figures.applied += count);
-                registrar.settled_at.set(index);
-                let drafts = registrar.settle(last);
-                self.spawn(Priority::Urgent, Rc::clone(self).release_drafts(index, drafts));
+                self.number.take();
+                self.proposals.finish(session, number);
+                self.count(|figures| figures.applied += count);
+                self.settled_at.set(index);
+                let drafts = self.settle(last);
+                self.replica.spawn(Priority::Urgent, Rc::clone(self).release_drafts(index, drafts));
                 BatchOutcome::Applied
             }
             Outcome::Refused(Refusal::Operation { ordinal, reason }) => {
                 let at_fault = numbers.get(ordinal as usize).copied().unwrap_or(last);
-                self.refuse_one(registrar, at_fault, &reason).await;
+                self.refuse_one(at_fault, &reason).await;
                 BatchOutcome::Refused
             }
             Outcome::Refused(refusal @ (Refusal::SessionUnknown | Refusal::SessionRetired)) => {
-                tracing::warn!(shard = %self.id, %refusal, "the session is gone; its changes are proposed again");
-                self.forget_session(session);
+                tracing::warn!(shard = %self.replica.id, %refusal, "the session is gone; its changes are proposed again");
+                self.proposals.forget_session(session);
                 BatchOutcome::Again(refusal.to_string())
             }
             Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-                self.leave_fenced(session, refusal, answered.index, true, until).await;
+                self.proposals.leave_fenced(session, refusal, answered.index, true, until).await;
                 if answered.is_first {
                     // This node may have lost only the right to compact. The next attempt looks at the fence.
                     return BatchOutcome::Again(refusal.to_string());
                 }
-                self.refuse_fenced(registrar, &numbers, true).await;
+                self.refuse_fenced(&numbers, true).await;
                 BatchOutcome::Refused
             }
             outcome @ (Outcome::Refused(_) | Outcome::SessionOpened | Outcome::SessionRetired) => {
@@ -241,19 +236,12 @@ impl Inner {
         }
     }
 
-    /// Notes that the outcome of this number will not be asked for again.
-    pub(in crate::shard) fn finish(&self, (session, number): (SessionId, u64)) {
-        if let Some(open) = self.proposals.session.borrow_mut().as_mut().filter(|open| open.id() == session) {
-            open.finish(number);
-        }
-    }
-
     /// Finishes the number under which nothing was applied, once the queue has recorded that no proposal is under way.
-    async fn release_number(&self, registrar: &Registrar) {
-        let Some(number) = registrar.number.get() else { return };
-        if self.note_idle(registrar).await {
-            registrar.number.take();
-            self.finish(number);
+    async fn release_number(&self) {
+        let Some((session, number)) = self.number.get() else { return };
+        if self.note_idle().await {
+            self.number.take();
+            self.proposals.finish(session, number);
         }
     }
 
@@ -261,10 +249,10 @@ impl Inner {
     ///
     /// Only after this record may the manifest forget the outcome of the last number. A restart would otherwise take a
     /// forgotten number for an applied one.
-    async fn note_idle(&self, registrar: &Registrar) -> bool {
+    async fn note_idle(&self) -> bool {
         let mut rest = REGISTRAR_BACKOFF_FIRST;
-        while let Err(errno) = registrar.queue.note_idle().await {
-            registrar.failed(format!("the queue's file cannot be written: {errno}"));
+        while let Err(errno) = self.queue.note_idle().await {
+            self.failed(format!("the queue's file cannot be written: {errno}"));
             if !self.rest(&mut rest).await {
                 return false;
             }
@@ -273,16 +261,16 @@ impl Inner {
     }
 
     /// Sends the same bytes until their outcome is known. Returns `None` if the shard stops first.
-    async fn propose_until_known(&self, registrar: &Registrar, bytes: &ValueBytes) -> Option<Answered> {
+    async fn propose_until_known(&self, bytes: &ValueBytes) -> Option<Answered> {
         let (mut rest, mut is_first) = (REGISTRAR_BACKOFF_FIRST, true);
         loop {
             let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-            match self.propose_until_answered(Encoded::v1(bytes), until).await {
+            match self.proposals.propose_until_answered(Encoded::v1(bytes), until).await {
                 Ok(answered) => {
                     return Some(Answered { is_first: is_first && answered.is_first, ..answered });
                 }
-                Err(ProposalError::Stopped) => return None,
-                Err(error) => registrar.failed(why(&error)),
+                Err(ChangeError::Stopped) => return None,
+                Err(error) => self.failed(why(&error)),
             }
             (rest.0, is_first) = (rest.0.min(Nanos::from_secs(1).0), false);
             if !self.rest(&mut rest).await {
@@ -291,37 +279,82 @@ impl Inner {
         }
     }
 
+    /// Looks up what became of the earlier attempts at a proposal whose session a fence has ended. Returns the outcome
+    /// of the attempt that was performed, or the refusal as a first answer if none was. The answer stays as it is if
+    /// this node has the fence from a snapshot only.
+    async fn before_fence(&self, session: SessionId, number: u64, answered: Answered) -> Answered {
+        if answered.is_first || !matches!(answered.outcome, Outcome::Refused(Refusal::Fenced { .. })) {
+            return answered;
+        }
+        let is_applied = || {
+            (self.replica.manifest().applied() >= answered.index || self.replica.is_stopped()).then_some(())
+        };
+        while timeout(PROPOSE_TIMEOUT, self.replica.changed.until(is_applied)).await.is_err() {
+            self.failed("this node has not applied the log up to the leader's answer".to_owned());
+        }
+        let found = self.replica.manifest().fenced_session(session).map(|ended| ended.outcome(number));
+        match found {
+            Some(Some(outcome)) => Answered { outcome, ..answered },
+            Some(None) => Answered { is_first: true, ..answered },
+            None => answered,
+        }
+    }
+
+    /// Refuses those of the queued changes that were queued before this node lost a right. Returns whether there were
+    /// any.
+    async fn refuse_fenced(&self, numbers: &[u64], all: bool) -> bool {
+        let queued = self.fenced_to.get();
+        let old: Vec<u64> = numbers.iter().copied().filter(|number| all || *number <= queued).collect();
+        for number in &old {
+            let why = "this node may not write, or has lost that right since the change was queued";
+            self.refuse_one(*number, &why).await;
+        }
+        !old.is_empty()
+    }
+
     /// Refuses one change of a batch, and releases the file that was digested for it.
-    pub(in crate::shard) async fn refuse_one(
-        &self,
-        registrar: &Registrar,
-        number: u64,
-        why: &dyn std::fmt::Display,
-    ) {
+    async fn refuse_one(&self, number: u64, why: &dyn std::fmt::Display) {
         let drafts = {
-            let mut ready = registrar.ready.borrow_mut();
+            let mut ready = self.ready.borrow_mut();
             let Some(item) = ready.iter_mut().find(|item| item.number == number) else { return };
             item.operation = None;
             let path = std::mem::take(&mut item.path);
             let drafts = std::mem::take(&mut item.drafts);
             drop(ready);
-            registrar.refuse(number, &path, why);
+            self.refuse(number, &path, why);
             drafts
         };
         for (path, root) in drafts {
-            self.store.drop_draft(&path, root).await;
+            self.replica.store.drop_draft(&path, root).await;
         }
     }
 
     /// Releases the digested files that no segment will claim, after this node has applied the batch.
-    async fn release_drafts(self: Rc<Self>, index: LogIndex, drafts: Vec<(RelativePath, Digest)>) {
-        let is_here = || (self.group().watermarks().applied >= index || self.stopped.get()).then_some(());
-        self.changed.until(is_here).await;
-        self.drop_unclaimed(&drafts).await;
+    async fn release_drafts(self: Rc<Self>, index: LogIndex, drafts: Drafts) {
+        let is_here = || {
+            (self.replica.group().watermarks().applied >= index || self.replica.is_stopped()).then_some(())
+        };
+        self.replica.changed.until(is_here).await;
+        self.commits.drop_unclaimed(&drafts).await;
     }
 }
 
 fn batch(session: SessionId, number: u64, low_water: u64, operations: Vec<Operation>) -> ValueBytes {
     let proposed_at = Core::current().wall();
     Command::Batch(Batch { session, number, low_water, proposed_at, operations }).encode()
+}
+
+/// Returns the reason for which a proposal is repeated.
+fn why(error: &ChangeError) -> String {
+    if let ChangeError::Disk { why } | ChangeError::Refused { why, .. } = error {
+        why.clone()
+    } else if matches!(error, ChangeError::NoLeader { .. }) {
+        "no leader takes the proposal".to_owned()
+    } else if *error == ChangeError::OutcomeUnknown {
+        "the leader does not answer the proposal".to_owned()
+    } else if *error == ChangeError::TooMany {
+        "too many other proposals wait for their outcome".to_owned()
+    } else {
+        error.to_string()
+    }
 }

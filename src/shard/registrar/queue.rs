@@ -5,27 +5,24 @@
 //! in the order of the queue. A change that can never succeed leaves the queue with a reason, and delays no other
 //! change. All other changes are tried again without a limit.
 
-use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
 
-use super::problems::Failures;
 use super::state::{Item, Registrar};
 use crate::broken::{self, Broken};
 use crate::ids::{Digest, Nanos, NodeId, SessionId, UnixNanos};
-use crate::journal::{Change, Held, Queue, Refused, decode_change, encode_change};
+use crate::journal::{Change, Held, Refused, decode_change, encode_change};
 use crate::limits::{
     BACKOFF_MAX, FETCH_ATTEMPTS_MAX, QUEUE_WAITERS_MAX, REFUSAL_BYTES_MAX, REGISTRAR_BACKOFF_FIRST,
     REGISTRAR_BATCH_MAX, REGISTRAR_DIGESTS_MAX, REGISTRAR_READY_MAX,
 };
 use crate::manifest::{Batch, Command, Label, Operation, Refusal, Registration, Tier};
 use crate::segment::DigestError;
-use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::{Content, Preparing, ProposalError, check_path};
+use crate::shard::commits::{FileError, FileSource, check_path};
 use crate::types::registrar::{EnqueueError, RegistrarStatus};
-use crate::uring::{Errno, Priority, deadline, timeout};
+use crate::uring::{Errno, deadline};
 
 /// Position of a caller among those that wait for space in the queue.
 struct InLine<'a>(&'a Registrar, u64);
@@ -38,20 +35,20 @@ impl Drop for InLine<'_> {
 }
 
 impl Registrar {
-    pub(in crate::shard) fn count(&self, change: impl FnOnce(&mut RegistrarStatus)) {
+    pub(super) fn count(&self, change: impl FnOnce(&mut RegistrarStatus)) {
         let mut figures = self.figures.get();
         change(&mut figures);
         self.figures.set(figures);
     }
 
     /// Notes a failed attempt, which is repeated.
-    pub(in crate::shard) fn failed(&self, why: String) {
+    pub(super) fn failed(&self, why: String) {
         self.count(|figures| figures.errors += 1);
         self.failures.set_attempt(Some(why));
     }
 
     /// Removes a change from the queue that was not applied.
-    pub(in crate::shard) fn refuse(&self, number: u64, path: &str, why: &dyn fmt::Display) {
+    pub(super) fn refuse(&self, number: u64, path: &str, why: &dyn fmt::Display) {
         let mut why = why.to_string();
         why.truncate(why.floor_char_boundary(REFUSAL_BYTES_MAX));
         tracing::info!(number, path, why, "a queued change was refused");
@@ -60,14 +57,14 @@ impl Registrar {
         self.queue.refuse(Refused { number, path: path.to_owned(), why });
     }
 
-    pub(in crate::shard) async fn close(&self) {
+    pub(crate) async fn close(&self) {
         self.queue.moved().notify();
         self.queue.close().await;
     }
 
     /// Puts a change into the queue, after the callers that wait for space. Waits for space until `until`, if it is
     /// set.
-    async fn put(&self, content: &[u8], until: Option<Nanos>, shard: &Inner) -> Result<u64, EnqueueError> {
+    async fn put(&self, content: &[u8], until: Option<Nanos>) -> Result<u64, EnqueueError> {
         let is_free = self.line.borrow().is_empty();
         let pushed = if is_free { self.queue.push(content).ok() } else { None };
         let durable = match (pushed, until) {
@@ -80,7 +77,7 @@ impl Registrar {
                 let has_room = || {
                     let is_first = self.line.borrow().front() == Some(&own);
                     let pushed = if is_first { self.queue.push(content).ok() } else { None };
-                    pushed.map(Some).or_else(|| shard.stopped.get().then_some(None))
+                    pushed.map(Some).or_else(|| self.replica.is_stopped().then_some(None))
                 };
                 let pushed = deadline(until, self.queue.moved().until(has_room)).await;
                 pushed.map_err(|_| EnqueueError::Full)?.ok_or(EnqueueError::Stopped)?
@@ -94,30 +91,27 @@ impl Registrar {
     }
 
     /// Returns the next changes to prepare, as soon as there are any and the prepared ones leave space for them.
-    async fn more(&self, taken: u64, shard: &Inner) -> Vec<Held> {
+    async fn more(&self, taken: u64) -> Vec<Held> {
         let more = || {
             let room = REGISTRAR_READY_MAX.saturating_sub(self.ready.borrow().len());
             let held = self.queue.after(taken, room.min(REGISTRAR_BATCH_MAX));
-            (!held.is_empty() || shard.stopped.get()).then_some(held)
+            (!held.is_empty() || self.replica.is_stopped()).then_some(held)
         };
         self.queue.moved().until(more).await
     }
-}
 
-impl Shard {
     /// Puts a change into the registrar's queue. Returns the change's number there, once it is durable on this disk. If
     /// the queue is full, the call waits until `until`.
     ///
     /// # Errors
     /// The change is not in the queue.
     pub async fn enqueue(&self, asked: &Change, until: Option<Nanos>) -> Result<u64, EnqueueError> {
-        let registrar = self.0.registrar();
-        let content = check_form(asked, self.0.node)?;
-        if self.0.stopped.get() {
+        let content = check_form(asked, self.replica.node)?;
+        if self.replica.is_stopped() {
             return Err(EnqueueError::Stopped);
         }
-        let put = registrar.put(&content, until, &self.0).await;
-        registrar.count(|figures| match &put {
+        let put = self.put(&content, until).await;
+        self.count(|figures| match &put {
             Ok(_) => figures.enqueued += 1,
             Err(EnqueueError::Full) => figures.full += 1,
             Err(EnqueueError::Disk { .. }) => figures.errors += 1,
@@ -134,78 +128,51 @@ impl Shard {
 
     /// Returns the state of the registrar. `now` is the time of the node's clock.
     #[must_use]
-    pub fn registrar(&self, now: UnixNanos) -> RegistrarStatus {
-        let registrar = self.0.registrar();
-        let queue = registrar.queue.figures();
+    pub fn status(&self, now: UnixNanos) -> RegistrarStatus {
+        let queue = self.queue.figures();
         RegistrarStatus {
             depth: queue.changes,
             bytes: queue.bytes,
             oldest_millis: queue.oldest.map(|at| now.0.saturating_sub(at.0) / Nanos::MILLISECOND.0),
-            ..registrar.figures.get()
+            ..self.figures.get()
         }
     }
 
     /// Returns the latest refused changes with a number above `number`.
     #[must_use]
     pub fn refused_after(&self, number: u64) -> Vec<Refused> {
-        self.0.registrar().queue.refused_after(number)
+        self.queue.refused_after(number)
     }
 
     /// Waits until the queue is empty and this node has applied its changes, or until `until`. Returns the number of
     /// changes that are left in the queue.
     pub async fn drain(&self, until: Nanos) -> u64 {
-        let registrar = self.0.registrar();
-        let depth = || registrar.queue.figures().changes;
-        let is_over = || (depth() == 0 || self.0.stopped.get()).then_some(());
-        let _in_time = deadline(until, registrar.queue.moved().until(is_over)).await;
+        let depth = || self.queue.figures().changes;
+        let is_over = || (depth() == 0 || self.replica.is_stopped()).then_some(());
+        let _in_time = deadline(until, self.queue.moved().until(is_over)).await;
         // The leader's answer settles a change, and this node may be far behind the leader.
-        let due = registrar.settled_at.get();
+        let due = self.settled_at.get();
         if depth() == 0 && !broken::is(Broken::DrainEarly) {
-            let is_here = || (self.watermarks().applied >= due || self.0.stopped.get()).then_some(());
-            let _in_time = deadline(until, self.0.changed.until(is_here)).await;
+            let is_here =
+                || (self.replication.watermarks().applied >= due || self.replica.is_stopped()).then_some(());
+            let _in_time = deadline(until, self.replica.changed.until(is_here)).await;
         }
         depth()
     }
-}
-
-impl Inner {
-    pub(in crate::shard) fn registrar(&self) -> &Rc<Registrar> {
-        self.queue.registrar.get().expect("the shard was started")
-    }
-
-    pub(in crate::shard) fn take_registrar(&self, queue: Queue) {
-        self.queue.unsettled.set(queue.sent().is_some());
-        let registrar = Rc::new(Registrar {
-            queue,
-            ready: RefCell::default(),
-            figures: Cell::default(),
-            failures: Failures::default(),
-            number: Cell::default(),
-            settled_at: Cell::default(),
-            line: RefCell::default(),
-            callers: Cell::default(),
-        });
-        assert!(self.queue.registrar.set(registrar).is_ok(), "a shard is started once");
-    }
-
-    pub(in crate::shard) fn begin_registering(self: &Rc<Self>) {
-        self.spawn(Priority::Urgent, Rc::clone(self).register_forever());
-    }
 
     /// Prepares the changes in the queue, in their order and ahead of the proposals.
-    pub(in crate::shard) async fn prepare_forever(self: Rc<Self>) {
-        let registrar = Rc::clone(self.registrar());
-        let mut taken = registrar.queue.done();
+    pub(super) async fn prepare_forever(self: Rc<Self>) {
+        let mut taken = self.queue.done();
         loop {
-            let held = registrar.more(taken, &self).await;
+            let held = self.more(taken).await;
             let Some(last) = held.last().map(|held| held.number) else { return };
-            let _preparing = Preparing::begin(&self).await;
+            let _preparing = self.proposals.begin_preparing().await;
             let preparing = held.into_iter().map(|held| self.prepare_held(held));
             let mut prepared = stream::iter(preparing).buffered(REGISTRAR_DIGESTS_MAX);
             while let Some(item) = prepared.next().await {
                 let Some(item) = item else { return };
-                registrar.ready.borrow_mut().push_back(item);
-                registrar.queue.moved().notify();
+                self.ready.borrow_mut().push_back(item);
+                self.queue.moved().notify();
             }
             taken = last;
         }
@@ -213,33 +180,33 @@ impl Inner {
 
     /// Digests the file of one change and makes its operation. Returns `None` if the shard stops first.
     async fn prepare_held(&self, held: Held) -> Option<Item> {
-        let registrar = self.registrar();
         let (number, bytes) = (held.number, held.content.len());
         let item = |path, operation, drafts| Some(Item { number, bytes, path, operation, drafts });
         let asked = match decode_change(&held.content) {
             Ok(asked) => asked,
             Err(error) => {
-                registrar.refuse(number, "", &format!("its record {error}"));
+                self.refuse(number, "", &format!("its record {error}"));
                 return item(String::new(), None, Vec::new());
             }
         };
         let path = asked.path().to_owned();
         let (mut rest, mut attempts) = (REGISTRAR_BACKOFF_FIRST, 0);
-        while !registrar.queue.is_refused(number) {
+        while !self.queue.is_refused(number) {
             let mut drafts = Vec::new();
-            let error = match self.operation_of(&asked, Content::File, &mut drafts).await {
+            let error = match self.commits.operation_of(&asked, FileSource::File, &mut drafts).await {
                 Ok((operation, _)) => return item(path, Some(operation), drafts),
-                Err(error) => self.blame_growing(std::slice::from_ref(&asked), error),
+                Err(error) => error,
             };
+            let refusal = self.commits.blame_growing(std::slice::from_ref(&asked), &error);
             for (path, root) in drafts {
-                self.store.drop_draft(&path, root).await;
+                self.replica.store.drop_draft(&path, root).await;
             }
             attempts += 1;
-            if is_final(&error, attempts) {
-                registrar.refuse(number, &path, &why(&error));
+            if refusal.is_some() || is_final(&error, attempts) {
+                self.refuse(number, &path, &refusal.map_or_else(|| error.to_string(), |why| why.to_string()));
                 break;
             }
-            registrar.failed(format!("{path:?} cannot be read: {}", why(&error)));
+            self.failed(format!("{path:?} cannot be read: {error}"));
             if !self.rest(&mut rest).await {
                 return None;
             }
@@ -248,17 +215,16 @@ impl Inner {
     }
 
     /// Pauses, longer each time. Returns false if the shard stops first.
-    pub(in crate::shard) async fn rest(&self, rest: &mut Nanos) -> bool {
-        let stopped = self.changed.until(|| self.stopped.get().then_some(()));
-        let is_over = timeout(*rest, stopped).await.is_err();
+    pub(super) async fn rest(&self, rest: &mut Nanos) -> bool {
+        let is_over = !self.replica.stops_within(*rest).await;
         rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
         is_over
     }
 }
 
 /// Returns whether another attempt would not help. A file that cannot be read gets a few attempts.
-fn is_final(error: &ProposalError, attempts: u32) -> bool {
-    let ProposalError::Digest { error: DigestError::Disk(disk), .. } = error else { return true };
+fn is_final(error: &FileError, attempts: u32) -> bool {
+    let FileError::Digest { error: DigestError::Disk(disk), .. } = error else { return true };
     let is_of_the_path = [
         Errno::NOT_FOUND,
         Errno::NOT_A_DIRECTORY,
@@ -271,29 +237,11 @@ fn is_final(error: &ProposalError, attempts: u32) -> bool {
     is_of_the_path.contains(&disk.errno) || disk.errno.is_unreadable() && attempts > FETCH_ATTEMPTS_MAX
 }
 
-pub(super) fn why(error: &ProposalError) -> String {
-    match error {
-        ProposalError::Path { why, .. } | ProposalError::Disk { why } => why.clone(),
-        ProposalError::DiskFull(disks) => disks.to_string(),
-        ProposalError::Digest { error, .. } => error.to_string(),
-        ProposalError::Changed { .. } => "the file is not as it was when it was chosen".to_owned(),
-        ProposalError::FlatDiffers { expected, found, .. } => {
-            format!("the file has the SHA-256 {found}, not {expected} as given")
-        }
-        ProposalError::Refused(refusal) => refusal.to_string(),
-        ProposalError::NoLeader { .. } => "no leader takes the proposal".to_owned(),
-        ProposalError::OutcomeUnknown => "the leader does not answer the proposal".to_owned(),
-        ProposalError::TooMany => "too many other proposals wait for their outcome".to_owned(),
-        ProposalError::Foreign => "the leader takes this node for another one".to_owned(),
-        ProposalError::NoConditions | ProposalError::Stopped => format!("{error:?}"),
-    }
-}
-
 /// Returns the bytes of a change, if a manifest accepts its form. So the caller learns at once of errors that do not
 /// depend on the manifest's content.
 fn check_form(asked: &Change, node: NodeId) -> Result<Vec<u8>, EnqueueError> {
     let form = |why: &dyn fmt::Display| EnqueueError::Invalid { why: why.to_string() };
-    check_path(asked.path()).map_err(|error| form(&why(&error)))?;
+    check_path(asked.path()).map_err(|error| form(&error))?;
     let content = encode_change(asked).map_err(|error| form(&format!("a text or the labels: {error}")))?;
     let operation = match asked.clone() {
         Change::Delete { path, reason } => Operation::Delete { path, reason },

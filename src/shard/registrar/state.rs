@@ -1,34 +1,35 @@
 //! State of a shard's registrar.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::problems::Failures;
-use crate::ids::{Digest, LogIndex, SessionId};
+use crate::ids::{LogIndex, SessionId};
 use crate::journal::Queue;
 use crate::manifest::Operation;
-use crate::segment::RelativePath;
+use crate::shard::commits::{Commits, Drafts};
+use crate::shard::proposals::Proposals;
+use crate::shard::replica::Replica;
+use crate::shard::replication::Replication;
 use crate::types::registrar::RegistrarStatus;
 
-/// Owner of a shard's registrar.
-#[derive(Default)]
-pub(crate) struct ChangeQueue {
-    /// Set when the shard is started.
-    pub(in crate::shard) registrar: OnceCell<Rc<Registrar>>,
-    /// Whether a registrar's proposal of an earlier process may still be applied.
-    pub(in crate::shard) unsettled: Cell<bool>,
-}
-
 /// Registrar of one shard.
-pub(crate) struct Registrar {
-    pub(in crate::shard) queue: Queue,
+pub struct Registrar {
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    pub(super) replication: Rc<Replication>,
+    pub(super) commits: Rc<Commits>,
+    /// Number of the last change that was queued when this node lost the right to write.
+    pub(super) fenced_to: Cell<u64>,
+
+    pub(super) queue: Queue,
     /// Prepared changes, from the first that is not settled.
-    pub(in crate::shard) ready: RefCell<VecDeque<Item>>,
-    pub(in crate::shard) figures: Cell<RegistrarStatus>,
+    pub(super) ready: RefCell<VecDeque<Item>>,
+    pub(super) figures: Cell<RegistrarStatus>,
     pub(super) failures: Failures,
     /// Number of the last proposal, while the manifest must keep its outcome.
-    pub(in crate::shard) number: Cell<Option<(SessionId, u64)>>,
+    pub(super) number: Cell<Option<(SessionId, u64)>>,
     /// Index of the last entry that has settled a change.
     pub(super) settled_at: Cell<LogIndex>,
     /// Callers that wait for space in the queue, in their order.
@@ -38,12 +39,50 @@ pub(crate) struct Registrar {
 
 /// Change that is prepared for its proposal.
 pub(crate) struct Item {
-    pub(in crate::shard) number: u64,
+    pub(super) number: u64,
     /// Size of the change in the queue.
-    pub(in crate::shard) bytes: usize,
-    pub(in crate::shard) path: String,
+    pub(super) bytes: usize,
+    pub(super) path: String,
     /// Operation to propose, or `None` if the change is refused.
-    pub(in crate::shard) operation: Option<Operation>,
+    pub(super) operation: Option<Operation>,
     /// Digested file of the change, if it has one.
-    pub(in crate::shard) drafts: Vec<(RelativePath, Digest)>,
+    pub(super) drafts: Drafts,
+}
+
+impl Registrar {
+    /// Creates the registrar of a queue that the start has opened.
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        proposals: &Rc<Proposals>,
+        replication: &Rc<Replication>,
+        commits: &Rc<Commits>,
+        queue: Queue,
+    ) -> Self {
+        proposals.hold_numbers(queue.sent().is_some());
+        Self {
+            replica: Rc::clone(replica),
+            proposals: Rc::clone(proposals),
+            replication: Rc::clone(replication),
+            commits: Rc::clone(commits),
+            queue,
+            ready: RefCell::default(),
+            line: RefCell::default(),
+            fenced_to: Cell::default(),
+            figures: Cell::default(),
+            number: Cell::default(),
+            settled_at: Cell::default(),
+            callers: Cell::default(),
+            failures: Failures::default(),
+        }
+    }
+
+    /// Notes that the changes which are queued now must be refused.
+    pub(crate) fn fence(&self) {
+        self.fenced_to.set(self.queue.done() + self.queue.figures().changes);
+    }
+
+    /// Returns whether no change is queued.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.queue.figures().changes == 0
+    }
 }

@@ -96,7 +96,7 @@ impl Awaited {
     }
 
     /// Returns whether an object awaits this content.
-    pub(in crate::shard) fn has(&self, root: Digest) -> bool {
+    pub(super) fn has(&self, root: Digest) -> bool {
         self.contents.contains_key(&root)
     }
 

@@ -6,39 +6,40 @@
 use std::collections::BTreeSet;
 
 use super::awaited::Content;
+use super::state::Replication;
 use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::manifest::{Change, Changes, Entry, RENAME_REASON, State};
 use crate::segment::{RelativePath, SegmentVersion};
-use crate::shard::context::{Inner, Shard};
 
-impl Shard {
+impl Replication {
     /// Returns whether a path has an object, or a file that is about to go because of a change of objects.
     pub(crate) fn is_object_path(&self, path: &str) -> bool {
-        match self.group().machine().borrow().by_path(path) {
+        match self.replica.manifest().by_path(path) {
             Some(entry) => entry.is_object(),
-            None => RelativePath::parse(path).is_ok_and(|path| self.0.store.is_disowned_at(&path)),
+            None => RelativePath::parse(path).is_ok_and(|path| self.replica.store.is_disowned_at(&path)),
         }
     }
-}
 
-impl Inner {
     /// Finds the missing objects of the manifest that a start has found. Only the first call has an effect.
-    pub(in crate::shard) fn await_listed(&self, state: &State) {
-        let mut awaited = self.replication.awaited.borrow_mut();
+    pub(crate) fn await_listed(&self, state: &State) {
+        let mut awaited = self.awaited.borrow_mut();
         if std::mem::replace(&mut awaited.is_known, true) {
             return;
         }
         let objects = state.entries(None).filter(|entry| entry.is_object());
-        let open = self.store.unsettled_among(objects, |entry| (entry.id, entry.root, entry.path().as_str()));
-        for entry in open.into_iter().filter(|entry| !self.store.is_held(entry.id, entry.root)) {
+        let open = self
+            .replica
+            .store
+            .unsettled_among(objects, |entry| (entry.id, entry.root, entry.path().as_str()));
+        for entry in open.into_iter().filter(|entry| !self.replica.store.is_held(entry.id, entry.root)) {
             awaited.add(entry.id, entry.root, entry.bytes);
             awaited.is_log_unsearched |= entry.bytes <= INLINE_FILE_BYTES_MAX;
         }
     }
 
     /// Notes the objects of an applied entry, before any of its removals begins.
-    pub(in crate::shard) fn await_changed(&self, changes: &Changes) {
+    pub(crate) fn await_changed(&self, changes: &Changes) {
         changes.came().for_each(|entry| self.await_object(entry));
         // An engine may give any reason for a plain deletion.
         let has_objects = changes.came().any(|entry| entry.is_object());
@@ -55,15 +56,15 @@ impl Inner {
     }
 
     /// Notes the objects of a snapshot that has replaced the manifest.
-    pub(in crate::shard) fn await_installed(&self, previous: &State, state: &State) {
-        self.replication.awaited.borrow_mut().is_known = false;
+    pub(crate) fn await_installed(&self, previous: &State, state: &State) {
+        self.awaited.borrow_mut().is_known = false;
         self.await_listed(state);
         self.forget_settled_objects(state);
         let mut listed = state.entries(None).map(|entry| entry.id).peekable();
         for entry in previous.entries(None) {
             while listed.next_if(|id| *id < entry.id).is_some() {}
             if listed.peek() != Some(&entry.id)
-                && self.store.has_file_of(SegmentVersion { id: entry.id, root: entry.root })
+                && self.replica.store.has_file_of(SegmentVersion { id: entry.id, root: entry.root })
             {
                 // A snapshot does not tell a rename from a deletion. So the trash and an engine keep the file.
                 let is_put = state.by_path(entry.path().as_str()).is_some_and(|now| now.is_object());
@@ -74,26 +75,27 @@ impl Inner {
 
     /// Notes a listed object if it is missing. Its removal must still be to come, or its donors would wait in vain.
     pub(super) fn await_object(&self, entry: &Entry) {
-        if entry.is_object() && !self.store.is_held(entry.id, entry.root) {
-            self.replication.awaited.borrow_mut().add(entry.id, entry.root, entry.bytes);
+        if entry.is_object() && !self.replica.store.is_held(entry.id, entry.root) {
+            self.awaited.borrow_mut().add(entry.id, entry.root, entry.bytes);
         }
     }
 
     /// Forgets the objects that have become held or unlisted without a notification.
     pub(super) fn forget_settled_objects(&self, state: &State) {
-        let mut awaited = self.replication.awaited.borrow_mut();
+        let mut awaited = self.awaited.borrow_mut();
         let all = awaited.contents.iter().flat_map(|(root, of)| of.objects.iter().map(|id| (*id, *root)));
-        let is_settled =
-            |(id, root): &(SegmentId, Digest)| state.entry(id).is_none() || self.store.is_held(*id, *root);
+        let is_settled = |(id, root): &(SegmentId, Digest)| {
+            state.entry(id).is_none() || self.replica.store.is_held(*id, *root)
+        };
         for (id, root) in Vec::from_iter(all.filter(is_settled)) {
             awaited.remove(id, root);
         }
     }
 
     /// Reacts to a listed segment that has landed.
-    pub(in crate::shard) fn content_landed(&self, entry: &Entry) {
-        if entry.is_object() && self.store.is_held(entry.id, entry.root) {
-            let mut awaited = self.replication.awaited.borrow_mut();
+    pub(crate) fn content_landed(&self, entry: &Entry) {
+        if entry.is_object() && self.replica.store.is_held(entry.id, entry.root) {
+            let mut awaited = self.awaited.borrow_mut();
             awaited.release(entry.root);
             awaited.remove(entry.id, entry.root);
         }
@@ -102,9 +104,9 @@ impl Inner {
 
     /// Lets the objects without a source try the file of a segment.
     pub(super) fn offer_content(&self, id: SegmentId) {
-        let mut awaited = self.replication.awaited.borrow_mut();
+        let mut awaited = self.awaited.borrow_mut();
         if !awaited.contents.is_empty()
-            && let Some(root) = self.store.root_of(id)
+            && let Some(root) = self.replica.store.root_of(id)
         {
             awaited.offer(root);
             drop(awaited);
@@ -112,24 +114,19 @@ impl Inner {
         }
     }
 
-    /// Returns whether the start has found a missing object that is small enough for the log.
-    pub(in crate::shard) fn awaits_small_objects(&self) -> bool {
-        self.replication.awaited.borrow().is_log_unsearched
-    }
-
     /// Makes a removed segment a donor if an object awaits its content. Returns false if that is not known yet: the
     /// root of a segment that has only a pin is known once `remove_left_pins` has listed them.
     pub(super) fn offer_as_donor(&self, id: SegmentId) -> bool {
-        let mut awaited = self.replication.awaited.borrow_mut();
-        if let Some(root) = self.store.root_of(id) {
+        let mut awaited = self.awaited.borrow_mut();
+        if let Some(root) = self.replica.store.root_of(id) {
             awaited.add_donor(id, root);
         }
-        awaited.contents.is_empty() || self.store.knows_pins()
+        awaited.contents.is_empty() || self.replica.store.knows_pins()
     }
 
     /// Returns the first index that the log has to keep for objects whose own entries lack their content.
     pub(super) fn first_logged_for_objects(&self) -> Option<LogIndex> {
-        let awaited = self.replication.awaited.borrow();
+        let awaited = self.awaited.borrow();
         if awaited.is_log_unsearched {
             return Some(LogIndex(0));
         }
@@ -143,42 +140,42 @@ impl Inner {
     }
 
     /// Returns whether this node may have the content of a missing object, under another name or in its log.
-    pub(in crate::shard) fn may_have_source(&self, entry: &Entry) -> bool {
-        let awaited = self.replication.awaited.borrow();
+    pub(super) fn may_have_source(&self, entry: &Entry) -> bool {
+        let awaited = self.awaited.borrow();
         let is_awaited = awaited.contents.get(&entry.root).is_some_and(|of| of.objects.contains(&entry.id));
         is_awaited
-            && !self.health.is_repairing(entry.id)
+            && !self.is_repairing(entry.id)
             && (awaited.is_log_unsearched || !awaited.is_sourceless(entry.id, entry.root))
     }
 
     /// Returns the first object that awaits some content.
-    pub(in crate::shard) fn object_awaiting(&self, root: Digest) -> Option<SegmentId> {
-        self.replication.awaited.borrow().contents.get(&root)?.objects.first().copied()
+    pub(crate) fn object_awaiting(&self, root: Digest) -> Option<SegmentId> {
+        self.awaited.borrow().contents.get(&root)?.objects.first().copied()
     }
 
     /// Returns whether this node lacks a file up to an index that a later entry has renamed.
-    pub(in crate::shard) fn lacks_renamed(&self, index: LogIndex) -> bool {
+    pub(crate) fn lacks_renamed(&self, index: LogIndex) -> bool {
         let is_later = |ids: &BTreeSet<SegmentId>| ids.first().is_some_and(|id| id.index > index);
-        self.replication.awaited.borrow().contents.iter().any(|(root, content)| {
+        self.awaited.borrow().contents.iter().any(|(root, content)| {
             content.former.is_some_and(|former| former.index <= index)
                 && is_later(&content.objects)
-                && !self.store.may_have_content(*root)
+                && !self.replica.store.may_have_content(*root)
         })
     }
 
     /// Notes a segment that the manifest has removed. `is_displaced` tells that an object has its path or its content.
     fn note_gone(&self, entry: &Entry, is_displaced: bool, is_renamed: bool) {
         if is_displaced || entry.is_object() {
-            self.store.disown(entry.id);
+            self.replica.store.disown(entry.id);
         }
         if is_renamed || entry.is_hidden() {
-            self.store.skip_trash(entry.id, true);
+            self.replica.store.skip_trash(entry.id, true);
         }
-        let mut awaited = self.replication.awaited.borrow_mut();
+        let mut awaited = self.awaited.borrow_mut();
         let donors = awaited.remove(entry.id, entry.root);
         if !is_displaced {
             // The object is deleted before it has landed, so the trash gets the content under its former name.
-            donors.into_iter().for_each(|donor| self.store.skip_trash(donor, false));
+            donors.into_iter().for_each(|donor| self.replica.store.skip_trash(donor, false));
         }
         let Some(content) = awaited.add_donor(entry.id, entry.root) else { return };
         if !entry.is_hidden() {

@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::state::Replication;
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::digest::{Kernel, TreeHasher};
@@ -14,7 +15,7 @@ use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_
 use crate::manifest::{CommandV7, CommandV9, CommandV13, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
-use crate::shard::context::{Inner, segment_want};
+use crate::shard::replica::segment_want;
 use crate::transfer::{Failure, Fetched};
 use crate::uring::{Buffer, Core, Permit, deadline, sleep, yield_now};
 
@@ -27,50 +28,50 @@ const ROUNDS_MAX: usize = 2;
 /// Segment whose content was found in the log.
 type Found = (Rc<Entry>, Want, Buffer);
 
-impl Inner {
+impl Replication {
     /// Returns whether the log of this node has the content of a segment.
-    pub(in crate::shard) fn is_inline(&self, entry: &Entry) -> bool {
-        (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes) && self.group().has_files(entry.id.index)
+    pub(crate) fn is_inline(&self, entry: &Entry) -> bool {
+        (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes) && self.replica.group().has_files(entry.id.index)
     }
 
     /// Returns whether other replicas may have got the content of a segment from their logs.
-    pub(in crate::shard) fn may_be_inline(&self, entry: &Entry) -> bool {
+    pub(super) fn may_be_inline(&self, entry: &Entry) -> bool {
         let is_small = (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes);
-        is_small && self.proposals.level.get() >= Level::INLINE && self.members().len() > 1
+        is_small && self.replica.level() >= Level::INLINE && self.replica.members().len() > 1
     }
 
     /// Returns a segment's file from the log, if the log has it.
-    pub(in crate::shard) async fn inline_file(&self, entry: &Entry) -> Option<InlineFile> {
-        let command = self.group().command_with_files(entry.id.index).await?;
+    pub(crate) async fn inline_file(&self, entry: &Entry) -> Option<InlineFile> {
+        let command = self.replica.group().command_with_files(entry.id.index).await?;
         files_in(&command).remove(&entry.id.ordinal)
     }
 
     /// Returns the content of a segment from the log, also if the manifest has removed the segment.
-    pub(in crate::shard) async fn logged_content(&self, id: SegmentId) -> Option<Buffer> {
-        content_in(&self.group().command_with_files(id.index).await?, id.ordinal)
+    pub(crate) async fn logged_content(&self, id: SegmentId) -> Option<Buffer> {
+        content_in(&self.replica.group().command_with_files(id.index).await?, id.ordinal)
     }
 
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
-    pub(in crate::shard) fn land_from_log(&self, entry: &Entry) -> bool {
+    pub(super) fn land_from_log(&self, entry: &Entry) -> bool {
         let is_inline = self.is_inline(entry);
         if is_inline {
-            self.replication.inline.borrow_mut().add(entry.id);
+            self.inline.borrow_mut().add(entry.id);
             let index = entry.id.index;
-            self.replication.inline_memory.borrow_mut().keep(index, || self.group().cached_command(index));
-            self.replication.inline_due.notify();
+            self.inline_memory.borrow_mut().keep(index, || self.replica.group().cached_command(index));
+            self.inline_due.notify();
         }
         is_inline
     }
 
-    pub(in crate::shard) async fn land_from_log_forever(self: Rc<Self>) {
+    pub(super) async fn land_from_log_forever(self: Rc<Self>) {
         let (mut rest, spare) = (BACKOFF_FIRST, Core::current().spare_descriptors().clone());
-        while !self.stopped.get() {
-            let due = self.replication.inline_due.until(|| {
+        while !self.replica.is_stopped() {
+            let due = self.inline_due.until(|| {
                 let most = (INLINE_CHANGES_MAX + spare.free()).min(ROUND_FILES_MAX);
-                let ids = self.replication.inline.borrow().due(Core::current().now(), most);
-                (!ids.is_empty() || self.stopped.get()).then_some(ids)
+                let ids = self.inline.borrow().due(Core::current().now(), most);
+                (!ids.is_empty() || self.replica.is_stopped()).then_some(ids)
             });
-            let next_attempt = self.replication.inline.borrow().next_attempt();
+            let next_attempt = self.inline.borrow().next_attempt();
             let ids = match next_attempt {
                 Some(at) => deadline(at, due).await.unwrap_or_default(),
                 None => due.await,
@@ -95,8 +96,8 @@ impl Inner {
         let descriptors = |count| Vec::from_iter((0..count).map(|_| spare.take()));
         let round = async |ids: Vec<SegmentId>, _descriptors: Vec<Permit>| {
             let is_written = self.land_found(self.read_from_log(&ids).await).await;
-            let first = self.replication.inline.borrow().fresh_after(None).next();
-            self.replication.inline_memory.borrow_mut().drop_before(first.map(|id| id.index));
+            let first = self.inline.borrow().fresh_after(None).next();
+            self.inline_memory.borrow_mut().drop_before(first.map(|id| id.index));
             (ids.len(), is_written)
         };
         let (mut last, mut taken, mut is_written) = (ids.iter().max().copied(), ids.len(), true);
@@ -109,9 +110,9 @@ impl Inner {
             while is_written
                 && rounds.len() < ROUNDS_MAX
                 && spare.free() >= ROUND_FILES_MAX
-                && !self.stopped.get()
+                && !self.replica.is_stopped()
             {
-                let queue = self.replication.inline.borrow();
+                let queue = self.inline.borrow();
                 let ids = Vec::from_iter(queue.fresh_after(last).take(ROUND_FILES_MAX));
                 if ids.len() < ROUND_FILES_MAX
                     || last.is_some_and(|last| queue.has_others_to(last, taken, Core::current().now()))
@@ -134,21 +135,21 @@ impl Inner {
             if count.is_multiple_of(INLINE_CHANGES_MAX) {
                 yield_now().await;
             }
-            let entry = self.group().machine().borrow().entry(id).cloned();
-            let entry = entry.filter(|entry| !self.store.is_held(entry.id, entry.root));
+            let entry = self.replica.manifest().entry(id).cloned();
+            let entry = entry.filter(|entry| !self.replica.store.is_held(entry.id, entry.root));
             let want = entry.as_deref().and_then(segment_want);
             let (Some(entry), Some(want)) = (entry, want) else {
-                self.replication.inline.borrow_mut().remove(*id);
+                self.inline.borrow_mut().remove(*id);
                 continue;
             };
             if self.is_left_to_fetch(*id) {
-                self.replication.inline.borrow_mut().fail(*id, Core::current().now());
+                self.inline.borrow_mut().fail(*id, Core::current().now());
                 continue;
             }
             if last.as_ref().is_none_or(|(index, _)| *index != id.index) {
-                let mut command = self.replication.inline_memory.borrow().get(id.index);
+                let mut command = self.inline_memory.borrow().get(id.index);
                 if command.is_none() {
-                    command = self.group().command_with_files(id.index).await;
+                    command = self.replica.group().command_with_files(id.index).await;
                 }
                 last = command.map(|command| (id.index, contents_in(&command)));
             }
@@ -157,17 +158,17 @@ impl Inner {
                 Some(content) => {
                     if entry.is_object() && self.lacks(*id) {
                         // This entry keeps the content now. Equal puts would otherwise keep each other's for ever.
-                        self.replication.awaited.borrow_mut().keep_in_log(*id, entry.root);
+                        self.awaited.borrow_mut().keep_in_log(*id, entry.root);
                     }
                     found.push((entry, want, content));
                 }
                 // The entry of a put may have the only content, and may be readable the next time.
                 None if entry.is_object() && last.is_none() && self.is_inline(&entry) => {
-                    self.replication.inline.borrow_mut().fail(*id, Core::current().now());
+                    self.inline.borrow_mut().fail(*id, Core::current().now());
                     self.fetch_from_others(&entry, Work::CatchUp);
                 }
                 None => {
-                    self.replication.inline.borrow_mut().remove(*id);
+                    self.inline.borrow_mut().remove(*id);
                     if !self.land_object(&entry) {
                         self.fetch_from_others(&entry, Work::CatchUp);
                     }
@@ -179,29 +180,28 @@ impl Inner {
 
     /// Returns whether the fetch of a refused segment is in progress, or is served and refused like the log's content.
     fn is_left_to_fetch(&self, id: SegmentId) -> bool {
-        let driver =
-            self.replication.driver.get().filter(|_| self.replication.inline.borrow().is_refused(id));
+        let driver = self.driver().filter(|_| self.inline.borrow().is_refused(id));
         driver.is_some_and(|driver| driver.with_plan(|plan| plan.source_of(id).is_some()))
             || self.is_served_by_others(id)
     }
 
     /// Returns whether another node holds a refused segment, and only this disk has made the latest fetch fail.
     pub(super) fn is_served_by_others(&self, id: SegmentId) -> bool {
-        self.replication.driver.get().is_some_and(|driver| driver.with_plan(|plan| plan.is_blocked(id)))
+        self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.is_blocked(id)))
             && self.is_offered(id)
     }
 
     /// Returns false if the disk is full. A segment that the disk refuses waits for another attempt.
     async fn land_found(self: &Rc<Self>, found: Vec<Found>) -> bool {
-        let Some(driver) = self.replication.driver.get().filter(|_| !found.is_empty()) else { return true };
+        let Some(driver) = self.driver().filter(|_| !found.is_empty()) else { return true };
         let mut entries = BTreeMap::new();
         let mut files = Vec::with_capacity(found.len());
         for (entry, want, content) in found {
-            if entry.origin == self.node {
-                self.store.expect_engine_file(entry.id);
+            if entry.origin == self.replica.node {
+                self.replica.store.expect_engine_file(entry.id);
             }
             if entry.is_object()
-                && let Err(error) = Box::pin(self.store.clear_way(&want)).await
+                && let Err(error) = Box::pin(self.replica.store.clear_way(&want)).await
             {
                 tracing::debug!(%error, segment = %entry.id, "a renamed file stays in the way");
             }
@@ -218,8 +218,8 @@ impl Inner {
                     continue;
                 }
                 Err(Failure::Disk) => {
-                    self.replication.inline.borrow_mut().fail(id, Core::current().now());
-                    if self.replication.inline.borrow().is_refused(id) && self.lacks(id) {
+                    self.inline.borrow_mut().fail(id, Core::current().now());
+                    if self.inline.borrow().is_refused(id) && self.lacks(id) {
                         self.fetch_from_others(entry, Work::CatchUp);
                     }
                     continue;
@@ -229,44 +229,54 @@ impl Inner {
                         driver.forget(id);
                     }
                     if fetched == Fetched::Landed {
-                        self.replication.stats.landed.count();
+                        self.stats.landed.count();
                         // These bytes were received in the log.
-                        let received = if entry.origin == self.node { 0 } else { entry.bytes };
-                        self.replication.stats.bytes_fetched.add(received);
+                        let received = if entry.origin == self.replica.node { 0 } else { entry.bytes };
+                        self.stats.bytes_fetched.add(received);
                     }
-                    let is_listed = self.group().machine().borrow().entry(&id).is_some();
-                    if is_listed { self.landed(id) } else { self.remove(id) }
+                    self.landed_or_removed(id);
                 }
                 Err(_) => self.fetch_from_others(entry, Work::CatchUp),
             }
-            self.replication.inline.borrow_mut().remove(id);
+            self.inline.borrow_mut().remove(id);
         }
         is_written
     }
 
     /// Returns the first index that the log has to keep, because files of its entries are not durable here yet.
-    pub(in crate::shard) fn first_kept_in_log(&self) -> Option<LogIndex> {
-        if self.replication.deriving.is_due() {
+    pub(crate) fn first_kept_in_log(&self) -> Option<LogIndex> {
+        if self.is_deriving() {
             return Some(LogIndex(0)); // the missing segments are not known yet
         }
-        let has_files = |index| self.group.get().is_some_and(|group| group.has_files(index));
+        let has_files = |index| self.replica.started_group().is_some_and(|group| group.has_files(index));
         let is_kept = |(id, bytes): &(SegmentId, u64)| {
             (1..=INLINE_FILE_BYTES_MAX).contains(bytes)
                 && has_files(id.index)
                 && !self.is_served_by_others(*id)
                 && !self.is_known_absent_from_log(*id)
                 // A log that filled the disk could not take the deletions that free it.
-                && !(self.replication.is_full.get() && self.have_others(&[*id]))
+                && !(self.is_full.get() && self.have_others(&[*id]))
         };
-        let missing = self.replication.installed.borrow().missing().find(is_kept).map(|(id, _)| id.index);
-        let unsynced = self.store.first_unsynced().map(|id| id.index);
+        let missing = self.installed().missing().find(is_kept).map(|(id, _)| id.index);
+        let unsynced = self.replica.store.first_unsynced().map(|id| id.index);
         missing.into_iter().chain(unsynced).chain(self.first_logged_for_objects()).min()
     }
 
     /// Returns whether a missing object has no content in its entry, although other files of that entry have.
     fn is_known_absent_from_log(&self, id: SegmentId) -> bool {
-        let root = self.group().machine().borrow().entry(&id).map(|entry| entry.root);
-        root.is_some_and(|root| self.replication.awaited.borrow().is_sourceless(id, root))
+        let root = self.replica.manifest().entry(&id).map(|entry| entry.root);
+        root.is_some_and(|root| self.awaited.borrow().is_sourceless(id, root))
+    }
+
+    /// Returns the number of small files that wait to land from the log, and have not failed.
+    pub(crate) fn waiting_in_log(&self) -> usize {
+        self.inline.borrow().waiting()
+    }
+
+    /// Returns whether the content of a segment may be here although the inventory has no record of it yet.
+    pub(crate) fn is_near(&self, entry: &Entry) -> bool {
+        let is_pinning = self.pinning.borrow().contains(&entry.id) && !self.has_other_content(entry.id);
+        is_pinning || self.inline.borrow().contains(&entry.id) || self.may_have_source(entry)
     }
 }
 

@@ -67,12 +67,12 @@ impl InlineQueue {
     }
 
     /// Returns the number of segments without a failure.
-    pub(in crate::shard) fn waiting(&self) -> usize {
+    pub(super) fn waiting(&self) -> usize {
         self.fresh.len()
     }
 
     /// Returns whether a segment waits to land.
-    pub(in crate::shard) fn contains(&self, id: &SegmentId) -> bool {
+    pub(super) fn contains(&self, id: &SegmentId) -> bool {
         self.fresh.contains(id) || self.failed.contains_key(id)
     }
 

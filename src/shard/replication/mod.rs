@@ -1,28 +1,38 @@
-//! Segments on this disk, compared with the manifest. `reconcile` finds what is missing, `acquire` pins or fetches it,
-//! `fetch_backlog` refills the fetch plan, `inline` lands files from the log, and `before_snapshot` saves those that a
-//! snapshot would drop. `delete_files` knows which surplus files may go, and `removals` removes them.
-//! `watermark`, `readiness`, `sync` and `announce` track how far this node and the others are. `stuck` finds
-//! and reports the segments that do not come, and `returned` takes their files when somebody puts them back.
-//! `promotion` compares a learner with the voters. `awaited` lists the missing objects, `donors` keeps their content
-//! under its former names, and `objects` lands them from there.
+//! Segments on this disk, compared with the manifest. The parts above learn the results by a [`ReplicationEvent`].
+//!
+//! | module | job |
+//! |---|---|
+//! | `start`, `changes`, `reconcile` | find what is missing: at a start, after each entry, and by a walk |
+//! | `acquire`, `fetch_backlog` | pin a segment, land it from a growing file, or plan its fetch |
+//! | `inline`, `inline_queue`, `inline_memory` | land small files from the log |
+//! | `before_snapshot`, `stopped_log` | save those files before their log is dropped |
+//! | `awaited`, `donors`, `objects` | land objects from content that this node has under other names |
+//! | `delete_files`, `removals`, `trash_notes` | decide which files may go, and remove them |
+//! | `stuck`, `returned`, `damage` | segments that do not come, that somebody puts back, and that are damaged |
+//! | `watermark`, `readiness`, `sync`, `status` | how far this node is |
+//! | `durability`, `space` | which nodes have a segment, and which take new ones |
 
 mod acquire;
-mod announce;
 mod awaited;
 mod before_snapshot;
+mod changes;
+mod damage;
 mod delete_files;
 mod donors;
+mod durability;
 mod fetch_backlog;
 mod inline;
 mod inline_memory;
 mod inline_queue;
 mod objects;
-mod promotion;
 mod readiness;
 mod reconcile;
 mod removals;
 mod returned;
+mod space;
+mod start;
 mod state;
+mod status;
 mod stopped_log;
 mod stuck;
 mod sync;
@@ -30,6 +40,9 @@ mod trash_notes;
 mod watermark;
 
 pub use delete_files::{LeftPins, Pin};
-pub(crate) use state::{Replication, ReplicationOptions};
+pub(crate) use space::Grants;
+pub use state::Replication;
+pub(crate) use state::{ReplicationEvent, ReplicationOptions};
+pub(crate) use status::LOAD_FULL;
 pub(crate) use stopped_log::land_logged_files;
-pub use watermark::{MissingSegment, Watermarks};
+pub use watermark::Watermarks;

@@ -5,36 +5,26 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::inline::{content_in, files_in, root_of};
+use super::state::Replication;
 use crate::config::Work;
 use crate::ids::{LogIndex, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_QUEUE_MAX};
 use crate::manifest::Entry;
 use crate::segment::Want;
-use crate::shard::context::{Inner, segment_want};
+use crate::shard::replica::segment_want;
 use crate::transfer::{Driver, Failure, Fetched};
 use crate::uring::{Core, Priority, sleep, yield_now};
 
 /// Objects that land at a time. They share their flushes, and each has two files open.
 const WORKERS_MAX: usize = 32;
 
-impl Inner {
-    /// Lets objects land from now on. A shard has tasks for them only while some are due.
-    pub(in crate::shard) fn allow_objects(self: &Rc<Self>, driver: Rc<Driver>) {
-        let shard = Rc::downgrade(self);
-        let spawn = move || {
-            if let Some(shard) = shard.upgrade() {
-                shard.spawn(Priority::Bulk, Rc::clone(&shard).land_objects(Rc::clone(&driver)));
-            }
-        };
-        assert!(self.replication.spawn_worker.set(Box::new(spawn)).is_ok(), "a shard is started once");
-    }
-
+impl Replication {
     /// Looks for the content of an object on this node a little later. Returns false for any other segment, and for
     /// a repair: the other names of a damaged file have the same damage.
     pub(super) fn land_object(&self, entry: &Entry) -> bool {
-        let is_taken = entry.is_object() && !self.health.is_repairing(entry.id);
+        let is_taken = entry.is_object() && !self.is_repairing(entry.id);
         if is_taken {
-            self.replication.awaited.borrow_mut().due.insert(entry.id);
+            self.awaited.borrow_mut().due.insert(entry.id);
             self.begin_objects();
         }
         is_taken
@@ -42,7 +32,7 @@ impl Inner {
 
     /// Makes the objects due that have rested after a failure.
     pub(super) fn retry_objects(&self) {
-        let mut awaited = self.replication.awaited.borrow_mut();
+        let mut awaited = self.awaited.borrow_mut();
         awaited.resting.retain(|id| self.lacks(id));
         let rested = awaited.resting.due(Core::current().now(), FETCH_QUEUE_MAX);
         awaited.due.extend(rested);
@@ -52,33 +42,34 @@ impl Inner {
 
     /// Starts tasks for the objects that are due.
     pub(super) fn begin_objects(&self) {
-        let Some(spawn) = self.replication.spawn_worker.get() else { return };
-        let mut awaited = self.replication.awaited.borrow_mut();
+        let Some((driver, this)) = self.driver().zip(self.this.upgrade()) else { return };
+        let mut awaited = self.awaited.borrow_mut();
         while awaited.workers < WORKERS_MAX.min(awaited.due.len() + awaited.active.len()) {
             awaited.workers += 1;
-            spawn();
+            self.replica.spawn(Priority::Bulk, Rc::clone(&this).land_objects(Rc::clone(driver)));
         }
     }
 
     /// Finds the log entries with awaited content, after a start or a snapshot. The manifest no longer names them.
     pub(super) async fn search_log(&self) {
-        let (awaited, manifest) = (&self.replication.awaited, self.replication.deriving.manifests.get());
+        let (awaited, manifest) = (&self.awaited, self.deriving.manifests.get());
         let sizes = BTreeSet::from_iter(awaited.borrow().contents.values().map(|content| content.bytes));
-        let (mut from, applied) = (LogIndex(0), self.group().machine().borrow().applied());
-        while let Some(index) = self.group().next_with_files(from).filter(|index| *index <= applied)
+        let (mut from, applied) = (LogIndex(0), self.replica.manifest().applied());
+        while let Some(index) = self.replica.group().next_with_files(from).filter(|index| *index <= applied)
             && !awaited.borrow().contents.is_empty()
         {
-            if self.stopped.get() {
+            if self.replica.is_stopped() {
                 return;
             }
-            let Some(command) = self.group().command_with_files(index).await else {
+            let Some(command) = self.replica.group().command_with_files(index).await else {
                 sleep(BACKOFF_MAX).await;
                 continue;
             };
             for file in
                 files_in(&command).values().filter(|file| sizes.contains(&(file.content.len() as u64)))
             {
-                let (root, mut awaited) = (root_of(self.store.kernel(), &file.content), awaited.borrow_mut());
+                let (root, mut awaited) =
+                    (root_of(self.replica.store.kernel(), &file.content), awaited.borrow_mut());
                 if let Some(content) = awaited.contents.get_mut(&root) {
                     content.logged.insert(SegmentId { index, ordinal: file.ordinal });
                     awaited.offer(root);
@@ -88,17 +79,17 @@ impl Inner {
             from = LogIndex(index.0 + 1);
             yield_now().await;
         }
-        if manifest == self.replication.deriving.manifests.get() {
+        if manifest == self.deriving.manifests.get() {
             awaited.borrow_mut().is_log_unsearched = false;
         }
     }
 
     async fn land_objects(self: Rc<Self>, driver: Rc<Driver>) {
-        let awaited = &self.replication.awaited;
-        let next = || awaited.borrow_mut().due.pop_first().filter(|_| !self.stopped.get());
+        let awaited = &self.awaited;
+        let next = || awaited.borrow_mut().due.pop_first().filter(|_| !self.replica.is_stopped());
         while let Some(id) = next() {
-            let entry = self.group().machine().borrow().entry(&id).cloned();
-            let entry = entry.filter(|entry| !self.store.is_held(id, entry.root));
+            let entry = self.replica.manifest().entry(&id).cloned();
+            let entry = entry.filter(|entry| !self.replica.store.is_held(id, entry.root));
             let Some((want, entry)) = entry.as_deref().and_then(segment_want).zip(entry) else { continue };
             if !awaited.borrow_mut().active.insert(id) {
                 continue;
@@ -111,7 +102,7 @@ impl Inner {
                 Ok(None) if offers() != before => drop(awaited.borrow_mut().due.insert(id)),
                 done => self.object_ended(&driver, &entry, done),
             }
-            self.changed.notify();
+            self.replica.changed.notify();
             yield_now().await;
         }
         awaited.borrow_mut().workers -= 1;
@@ -119,20 +110,20 @@ impl Inner {
 
     /// Returns `None` if this node does not have the content.
     async fn land_from_here(&self, driver: &Driver, want: &Want) -> Result<Option<Fetched>, Failure> {
-        let awaited = &self.replication.awaited;
-        if !self.store.may_have_content(want.root) {
+        let awaited = &self.awaited;
+        if !self.replica.store.may_have_content(want.root) {
             let donors = awaited.borrow().contents.get(&want.root).map(|content| content.donors.clone());
             for donor in donors.into_iter().flatten() {
-                let is_pinned = || (!self.replication.pinning.borrow().contains(&donor)).then_some(());
-                self.changed.until(is_pinned).await;
-                self.store.inherit_staged(donor, want).await;
+                let is_pinned = || (!self.pinning.borrow().contains(&donor)).then_some(());
+                self.replica.changed.until(is_pinned).await;
+                self.replica.store.inherit_staged(donor, want).await;
             }
         }
         let from_file = driver.fetcher().land_from_content(want).await;
         let logged = || awaited.borrow().contents.get(&want.root)?.logged.first().copied();
         while let Some(id) = logged().filter(|_| !matches!(from_file, Ok(Some(_)))) {
-            let command = self.group().command_with_files(id.index).await;
-            if command.is_none() && self.group().has_files(id.index) {
+            let command = self.replica.group().command_with_files(id.index).await;
+            if command.is_none() && self.replica.group().has_files(id.index) {
                 return Err(Failure::Disk);
             }
             if let Some(content) = command.and_then(|command| content_in(&command, id.ordinal)) {
@@ -152,8 +143,8 @@ impl Inner {
     }
 
     fn object_ended(self: &Rc<Self>, driver: &Driver, entry: &Entry, done: Result<Option<Fetched>, Failure>) {
-        let (id, awaited, stats) = (entry.id, &self.replication.awaited, &self.replication.stats);
-        if self.group().machine().borrow().entry(&id).is_none() {
+        let (id, awaited) = (entry.id, &self.awaited);
+        if self.replica.manifest().entry(&id).is_none() {
             return self.remove(id);
         }
         // A walk through the manifest may have seen the landed file first, and reports nothing.
@@ -163,9 +154,7 @@ impl Inner {
         match done {
             Ok(Some(_)) => {
                 driver.forget(id);
-                stats.landed.count();
-                stats.linked.count();
-                stats.bytes_linked.add(entry.bytes);
+                self.count_linked(entry.bytes);
                 self.note_disk_space(Ok(()));
                 self.landed(id);
                 self.refill();
@@ -173,7 +162,7 @@ impl Inner {
             Ok(None) => {
                 awaited.borrow_mut().resting.remove(id);
                 awaited.borrow_mut().contents.entry(entry.root).and_modify(|of| _ = of.sourceless.insert(id));
-                let is_late = self.replication.installed.borrow().lacks_by_walk(id);
+                let is_late = self.installed().lacks_by_walk(id);
                 self.fetch_from_others(entry, if is_late { Work::CatchUp } else { self.work_of_applied() });
             }
             Err(failure) => {

@@ -8,13 +8,12 @@
 
 use std::rc::Rc;
 
+use super::state::{Replication, ReplicationEvent};
 use crate::broken::{self, Broken};
 use crate::config::Work;
 use crate::ids::SegmentId;
 use crate::limits::DERIVE_INTERVAL;
 use crate::manifest::{Difference, Entry, State, difference};
-use crate::shard::context::Inner;
-use crate::shard::events::Local;
 use crate::uring::{Core, Priority, sleep, yield_now};
 
 /// Differences in one range of ids. They are acted on when the manifest is no longer borrowed.
@@ -26,28 +25,28 @@ struct Page {
     to: Option<SegmentId>,
 }
 
-impl Inner {
+impl Replication {
     /// Starts a comparison in a task of its own, because the caller may still borrow the manifest.
-    pub(in crate::shard) fn derive_soon(self: &Rc<Self>) {
-        if self.replication.driver.get().is_some() {
-            self.spawn(Priority::Urgent, Rc::clone(self).derive());
+    pub(crate) fn derive_soon(self: &Rc<Self>) {
+        if self.driver().is_some() {
+            self.replica.spawn(Priority::Urgent, Rc::clone(self).derive());
         }
     }
 
-    pub(in crate::shard) async fn derive_forever(self: Rc<Self>) {
+    pub(super) async fn derive_forever(self: Rc<Self>) {
         Rc::clone(&self).derive().await;
-        while !self.stopped.get() {
+        while !self.replica.is_stopped() {
             sleep(DERIVE_INTERVAL).await;
             Rc::clone(&self).derive().await;
         }
     }
 
     /// Compares the manifest with the inventory, obtains missing segments and removes surplus ones.
-    pub(in crate::shard) async fn derive(self: Rc<Self>) {
-        let walk = &self.replication.stats.walk;
+    pub(super) async fn derive(self: Rc<Self>) {
+        let walk = &self.stats.walk;
         walk.began.set(Core::current().wall());
-        let (mut after, mut manifest) = (None, self.replication.deriving.manifests.get());
-        while !self.stopped.get() {
+        let (mut after, mut manifest) = (None, self.deriving.manifests.get());
+        while !self.replica.is_stopped() {
             let page = self.page(after);
             let to = page.to;
             self.act_on(page, after);
@@ -55,15 +54,15 @@ impl Inner {
                 break;
             }
             yield_now().await;
-            let now = self.replication.deriving.manifests.get();
+            let now = self.deriving.manifests.get();
             after = to.filter(|_| now == manifest);
             manifest = now;
         }
         self.end_walk();
         walk.walks.count();
         walk.ended.set(Core::current().wall());
-        self.changed.notify();
-        if self.replication.awaited.borrow().is_log_unsearched {
+        self.replica.changed.notify();
+        if self.awaited.borrow().is_log_unsearched {
             Box::pin(self.search_log()).await;
         }
         self.sum_manifest().await;
@@ -71,19 +70,19 @@ impl Inner {
 
     /// Completes the digest of a manifest that was made from a snapshot.
     async fn sum_manifest(&self) {
-        let machine = self.group().machine();
-        while !self.stopped.get() && !machine.borrow().is_summed() {
-            machine.borrow_mut().sum_more(self.replication.deriving.page);
+        let machine = self.replica.group().machine();
+        while !self.replica.is_stopped() && !machine.borrow().is_summed() {
+            machine.borrow_mut().sum_more(self.deriving.page);
             yield_now().await;
         }
     }
 
     /// Compares one page, which begins after an id.
     fn page(&self, after: Option<SegmentId>) -> Page {
-        let most = self.replication.deriving.page;
-        let machine = self.group().machine();
-        let state = machine.borrow();
-        let held: Vec<_> = self.store.held_after(after).take(most).map(|held| (held.id, held.root)).collect();
+        let most = self.deriving.page;
+        let state = self.replica.manifest();
+        let held: Vec<_> =
+            self.replica.store.held_after(after).take(most).map(|held| (held.id, held.root)).collect();
         let last_held = (held.len() == most).then(|| held.last().expect("it is full").0);
         let last_listed = state.entries(after).nth(most - 1).map(|entry| entry.id);
         let to = last_held.into_iter().chain(last_listed).min();
@@ -108,22 +107,15 @@ impl Inner {
 
     fn act_on(self: &Rc<Self>, page: Page, after: Option<SegmentId>) {
         let Page { missing, surplus, entries, to } = page;
-        {
-            let mut installed = self.replication.installed.borrow_mut();
-            let reached = installed.installed();
-            for entry in missing.iter().filter(|entry| !installed.lacks_now(entry.id)) {
-                self.events.log.borrow_mut().change_here(entry, Local::Lost(reached));
-            }
-            let lacked = missing.iter().map(|entry| (entry.id, entry.bytes));
-            self.replication.stats.walk.found.add(installed.derived(
-                after,
-                to,
-                lacked,
-                Core::current().now(),
-            ));
+        let reached = self.installed().installed();
+        for entry in missing.iter().filter(|entry| !self.installed().lacks_now(entry.id)) {
+            self.tell(ReplicationEvent::Lost(entry, reached));
         }
-        self.replication.stats.walk.entries.add(entries);
-        self.replication.stats.walk.held.add(entries.saturating_sub(missing.len() as u64));
+        let lacked = missing.iter().map(|entry| (entry.id, entry.bytes));
+        let found = self.installed.borrow_mut().derived(after, to, lacked, Core::current().now());
+        self.stats.walk.found.add(found);
+        self.stats.walk.entries.add(entries);
+        self.stats.walk.held.add(entries.saturating_sub(missing.len() as u64));
         missing.iter().for_each(|entry| self.await_object(entry));
         if !broken::is(Broken::MissingForgotten) {
             missing.iter().for_each(|entry| self.obtain(entry, Work::CatchUp));
@@ -132,33 +124,26 @@ impl Inner {
     }
 
     fn end_walk(self: &Rc<Self>) {
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         let is_gone = |id: &SegmentId| state.has_removed(id);
-        let left = self.store.unfinished().into_iter().chain(self.store.kept());
+        let left = self.replica.store.unfinished().into_iter().chain(self.replica.store.kept());
         let left: Vec<SegmentId> = left.filter(is_gone).collect();
         // A snapshot reports no deletions. So the plan may have fetches of segments that are gone from the manifest.
-        let planned = self
-            .replication
-            .driver
-            .get()
-            .map_or_else(Vec::new, |driver| driver.with_plan(|plan| plan.ids().collect()));
+        let planned =
+            self.driver().map_or_else(Vec::new, |driver| driver.with_plan(|plan| plan.ids().collect()));
         let gone: Vec<SegmentId> = planned.into_iter().filter(is_gone).collect();
         self.forget_settled_objects(&state);
         let applied = State::applied(&state);
-        self.watch_hidden(state.hidden());
+
         drop(state);
         for id in &gone {
-            self.replication.driver.get().expect("it has planned").forget(*id);
+            self.driver().expect("it has planned").forget(*id);
         }
-        let mut installed = self.replication.installed.borrow_mut();
+        let mut installed = self.installed.borrow_mut();
         installed.all_derived();
         installed.applied(applied);
         drop(installed);
-        self.replication.deriving.is_due.set(false);
-        self.forget_unlisted_repairs();
-        left.into_iter().chain(gone).for_each(|id| self.remove(id));
-        self.advance_readable();
-        self.retire_soon();
+        self.deriving.is_due.set(false);
+        self.tell(ReplicationEvent::Compared([left, gone].concat()));
     }
 }

@@ -6,12 +6,11 @@
 
 use std::rc::Rc;
 
-use super::state::Removal;
+use super::state::{Removal, Replication};
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, PAGE_ENTRIES_MAX};
 use crate::segment::CUTS_FOLDER;
-use crate::shard::context::Inner;
 use crate::uring::{Core, Permit, Priority, deadline, yield_now};
 
 /// Interval at which a segment that has to stay is checked. Readers release pins on any thread, and without a
@@ -21,18 +20,18 @@ const LOOK: Nanos = Nanos::from_millis(50);
 const WORKERS_MIN: usize = 8;
 const WORKERS_MAX: usize = 64;
 
-impl Inner {
+impl Replication {
     /// Has a segment's file removed as soon as it is free.
-    pub(in crate::shard) fn remove_file(self: &Rc<Self>, id: SegmentId) {
-        if self.replication.removals.all.borrow_mut().insert(id) {
+    pub(crate) fn remove_file(self: &Rc<Self>, id: SegmentId) {
+        if self.removals.all.borrow_mut().insert(id) {
             let is_early = broken::is(Broken::ObjectSourceDropped);
-            let grace = if is_early { Nanos(0) } else { self.replication.options.delete_grace };
+            let grace = if is_early { Nanos(0) } else { self.options.delete_grace };
             self.wait_to_remove(Removal { id, rest: BACKOFF_FIRST, is_offered: false }, grace);
         }
     }
 
     fn wait_to_remove(self: &Rc<Self>, removal: Removal, time: Nanos) {
-        let (removals, item) = (&self.replication.removals, (Core::current().now().plus(time), removal));
+        let (removals, item) = (&self.removals, (Core::current().now().plus(time), removal));
         removals.waiting.borrow_mut().insert(item);
         if !removals.is_watched.replace(true) {
             drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).watch_removals()));
@@ -42,8 +41,8 @@ impl Inner {
     }
 
     async fn watch_removals(self: Rc<Self>) {
-        let removals = &self.replication.removals;
-        let first = || removals.waiting.borrow().first().copied().filter(|_| !self.stopped.get());
+        let removals = &self.removals;
+        let first = || removals.waiting.borrow().first().copied().filter(|_| !self.replica.is_stopped());
         let mut looks = 0_usize;
         while let Some(item @ (at, mut removal)) = first() {
             if at > Core::current().now() {
@@ -66,7 +65,7 @@ impl Inner {
     }
 
     fn add_worker(self: &Rc<Self>) {
-        let (workers, core) = (&self.replication.removals.workers, Core::current());
+        let (workers, core) = (&self.removals.workers, Core::current());
         let permit = match workers.get() {
             _ if broken::is(Broken::RemovalsUnbounded) => None,
             ..WORKERS_MIN => None,
@@ -81,8 +80,8 @@ impl Inner {
     }
 
     async fn remove_free_files(self: Rc<Self>, _descriptors: Option<Permit>) {
-        let removals = &self.replication.removals;
-        let next = || removals.free.borrow_mut().pop_front().filter(|_| !self.stopped.get());
+        let removals = &self.removals;
+        let next = || removals.free.borrow_mut().pop_front().filter(|_| !self.replica.is_stopped());
         while let Some(mut removal) = next() {
             let Removal { id, rest, .. } = removal;
             // A reader or an object may have come while the segment waited for a worker.
@@ -90,12 +89,13 @@ impl Inner {
                 self.wait_to_remove(removal, LOOK);
                 continue;
             }
-            self.replication.pins.borrow_mut().remove(&id);
-            removals.active.borrow_mut().insert(id);
-            let removed = self.store.remove_or_release(id, self.has_cuts()).await;
+            self.pins.borrow_mut().remove(&id);
+            let is_alone = removals.active.borrow_mut().insert(id);
+            debug_assert!(is_alone && removals.all.borrow().contains(&id), "each segment has one removal");
+            let removed = self.replica.store.remove_or_release(id, self.has_cuts()).await;
             removals.active.borrow_mut().remove(&id);
             if let Err(error) = removed {
-                tracing::warn!(%error, shard = %self.id, segment = %id, "a deleted segment could not be removed yet");
+                tracing::warn!(%error, shard = %self.replica.id, segment = %id, "a deleted segment could not be removed yet");
                 self.wait_to_remove(Removal { rest: BACKOFF_MAX.min(rest.plus(rest)), ..removal }, rest);
             } else {
                 removals.all.borrow_mut().remove(&id);
@@ -113,14 +113,26 @@ impl Inner {
             return false;
         }
         *is_offered = *is_offered || self.offer_as_donor(*id);
-        *is_offered && self.replication.awaited.borrow().of_donor(*id).is_none()
+        *is_offered && self.awaited.borrow().of_donor(*id).is_none()
     }
 
     /// Returns whether the manifest has a cut. The names outside of its folder are no longer the store's then.
     fn has_cuts(&self) -> bool {
-        let (Some(group), head) = (self.group.get(), format!("{CUTS_FOLDER}/head-")) else { return false };
+        let (Some(group), head) = (self.replica.started_group(), format!("{CUTS_FOLDER}/head-")) else {
+            return false;
+        };
         let machine = group.machine();
         let state = machine.borrow();
         state.after_path(Some(&head)).next().is_some_and(|entry| entry.path().as_str().starts_with(&head))
+    }
+
+    /// Returns the number of removals that are not complete.
+    pub(crate) fn removals_left(&self) -> u64 {
+        self.removals.all.borrow().len() as u64
+    }
+
+    /// Returns whether a worker is removing a segment's file just now.
+    pub(crate) fn is_being_removed(&self, id: SegmentId) -> bool {
+        self.removals.active.borrow().contains(&id)
     }
 }

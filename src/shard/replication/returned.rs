@@ -2,18 +2,19 @@
 
 use std::rc::Rc;
 
+use super::state::Replication;
 use crate::ids::SegmentId;
-use crate::shard::context::{Inner, segment_want};
+use crate::shard::replica::segment_want;
 use crate::types::absence::Absence;
 use crate::uring::{Core, Priority};
 
 /// Number of paths that one look checks. The next look continues after them.
 const PATHS_MAX: usize = 64;
 
-impl Inner {
+impl Replication {
     /// Starts a look at the next paths of stuck segments, unless one is in progress.
     pub(super) fn look_for_returned(self: &Rc<Self>) {
-        let mut stuck = self.replication.stuck.borrow_mut();
+        let mut stuck = self.stuck.borrow_mut();
         if stuck.is_looking {
             return;
         }
@@ -28,35 +29,36 @@ impl Inner {
         stuck.look_from = ids.get(PATHS_MAX).copied();
         ids.truncate(PATHS_MAX);
         stuck.is_looking = true;
-        let shard = Rc::clone(self);
+        let this = Rc::clone(self);
         drop(Core::current().spawn(Priority::Bulk, async move {
             for id in ids {
-                Box::pin(shard.take_returned(id)).await;
+                Box::pin(this.take_returned(id)).await;
             }
-            shard.replication.stuck.borrow_mut().is_looking = false;
+            this.stuck.borrow_mut().is_looking = false;
         }));
     }
 
     async fn take_returned(self: &Rc<Self>, id: SegmentId) {
-        let listed = || self.group().machine().borrow().entry(&id).and_then(|entry| segment_want(entry));
-        let Some(want) = listed().filter(|_| !self.stopped.get()) else { return };
-        let found = self.store.unknown_file_at(&want.path).await.filter(|found| found.bytes == want.len);
+        let listed = || self.replica.manifest().entry(&id).and_then(|entry| segment_want(entry));
+        let Some(want) = listed().filter(|_| !self.replica.is_stopped()) else { return };
+        let found =
+            self.replica.store.unknown_file_at(&want.path).await.filter(|found| found.bytes == want.len);
         let Some(found) = found.filter(|_| self.lacks(id)) else { return };
-        if self.replication.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
+        if self.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
             return;
         }
-        let is_taken = match self.store.is_suspect(id) {
+        let is_taken = match self.replica.store.is_suspect(id) {
             true => {
-                self.store.recognise_suspect(id).await.unwrap_or(false)
-                    || self.store.recognise_beside_pin(&want).await.unwrap_or(false)
+                self.replica.store.recognise_suspect(id).await.unwrap_or(false)
+                    || self.replica.store.recognise_beside_pin(&want).await.unwrap_or(false)
             }
-            false => self.store.pin(&want).await.is_ok(),
+            false => self.replica.store.pin(&want).await.is_ok(),
         };
         if !is_taken {
             return;
         }
-        tracing::info!(shard = %self.id, path = want.path.as_str(), "a file that no node served is back");
-        if let Some(driver) = self.replication.driver.get() {
+        tracing::info!(shard = %self.replica.id, path = want.path.as_str(), "a file that no node served is back");
+        if let Some(driver) = self.driver() {
             driver.forget(id);
         }
         if listed().is_some() { self.landed(id) } else { self.remove(id) }

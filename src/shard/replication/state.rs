@@ -1,61 +1,94 @@
 //! State of a shard's segments on this disk: which of them are installed, fetched, pinned or removed.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::rc::Rc;
-use std::sync::Weak;
+use std::rc::{Rc, Weak};
+use std::sync;
 
 use super::awaited::Awaited;
 use super::inline_memory::InlineMemory;
 use super::inline_queue::InlineQueue;
 use super::watermark::Installed;
 use crate::config::Spread;
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, SegmentId};
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::manifest::Entry;
 use crate::problems::ProblemReporter;
 use crate::segment::{Identity, PinError};
+use crate::shard::proposals::Proposals;
+use crate::shard::replica::Replica;
+use crate::shard::tail::Tails;
 use crate::stats::TransferStats;
-use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
+use crate::transfer::{Driver, Failure, Helpers, LocalShards, Pacer, Resolver};
 use crate::types::absence::Absence;
 use crate::uring::Notify;
 
 /// Owner of the driver of fetches, and of the difference between manifest and files.
-pub(crate) struct Replication {
-    pub(in crate::shard) driver: OnceCell<Rc<Driver>>,
-    pub(in crate::shard) stats: Rc<TransferStats>,
-    pub(in crate::shard) installed: RefCell<Installed>,
+pub struct Replication {
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    pub(super) tails: Rc<Tails>,
+    on_event: Box<dyn Fn(ReplicationEvent<'_>)>,
+    /// Segments whose files were found gone or changed, and are yet to be hashed. They are not fetched meanwhile.
+    pub(super) checking: RefCell<BTreeSet<SegmentId>>,
+    /// Damaged segments that are not repaired yet.
+    pub(super) repairing: RefCell<BTreeSet<SegmentId>>,
+    /// Size at which the table of readers' pins is cleared of the released ones.
+    pub(super) pins_cleared_at: Cell<usize>,
+
+    pub(super) driver: OnceCell<Rc<Driver>>,
+    pub(super) stats: Rc<TransferStats>,
+    pub(super) installed: RefCell<Installed>,
     /// Readiness target: every segment committed up to this index must be installed. Known once a read barrier has
     /// passed since this start.
-    pub(in crate::shard) due: Cell<Option<LogIndex>>,
-    pub(in crate::shard) deriving: Deriving,
+    pub(super) due: Cell<Option<LogIndex>>,
+    pub(super) deriving: Deriving,
     /// Earlier versions of a path, by the id of its newest version. Their files are removed once the newest version is
     /// installed.
-    pub(in crate::shard) superseded: RefCell<BTreeMap<SegmentId, Vec<SegmentId>>>,
+    pub(super) superseded: RefCell<BTreeMap<SegmentId, Vec<SegmentId>>>,
     /// Segments of this origin whose file is being pinned.
-    pub(in crate::shard) pinning: RefCell<BTreeSet<SegmentId>>,
+    pub(super) pinning: RefCell<BTreeSet<SegmentId>>,
     /// Segments whose content is in the log, and that have not landed yet.
-    pub(in crate::shard) inline: RefCell<InlineQueue>,
-    pub(in crate::shard) inline_due: Notify,
-    pub(in crate::shard) inline_memory: RefCell<InlineMemory>,
+    pub(super) inline: RefCell<InlineQueue>,
+    pub(super) inline_due: Notify,
+    pub(super) inline_memory: RefCell<InlineMemory>,
     /// Missing objects. The store asks this table too.
-    pub(in crate::shard) awaited: Rc<RefCell<Awaited>>,
-    /// Starts one more task that lands objects. The start sets it, for callers that only borrow the shard.
-    pub(super) spawn_worker: OnceCell<Box<dyn Fn()>>,
-    pub(in crate::shard) removals: Removals,
+    pub(super) awaited: Rc<RefCell<Awaited>>,
+    /// This value, for the tasks of callers that only borrow it.
+    pub(super) this: Weak<Self>,
+    pub(super) removals: Removals,
     /// Segments that readers have pinned, now or earlier.
-    pub(in crate::shard) pins: RefCell<BTreeMap<SegmentId, Weak<()>>>,
+    pub(super) pins: RefCell<BTreeMap<SegmentId, sync::Weak<()>>>,
     /// Log index of the last snapshot that a leader has sent since this start.
-    pub(in crate::shard) installed_snapshot: Cell<Option<LogIndex>>,
+    pub(super) installed_snapshot: Cell<Option<LogIndex>>,
     /// Whether a fetch has found the disk full and none has succeeded since.
-    pub(in crate::shard) is_full: Cell<bool>,
+    pub(super) is_full: Cell<bool>,
     /// Last time at which a file did not fit.
-    pub(in crate::shard) refused_at: Cell<Nanos>,
+    pub(super) refused_at: Cell<Nanos>,
     /// First entry that did not fit the fetch plan.
-    pub(in crate::shard) left_out: Cell<Option<SegmentId>>,
-    pub(in crate::shard) stuck: RefCell<Stuck>,
-    /// Latest comparison of each learner with the voters, while this node leads and has stuck segments.
-    pub(super) learners: RefCell<BTreeMap<NodeId, Comparison>>,
-    pub(in crate::shard) problems: ProblemReporter,
-    pub(in crate::shard) options: ReplicationOptions,
+    pub(super) left_out: Cell<Option<SegmentId>>,
+    pub(super) stuck: RefCell<Stuck>,
+    pub(super) problems: ProblemReporter,
+    pub(super) options: ReplicationOptions,
+}
+
+/// News for the parts above replication.
+pub(crate) enum ReplicationEvent<'a> {
+    /// A fetch has ended.
+    Fetched(SegmentId, Result<(), Failure>),
+    /// A segment has landed in another way.
+    Landed(SegmentId),
+    /// A file that seemed changed still has its segment's content.
+    Recognised(SegmentId),
+    /// A listed segment was found missing or damaged. The index is the installed watermark.
+    Lost(&'a Entry, LogIndex),
+    /// The manifest no longer lists a segment. Its file stays until somebody calls `remove_file`.
+    Unlisted(SegmentId),
+    /// The whole manifest is compared with the files. These unlisted segments have left files or fetches.
+    Compared(Vec<SegmentId>),
+    /// This node has applied all that was committed before its start, which ends at this index.
+    CaughtUp(LogIndex),
+    /// A file did not fit on the disk.
+    DiskFull,
 }
 
 /// Deleted segments whose files are still to be removed.
@@ -66,11 +99,11 @@ pub(crate) struct Removals {
     pub(super) waiting: RefCell<BTreeSet<(Nanos, Removal)>>,
     /// Removals that wait for a worker, and those that one works on.
     pub(super) free: RefCell<VecDeque<Removal>>,
-    pub(in crate::shard) active: RefCell<BTreeSet<SegmentId>>,
+    pub(super) active: RefCell<BTreeSet<SegmentId>>,
     pub(super) workers: Cell<usize>,
     /// Whether a task watches the removals that wait.
     pub(super) is_watched: Cell<bool>,
-    pub(in crate::shard) wake: Notify,
+    pub(super) wake: Notify,
 }
 
 /// Removal of one segment.
@@ -81,13 +114,6 @@ pub(super) struct Removal {
     pub(super) rest: Nanos,
     /// Whether the segment was offered as a donor. That happens once, so a release of the donors lasts.
     pub(super) is_offered: bool,
-}
-
-impl Removals {
-    /// Returns the number of removals that are not complete.
-    pub(super) fn count(&self) -> u64 {
-        self.all.borrow().len() as u64
-    }
 }
 
 /// Segments that are missing or damaged, and not on their way.
@@ -110,49 +136,52 @@ pub(crate) struct Stuck {
     pub(super) look_from: Option<SegmentId>,
 }
 
-/// Result of comparing a learner's files with those of the voters.
-#[derive(Debug)]
-pub(super) struct Comparison {
-    /// Incarnation of the learner, and the log index up to which the files count.
-    pub(super) of: (Incarnation, LogIndex),
-    pub(super) has_all: bool,
-    /// Time of the next comparison. `None` while one is in progress.
-    pub(super) next: Option<Nanos>,
-}
-
 /// Settings of the fetches, from the shard's parts.
 pub(crate) struct ReplicationOptions {
     /// Time for which the file of a deleted segment stays.
-    pub(in crate::shard) delete_grace: Nanos,
-    pub(in crate::shard) spread: Spread,
-    pub(in crate::shard) helpers: Option<Rc<Helpers>>,
+    pub(crate) delete_grace: Nanos,
+    pub(crate) spread: Spread,
+    pub(crate) helpers: Option<Rc<Helpers>>,
     /// The node's other shards, until `start` takes them.
-    pub(in crate::shard) neighbours: Cell<LocalShards>,
-    pub(in crate::shard) resolver: Option<Resolver>,
-    pub(in crate::shard) pacer: Pacer,
-    pub(in crate::shard) serving: Pacer,
+    pub(crate) neighbours: Cell<LocalShards>,
+    pub(crate) resolver: Option<Resolver>,
+    pub(crate) pacer: Pacer,
+    /// Number of manifest entries that one turn compares with the inventory.
+    pub(crate) derive_page: usize,
 }
 
 impl Replication {
-    /// Creates the state before the manifest was compared with the files, `derive_page` entries at a time.
-    pub(in crate::shard) fn new(
-        derive_page: usize,
+    /// Creates the state before the manifest was compared with the files.
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        proposals: &Rc<Proposals>,
+        tails: &Rc<Tails>,
         options: ReplicationOptions,
-        problems: ProblemReporter,
-    ) -> Self {
-        Self {
+        on_event: Box<dyn Fn(ReplicationEvent<'_>)>,
+    ) -> Rc<Self> {
+        let awaited = Rc::<RefCell<Awaited>>::default();
+        let table = Rc::clone(&awaited);
+        replica.store.find_awaited_by(move |root| table.borrow().has(root));
+        Rc::new_cyclic(|this| Self {
+            replica: Rc::clone(replica),
+            proposals: Rc::clone(proposals),
+            tails: Rc::clone(tails),
+            on_event,
+            checking: RefCell::default(),
+            repairing: RefCell::default(),
+            pins_cleared_at: Cell::default(),
             driver: OnceCell::new(),
             stats: Rc::default(),
             installed: RefCell::default(),
             due: Cell::default(),
-            deriving: Deriving::new(derive_page),
+            deriving: Deriving::new(options.derive_page),
             superseded: RefCell::default(),
             pinning: RefCell::default(),
             inline: RefCell::default(),
             inline_due: Notify::default(),
             inline_memory: RefCell::default(),
-            awaited: Rc::default(),
-            spawn_worker: OnceCell::new(),
+            awaited,
+            this: Weak::clone(this),
             removals: Removals::default(),
             pins: RefCell::default(),
             installed_snapshot: Cell::default(),
@@ -160,10 +189,35 @@ impl Replication {
             refused_at: Cell::default(),
             left_out: Cell::default(),
             stuck: RefCell::default(),
-            learners: RefCell::default(),
-            problems,
+
+            problems: replica.problems.reporter(),
             options,
-        }
+        })
+    }
+
+    /// Tells the parts above what has happened. They react before the call returns.
+    pub(super) fn tell(&self, event: ReplicationEvent<'_>) {
+        (self.on_event)(event);
+    }
+
+    /// Returns the driver of the fetches, once the shard has started.
+    pub(crate) fn driver(&self) -> Option<&Rc<Driver>> {
+        self.driver.get()
+    }
+
+    /// Borrows the table of the missing and the damaged segments.
+    pub(crate) fn installed(&self) -> Ref<'_, Installed> {
+        self.installed.borrow()
+    }
+
+    /// Returns the index up to which readiness needs every segment, once a read barrier has passed.
+    pub(crate) fn readiness_target(&self) -> Option<LogIndex> {
+        self.due.get()
+    }
+
+    /// Returns whether the missing segments are yet to be derived from the current manifest.
+    pub(crate) fn is_deriving(&self) -> bool {
+        self.deriving.is_due.get()
     }
 }
 
@@ -180,17 +234,12 @@ pub(crate) struct Deriving {
 
 impl Deriving {
     /// Creates the state before the first comparison.
-    pub(in crate::shard) fn new(page: usize) -> Self {
+    pub(super) fn new(page: usize) -> Self {
         Self { page, is_due: Cell::new(true), manifests: Cell::default() }
     }
 
-    /// Returns whether the missing segments are yet to be derived from the current manifest.
-    pub(in crate::shard) fn is_due(&self) -> bool {
-        self.is_due.get()
-    }
-
     /// Notes that a snapshot has replaced the manifest.
-    pub(in crate::shard) fn replaced(&self) {
+    pub(super) fn replaced(&self) {
         self.is_due.set(true);
         self.manifests.set(self.manifests.get() + 1);
     }

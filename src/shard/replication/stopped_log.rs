@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::inline::{files_in, root_of};
+use super::state::Replication;
 use crate::broken::{self, Broken};
 use crate::ids::{Digest, LogIndex, NodeId, ShardId};
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::State;
 use crate::raft::{CommandBytes, LogPosition, commands_after};
 use crate::segment::{Store, Want};
-use crate::shard::context::{Shard, segment_want};
+use crate::shard::replica::segment_want;
 use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
 use crate::uring::{Buffer, Dir};
@@ -21,9 +22,12 @@ use crate::uring::{Buffer, Dir};
 /// # Errors
 /// The log cannot be read, or a file cannot be written.
 pub(crate) async fn land_logged_files(
-    (shard, node): (ShardId, NodeId),
-    (store, transport): (&Rc<Store>, &Transport),
-    (log, after): (&Dir, LogPosition),
+    shard: ShardId,
+    node: NodeId,
+    store: &Rc<Store>,
+    transport: &Transport,
+    log: &Dir,
+    after: LogPosition,
     state: &State,
 ) -> Result<(), String> {
     let mut objects: BTreeMap<Digest, Vec<Want>> = BTreeMap::new();
@@ -108,15 +112,15 @@ async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) 
     Ok(())
 }
 
-impl Shard {
+impl Replication {
     /// Returns the number of listed files that this node has neither on its disk nor in its log, and the first paths.
     pub(crate) fn files_beyond_log(&self, paths: usize) -> (u64, Vec<String>) {
-        let (machine, installed) = (self.group().machine(), self.0.replication.installed.borrow());
-        let state = machine.borrow();
+        let (state, installed) = (self.replica.manifest(), self.installed());
         let lacking = || {
-            installed.missing().filter_map(|(id, _)| state.entry(&id)).filter(|one| {
-                if one.is_object() { !self.0.may_have_source(one) } else { !self.0.is_inline(one) }
-            })
+            installed
+                .missing()
+                .filter_map(|(id, _)| state.entry(&id))
+                .filter(|one| if one.is_object() { !self.may_have_source(one) } else { !self.is_inline(one) })
         };
         (
             lacking().count() as u64,

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::state::Replication;
 use crate::config::Work;
-use crate::ids::{Nanos, NodeId, SegmentId};
+use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::context::{Inner, Shard};
 use crate::transfer::{Announced, Driver, Sources, Trouble};
 use crate::types::absence::Absence;
 use crate::uring::Core;
@@ -22,60 +22,54 @@ const PLANNED_MAX: usize = FETCH_QUEUE_MAX / 4;
 /// Number of files of one kind whose problems are built. One more problem counts the rest.
 const NAMED_MAX: usize = 100;
 
-impl Shard {
+impl Replication {
     /// Returns why a segment of the manifest is not here. `None` if it is here, or on its way.
     #[must_use]
     pub fn absence(&self, id: SegmentId) -> Option<Absence> {
-        self.0.absence(id)
-    }
-}
-
-impl Inner {
-    pub(in crate::shard) fn absence(&self, id: SegmentId) -> Option<Absence> {
-        let why = self.replication.stuck.borrow().reasons.get(&id).copied();
-        let why = why.or(self.replication.is_full.get().then_some(Absence::DiskFull));
+        let why = self.stuck.borrow().reasons.get(&id).copied();
+        let why = why.or(self.is_full.get().then_some(Absence::DiskFull));
         why.filter(|_| self.lacks(id))
     }
 
     /// Returns whether a segment of the manifest is missing or damaged here.
     pub(super) fn lacks(&self, id: SegmentId) -> bool {
-        let installed = self.replication.installed.borrow();
+        let installed = self.installed();
         installed.lacks_now(id) || installed.damaged().contains(&id)
     }
 
     /// Judges the segments that this node lacks, and reports them. A task calls this about once a second.
-    pub(in crate::shard) fn look_at_stuck(self: &Rc<Self>) {
+    pub(crate) fn look_at_stuck(self: &Rc<Self>) {
         let now = Core::current().now();
-        let Some(driver) = self.replication.driver.get() else { return };
-        if now < self.replication.stuck.borrow().next_look {
+        let Some(driver) = self.driver() else { return };
+        if now < self.stuck.borrow().next_look {
             return;
         }
-        self.replication.inline.borrow_mut().retain(|id| self.lacks(id));
+        self.inline.borrow_mut().retain(|id| self.lacks(id));
         driver.fetcher().retain_refusals(&|id| self.lacks(id));
         self.retry_objects();
         self.judge(driver, now);
         self.make_space(driver, now);
         self.look_for_returned();
         let (count, overdue) = {
-            let (installed, stuck) = (self.replication.installed.borrow(), self.replication.stuck.borrow());
-            let due = self.replication.due.get().filter(|_| !stuck.reasons.is_empty());
+            let (installed, stuck) = (self.installed(), self.stuck.borrow());
+            let due = self.due.get().filter(|_| !stuck.reasons.is_empty());
             let is_late = |id: &SegmentId| !stuck.reasons.contains_key(id);
             let first = due.and_then(|_| installed.missing().map(|(id, _)| id).find(is_late));
             (stuck.reasons.len() as u64, due.map(|due| first.is_some_and(|first| first.index <= due)))
         };
-        let mut stuck = self.replication.stuck.borrow_mut();
+        let mut stuck = self.stuck.borrow_mut();
         stuck.is_all_that_is_overdue = overdue == Some(false);
         stuck.next_look = now.plus(Nanos(PAUSE_EACH.0.saturating_mul(count)));
         drop(stuck);
-        self.replication.problems.set(self.file_problems(driver));
+        self.problems.set(self.file_problems(driver));
     }
 
     fn judge(&self, driver: &Driver, now: Nanos) {
-        let mut stuck = self.replication.stuck.borrow_mut();
+        let mut stuck = self.stuck.borrow_mut();
         let stuck = &mut *stuck;
         stuck.reasons.retain(|id, _| self.lacks(*id));
         stuck.hashed.retain(|id, _| self.lacks(*id));
-        stuck.pin_errors.retain(|id, _| self.replication.pinning.borrow().contains(id));
+        stuck.pin_errors.retain(|id, _| self.pinning.borrow().contains(id));
         let is_lasting = |since: Nanos| now.since(since) >= STUCK_AFTER;
         let unpinned = stuck.pin_errors.iter().filter(|(_, (since, _))| is_lasting(*since));
         stuck.reasons.extend(unpinned.map(|(id, _)| (*id, Absence::Blocked)));
@@ -83,7 +77,8 @@ impl Inner {
         driver.with_plan(|plan| {
             for trouble in plan.troubles().filter(|trouble| is_lasting(trouble.since)) {
                 let (id, before) = (trouble.want.id, stuck.reasons.get(&trouble.want.id).copied());
-                let chunks = self.store.partial(id, trouble.want.root).map(|partial| partial.written_count());
+                let chunks =
+                    self.replica.store.partial(id, trouble.want.root).map(|partial| partial.written_count());
                 let first = stuck.written.get(&id).copied().or(chunks);
                 written.extend(chunks.and(first).map(|first| (id, first)));
                 let why = driver.with_sources(|sources| self.reason(&trouble, sources, before));
@@ -94,12 +89,12 @@ impl Inner {
             }
         });
         stuck.written = written;
-        for id in self.replication.awaited.borrow().resting.refused() {
+        for id in self.awaited.borrow().resting.refused() {
             // The content is here, whatever the other nodes answer.
-            let why = if self.replication.is_full.get() { Absence::DiskFull } else { Absence::Blocked };
+            let why = if self.is_full.get() { Absence::DiskFull } else { Absence::Blocked };
             stuck.reasons.entry(id).and_modify(|before| *before = why);
         }
-        for id in self.replication.inline.borrow().refused() {
+        for id in self.inline.borrow().refused() {
             stuck.reasons.insert(id, Absence::Blocked);
         }
     }
@@ -119,29 +114,28 @@ impl Inner {
         let denies =
             |node: NodeId| trouble.denied.contains(&node) && sources.announced(node).is_some_and(lacks);
         // A node that is behind may ask for a deleted segment, and may not know all members.
-        let is_asked = self.replication.due.get().is_some()
-            && (trouble.attempts >= FETCH_ATTEMPTS_MAX || sources.count() == 0);
+        let is_asked =
+            self.due.get().is_some() && (trouble.attempts >= FETCH_ATTEMPTS_MAX || sources.count() == 0);
         if before == Some(Absence::Lost) || (is_asked && sources.nodes().all(denies)) {
             return Some(Absence::Lost);
         }
-        let why = if self.health.is_repairing(id) { Absence::Damaged } else { Absence::Unavailable };
+        let why = if self.is_repairing(id) { Absence::Damaged } else { Absence::Unavailable };
         (trouble.is_unserved || before.is_some()).then_some(why)
     }
 
     /// Takes stuck segments out of a full plan, and plans them again when the other segments have had their turn.
     fn make_space(&self, driver: &Driver, now: Nanos) {
-        let reasons = || self.replication.stuck.borrow();
-        if self.replication.left_out.get().is_some() {
+        let reasons = || self.stuck.borrow();
+        if self.left_out.get().is_some() {
             let mut planned: Vec<SegmentId> = driver.with_plan(|plan| plan.ids().collect());
             planned.retain(|id| reasons().reasons.contains_key(id));
             if planned.len() >= PLANNED_MAX {
                 planned.into_iter().for_each(|id| driver.forget(id));
-                self.replication.stuck.borrow_mut().plan_again = Some(now.plus(BACKOFF_MAX));
+                self.stuck.borrow_mut().plan_again = Some(now.plus(BACKOFF_MAX));
                 self.refill();
             }
-        } else if self.replication.stuck.borrow_mut().plan_again.take_if(|at| *at <= now).is_some() {
-            let machine = self.group().machine();
-            let state = machine.borrow();
+        } else if self.stuck.borrow_mut().plan_again.take_if(|at| *at <= now).is_some() {
+            let state = self.replica.manifest();
             for entry in reasons().reasons.keys().filter_map(|id| state.entry(id)) {
                 self.fetch(entry, Work::CatchUp);
             }
@@ -149,10 +143,10 @@ impl Inner {
     }
 
     fn file_problems(&self, driver: &Driver) -> Vec<Problem> {
-        let (machine, stuck) = (self.group().machine(), self.replication.stuck.borrow());
-        let (state, installed) = (machine.borrow(), self.replication.installed.borrow());
+        let (machine, stuck) = (self.replica.group().machine(), self.stuck.borrow());
+        let (state, installed) = (machine.borrow(), self.installed());
         let repairing = installed.damaged().iter().filter(|id| !stuck.reasons.contains_key(id));
-        let full = installed.missing().next().filter(|_| self.replication.is_full.get());
+        let full = installed.missing().next().filter(|_| self.is_full.get());
         let files = (stuck.reasons.iter().map(|(id, why)| (*id, *why)))
             .chain(repairing.map(|id| (*id, Absence::Damaged)))
             .chain(full.map(|(id, _)| (id, Absence::DiskFull)));
@@ -175,8 +169,28 @@ impl Inner {
                 named.push(problem(why, detail).at_path(entry.path().as_str()));
             }
         }
-        let reserve = self.reserve_problem().filter(|_| !kinds.contains_key(&Absence::DiskFull));
-        kinds.into_values().flatten().map(|problem| problem.in_shard(self.id)).chain(reserve).collect()
+        let reserve = self.replica.reserve_problem().filter(|_| !kinds.contains_key(&Absence::DiskFull));
+        kinds
+            .into_values()
+            .flatten()
+            .map(|problem| problem.in_shard(self.replica.id))
+            .chain(reserve)
+            .collect()
+    }
+
+    /// Returns the index of the first segment that is stuck here, or that a source has denied. The vote does not wait
+    /// until such a segment counts as lost.
+    pub(crate) fn first_denied(&self) -> Option<LogIndex> {
+        let stuck = self.stuck.borrow().reasons.keys().next().copied();
+        let denied = self.driver().and_then(|driver| {
+            driver.with_plan(|plan| {
+                plan.troubles()
+                    .filter(|trouble| !trouble.denied.is_empty())
+                    .map(|trouble| trouble.want.id)
+                    .min()
+            })
+        });
+        stuck.into_iter().chain(denied).min().map(|id| id.index)
     }
 }
 

@@ -3,15 +3,12 @@
 
 use std::rc::Rc;
 
+use super::state::Replication;
 use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::shard::context::Shard;
 use crate::types::sync::{Behind, SyncError, Synced};
-use crate::uring::{Core, deadline, sleep};
+use crate::uring::{Core, deadline};
 
-/// Pause before a leader is asked again.
-const RETRY: Nanos = Nanos::from_millis(50);
-
-impl Shard {
+impl Replication {
     /// Waits until every segment is installed here that was committed on any node at the time of the call.
     ///
     /// The call first derives the missing segments again. It requests them at once, even those whose next attempt was
@@ -19,29 +16,27 @@ impl Shard {
     ///
     /// # Errors
     /// `SyncError`.
-    pub async fn sync(&self, within: Nanos) -> Result<Synced, SyncError> {
-        let inner = &self.0;
+    pub async fn sync(self: &Rc<Self>, within: Nanos) -> Result<Synced, SyncError> {
         let until = Core::current().now().plus(within);
-        let (landed, fetched) =
-            (inner.replication.stats.landed.get(), inner.replication.stats.bytes_fetched.get());
-        let snapshot = inner.replication.installed_snapshot.get();
-        let due = self.due(until).await?;
-        Rc::clone(inner).derive().await;
-        if let Some(driver) = inner.replication.driver.get() {
+        let (landed, fetched) = (self.stats.landed.get(), self.stats.bytes_fetched.get());
+        let snapshot = self.installed_snapshot.get();
+        let due = self.replica.committed_index(until).await?;
+        Rc::clone(self).derive().await;
+        if let Some(driver) = self.driver() {
             driver.hurry();
         }
-        let done = inner.changed.until(|| {
-            if inner.stopped.get() {
+        let done = self.replica.changed.until(|| {
+            if self.replica.is_stopped() {
                 return Some(Err(SyncError::Stopped));
             }
-            (inner.watermarks().installed >= due).then_some(Ok(()))
+            (self.watermarks().installed >= due).then_some(Ok(()))
         });
         deadline(until, done).await.unwrap_or_else(|_| Err(self.late(due)))?;
         Ok(Synced {
             due,
-            snapshot: inner.replication.installed_snapshot.get().filter(|taken| Some(*taken) != snapshot),
-            landed: inner.replication.stats.landed.get() - landed,
-            bytes_fetched: inner.replication.stats.bytes_fetched.get() - fetched,
+            snapshot: self.installed_snapshot.get().filter(|taken| Some(*taken) != snapshot),
+            landed: self.stats.landed.get() - landed,
+            bytes_fetched: self.stats.bytes_fetched.get() - fetched,
         })
     }
 
@@ -50,22 +45,18 @@ impl Shard {
     ///
     /// # Errors
     /// `SyncError`.
-    pub async fn sync_member(&self, node: NodeId, within: Nanos) -> Result<LogIndex, SyncError> {
-        let inner = &self.0;
-        if node == inner.node {
+    pub async fn sync_member(self: &Rc<Self>, node: NodeId, within: Nanos) -> Result<LogIndex, SyncError> {
+        if node == self.replica.node {
             return self.sync(within).await.map(|synced| synced.due);
         }
         let until = Core::current().now().plus(within);
-        let due = self.due(until).await?;
-        let installed = || {
-            let driver = inner.replication.driver.get()?;
-            driver.with_sources(|sources| sources.announced(node).map(|told| told.installed))
-        };
-        let done = inner.changed.until(|| {
-            if inner.stopped.get() {
+        let due = self.replica.committed_index(until).await?;
+        let installed = || self.installed_at(node);
+        let done = self.replica.changed.until(|| {
+            if self.replica.is_stopped() {
                 return Some(Err(SyncError::Stopped));
             }
-            if !inner.members().contains(&node) {
+            if !self.replica.members().contains(&node) {
                 return Some(Err(SyncError::NotAMember { node }));
             }
             (installed()? >= due).then_some(Ok(due))
@@ -74,24 +65,6 @@ impl Shard {
             let installed = installed().unwrap_or_default();
             Err(SyncError::Late(Behind { due, installed, missing: None, unavailable: None }))
         })
-    }
-
-    /// Returns the log index that is committed now. Asks again until a leader answers.
-    pub(crate) async fn due(&self, until: Nanos) -> Result<LogIndex, SyncError> {
-        loop {
-            let left = until.since(Core::current().now());
-            let error = match self.group().read_barrier(left).await {
-                Ok(due) => return Ok(due),
-                Err(error) => error,
-            };
-            if self.0.stopped.get() {
-                return Err(SyncError::Stopped);
-            }
-            if Core::current().now().plus(RETRY) >= until {
-                return Err(SyncError::NoLeader { why: error.to_string() });
-            }
-            sleep(RETRY).await;
-        }
     }
 
     fn late(&self, due: LogIndex) -> SyncError {

@@ -1,16 +1,16 @@
 //! Tells the trash why files are going to be removed, with the labels that only the manifest knows.
 
+use super::state::Replication;
 use crate::manifest::{Change, Entry, State};
 use crate::segment::{ATTRIBUTES_LABEL, CUT_OUTDATED, SegmentVersion, TrashCause, TrashNote, is_cut_file};
-use crate::shard::context::Inner;
 use crate::uring::{Core, yield_now};
 
 /// Beginning of the reason with which a compaction deletes its sources. Its output has their data.
 const COMPACTION: &str = "compaction";
 
-impl Inner {
+impl Replication {
     /// Notes the segment that an applied change has removed.
-    pub(in crate::shard) fn note_change_for_trash(&self, change: &Change) {
+    pub(crate) fn note_change_for_trash(&self, change: &Change) {
         match change {
             Change::Updated { previous, .. } => self.note_for_trash(previous, TrashCause::Replaced),
             Change::Deleted { entry, reason }
@@ -24,8 +24,8 @@ impl Inner {
     }
 
     /// Notes the segments that a snapshot has removed.
-    pub(in crate::shard) fn note_snapshot_for_trash(&self, previous: &State, state: &State) {
-        let entries = previous.entries(None).take_while(|_| self.store.has_trash());
+    pub(crate) fn note_snapshot_for_trash(&self, previous: &State, state: &State) {
+        let entries = previous.entries(None).take_while(|_| self.replica.store.has_trash());
         for entry in entries.filter(|entry| state.entry(&entry.id).is_none()) {
             let is_replaced = state.by_path(entry.path().as_str()).is_some();
             self.note_for_trash(entry, if is_replaced { TrashCause::Replaced } else { TrashCause::Deleted });
@@ -33,41 +33,35 @@ impl Inner {
     }
 
     /// Notes all segments, because this node gives its copy of the shard up.
-    pub(in crate::shard) async fn note_all_for_trash(&self) {
+    pub(super) async fn note_all_for_trash(&self) {
         let mut after = None;
-        while let Some(group) = self.group.get().filter(|_| self.store.has_trash()) {
-            let page: Vec<_> = group
-                .machine()
-                .borrow()
-                .entries(after)
-                .take(self.replication.deriving.page)
-                .cloned()
-                .collect();
+        while let Some(group) = self.replica.started_group().filter(|_| self.replica.store.has_trash()) {
+            let page: Vec<_> =
+                group.machine().borrow().entries(after).take(self.deriving.page).cloned().collect();
             page.iter().for_each(|entry| self.note_for_trash(entry, TrashCause::GivenUp));
             let Some(last) = page.last() else { break };
             after = Some(last.id);
             yield_now().await;
         }
-        self.store.expect_all_in_trash().await;
+        self.replica.store.expect_all_in_trash().await;
     }
 
     /// Notes a segment if its file is here. A node that catches up applies many removals of files that it never had.
     fn note_for_trash(&self, entry: &Entry, cause: TrashCause) {
         let version = SegmentVersion { id: entry.id, root: entry.root };
-        let is_here =
-            || self.store.has_file_of(version) || self.replication.pinning.borrow().contains(&entry.id);
+        let is_here = || self.replica.store.has_file_of(version) || self.pinning.borrow().contains(&entry.id);
         // Of the segments of a cut, only whole files have attributes. A copy that is given up may be needed as a whole.
         let is_useless = cause != TrashCause::GivenUp
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
-        if self.store.has_trash() && !is_useless && !entry.is_hidden() && is_here() {
+        if self.replica.store.has_trash() && !is_useless && !entry.is_hidden() && is_here() {
             let note = TrashNote {
                 tier: entry.tier.0,
                 path: entry.path().as_str().into(),
                 labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
                 ..TrashNote::unnamed(version, cause, Core::current().wall(), entry.bytes)
             };
-            self.store.expect_in_trash(if entry.is_object() {
+            self.replica.store.expect_in_trash(if entry.is_object() {
                 note.of_object(entry.sealed_at)
             } else {
                 note

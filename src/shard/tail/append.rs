@@ -9,13 +9,13 @@ use std::rc::Rc;
 
 use futures_util::future::join;
 
-use super::state::{Arriving, Tail, disk};
+use super::state::{Arriving, Tail, Tails, disk};
 use super::write::Writing;
 use crate::ids::Nanos;
 use crate::limits::{
     LOG_ROOM_INTERVAL, TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX,
 };
-use crate::shard::context::{Inner, Shard};
+use crate::shard::replica::Replica;
 use crate::types::tail::TailError;
 use crate::uring::{Core, Errno, Notify, Reach, Room, deadline, sleep, yield_now};
 
@@ -47,11 +47,11 @@ struct Waiting {
     acknowledge: Acknowledge,
 }
 
-impl Shard {
+impl Tails {
     /// Appends bytes to an owned file. An append that is answered with `Busy`, `DiskFull` or `Invalid` is not in
     /// the file. One whose time is over stays in it.
-    pub fn append_tail(&self, writer: (&str, u64), bytes: Vec<u8>, within: Nanos, acknowledge: Acknowledge) {
-        let (tail, writing) = match self.written(writer.0, writer.1) {
+    pub fn append(&self, path: &str, epoch: u64, bytes: Vec<u8>, within: Nanos, acknowledge: Acknowledge) {
+        let (tail, writing) = match self.written(path, epoch) {
             Ok(found) => found,
             Err(error) => return acknowledge(Err(error)),
         };
@@ -79,8 +79,8 @@ impl Shard {
     }
 
     /// Returns whether `append_tail` would answer anything but `Busy` and `DiskFull` for so many bytes.
-    pub(crate) fn has_room_in_tail(&self, writer: (&str, u64), bytes: usize) -> bool {
-        match self.written(writer.0, writer.1) {
+    pub(crate) fn has_room(&self, path: &str, epoch: u64, bytes: usize) -> bool {
+        match self.written(path, epoch) {
             Ok((_, writing)) => {
                 writing.appends.has_room(bytes) && self.has_space_for_append(&writing.appends, bytes)
             }
@@ -90,7 +90,64 @@ impl Shard {
 
     fn has_space_for_append(&self, appends: &Appends, bytes: usize) -> bool {
         let need = Room::of_bytes(appends.queued_bytes() + bytes as u64);
-        self.0.reserves.files.has_room(need, Reach::IntoReserve)
+        self.replica.reserves.files.has_room(need, Reach::IntoReserve)
+    }
+
+    /// Writes and answers the appends of a writer until it ends.
+    pub(super) async fn take_appends(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
+        join(self.write_batches(&tail, &writing), expire(&tail, &writing)).await;
+    }
+
+    /// Gives an owned file its name in the shard's directory, with every append, so that it can be registered.
+    pub(super) async fn name_owned(&self, tail: &Tail, writing: &Writing) -> Result<(), TailError> {
+        let is_written = || (writing.appends.queued_bytes.get() == 0 || writing.is_over()).then_some(());
+        tail.changed.until(is_written).await;
+        let _turn = tail.turn().await;
+        if let Some(why) = writing.ended.borrow().clone() {
+            return Err(why);
+        }
+        if tail.state.borrow().is_writer {
+            return Ok(());
+        }
+        // A start writes the journal's bytes only to a private copy.
+        tail.flush().await.map_err(disk)?;
+        self.count_own(tail, writing);
+        let named = self.replica.store.give_growing(&tail.folder, &tail.data(), &tail.path).await;
+        let is_private = tail.folder.stat_name(&tail.data()).await != Err(Errno::NOT_FOUND);
+        tail.state.borrow_mut().is_writer = !is_private;
+        named.map_err(disk)
+    }
+
+    async fn write_batches(&self, tail: &Tail, writing: &Writing) {
+        let appends = &writing.appends;
+        loop {
+            appends
+                .has_queued
+                .until(|| (appends.queued_bytes.get() > 0 || writing.is_over()).then_some(()))
+                .await;
+            // Requests that have come already join the batch, and tasks that wait for the turn get it.
+            yield_now().await;
+            self.replica.reserves.files.look_if_due().await;
+            // While the writer opens its file again, the copy has promised the next epoch.
+            let has_file = || tail.state.borrow().copy.promised == writing.claim.get().ballot;
+            tail.changed.until(|| (has_file() || writing.is_over()).then_some(())).await;
+            let _turn = tail.turn().await;
+            tail.take_advance(writing);
+            if writing.is_over() || self.replica.is_stopped() {
+                return tail.end(writing, TailError::Stopped);
+            }
+            if has_file() {
+                let batch = appends.take_batch();
+                let room = Room::of_bytes(batch.len() as u64);
+                let written = tail.write_batch(writing, batch, &self.replica).await;
+                self.replica.reserves.files.count(room);
+                match written {
+                    Ok(()) => self.count_own(tail, writing),
+                    Err(errno) => return tail.end(writing, disk(errno)),
+                }
+                tail.changed.notify();
+            }
+        }
     }
 }
 
@@ -129,73 +186,9 @@ impl Appends {
     }
 }
 
-impl Inner {
-    /// Writes and answers the appends of a writer until it ends.
-    pub(super) async fn take_appends(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
-        join(self.write_batches(&tail, &writing), expire(&tail, &writing)).await;
-    }
-
-    /// Gives an owned file its name in the shard's directory, with every append, so that it can be registered.
-    pub(super) async fn name_owned(&self, tail: &Tail, writing: &Writing) -> Result<(), TailError> {
-        let is_written = || (writing.appends.queued_bytes.get() == 0 || writing.is_over()).then_some(());
-        tail.changed.until(is_written).await;
-        let _turn = tail.turn().await;
-        if let Some(why) = writing.ended.borrow().clone() {
-            return Err(why);
-        }
-        if tail.state.borrow().is_writer {
-            return Ok(());
-        }
-        // A start writes the journal's bytes only to a private copy.
-        tail.flush().await.map_err(disk)?;
-        self.count_own(tail, writing);
-        let named = self.store.give_growing(&tail.folder, &tail.data(), &tail.path).await;
-        let is_private = tail.folder.stat_name(&tail.data()).await != Err(Errno::NOT_FOUND);
-        tail.state.borrow_mut().is_writer = !is_private;
-        named.map_err(disk)
-    }
-
-    async fn write_batches(&self, tail: &Tail, writing: &Writing) {
-        let appends = &writing.appends;
-        loop {
-            appends
-                .has_queued
-                .until(|| (appends.queued_bytes.get() > 0 || writing.is_over()).then_some(()))
-                .await;
-            // Requests that have come already join the batch, and tasks that wait for the turn get it.
-            yield_now().await;
-            self.reserves.files.look_if_due().await;
-            // While the writer opens its file again, the copy has promised the next epoch.
-            let has_file = || tail.state.borrow().copy.promised == writing.claim.get().ballot;
-            tail.changed.until(|| (has_file() || writing.is_over()).then_some(())).await;
-            let _turn = tail.turn().await;
-            tail.take_advance(writing);
-            if writing.is_over() || self.stopped.get() {
-                return tail.end(writing, TailError::Stopped);
-            }
-            if has_file() {
-                let batch = appends.take_batch();
-                let room = Room::of_bytes(batch.len() as u64);
-                let written = tail.write_batch(writing, batch, &self.stopped).await;
-                self.reserves.files.count(room);
-                match written {
-                    Ok(()) => self.count_own(tail, writing),
-                    Err(errno) => return tail.end(writing, disk(errno)),
-                }
-                tail.changed.notify();
-            }
-        }
-    }
-}
-
 impl Tail {
     /// Offers a batch to the streams, and makes it durable here. The caller has the turn.
-    async fn write_batch(
-        &self,
-        writing: &Writing,
-        batch: Vec<u8>,
-        stopped: &Cell<bool>,
-    ) -> Result<(), Errno> {
+    async fn write_batch(&self, writing: &Writing, batch: Vec<u8>, replica: &Replica) -> Result<(), Errno> {
         let (from, bytes) = (self.place(), Rc::<[u8]>::from(batch));
         let end = from.offset + bytes.len() as u64;
         writing.advanced.set(end);
@@ -206,7 +199,7 @@ impl Tail {
         self.state.borrow_mut().arriving = Some(Arriving { from, to, bytes: Rc::clone(&bytes), cuts });
         let mut written = self.write(from.offset, &bytes, Some(term)).await;
         // Another program has taken the reserve. The replicas may have the batch, so it keeps its place.
-        while written.is_err_and(Errno::is_disk_full) && !writing.is_over() && !stopped.get() {
+        while written.is_err_and(Errno::is_disk_full) && !writing.is_over() && !replica.is_stopped() {
             sleep(LOG_ROOM_INTERVAL).await;
             written = self.write(from.offset, &bytes, None).await;
         }

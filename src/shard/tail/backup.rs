@@ -8,13 +8,14 @@
 //!   each folder's last file with bytes, and later files count as empty. The other ends come from later surveys.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use super::elect::no_quorum;
 use super::end::sealed_history;
 use super::mend::LogUnchecked;
+use super::state::Tails;
 use super::survey::{ANSWER, Survey};
 use crate::ids::{LogIndex, Nanos};
-use crate::shard::context::{Inner, Shard};
 use crate::tail::{History, Reach, TailPlace, Term, is_log_file};
 use crate::types::tail::{GrowingEnd, TailError};
 use crate::uring::{Core, sleep};
@@ -62,36 +63,35 @@ impl Wanted {
     }
 }
 
-impl Shard {
+impl Tails {
     /// Returns the growing files after all that was committed before the call, or with `is_stale` those that this node
     /// knows. The caller holds a version at once.
     ///
     /// # Errors
     /// No leader has answered.
-    pub async fn growing_now(&self, is_stale: bool, until: Nanos) -> Result<GrowingAt, TailError> {
-        let (inner, mut terms) = (&self.0, BTreeMap::new());
-        for tail in inner.tails.all() {
+    pub async fn growing_now(self: &Rc<Self>, is_stale: bool, until: Nanos) -> Result<GrowingAt, TailError> {
+        let mut terms = BTreeMap::new();
+        for tail in self.all() {
             terms.insert(tail.path.as_str().to_owned(), tail.state.borrow().copy.history.last().0);
         }
         if !is_stale {
-            if self.group().machine().borrow().all_growing().next().is_some() {
+            if self.replica.manifest().all_growing().next().is_some() {
                 // This node may have missed an earlier cut.
-                let survey = inner.survey_tails(&self.group().voters().into_keys().collect()).await;
+                let survey = self.survey(&self.replica.group().voters().into_keys().collect()).await;
                 for path in survey.files.keys() {
                     let term = terms.entry(path.clone()).or_default();
                     *term = survey.furthest(path).0.max(*term);
                 }
             }
-            inner.be_current(until).await?;
-            if inner.tails.all().iter().any(|tail| tail.doubt.borrow().is_some()) {
-                inner.settle_doubts().await;
+            self.be_current(until).await?;
+            if self.all().iter().any(|tail| tail.doubt.borrow().is_some()) {
+                self.settle_doubts().await;
             }
         }
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         let mut files: Vec<_> =
             state.all_growing().map(|file| Wanted::new(&file.path, Some(file.id), is_stale)).collect();
-        for tail in inner.tails.all().iter().filter(|tail| tail.id().is_none()) {
+        for tail in self.all().iter().filter(|tail| tail.id().is_none()) {
             let (path, is_promise) =
                 (tail.path.as_str(), tail.state.borrow().copy.history == History::default());
             if !is_promise && state.growing(path).is_none() && state.by_path(path).is_none() {
@@ -104,14 +104,18 @@ impl Shard {
 
     /// Returns the paths of the files that still grew in a held version, and their ends in the order of their openings.
     /// A file without an entry has no end if this node's copy may lack acknowledged bytes.
-    pub async fn growing_ends(&self, mut at: GrowingAt, version: LogIndex) -> (Vec<String>, Vec<GrowingEnd>) {
-        let (inner, until) = (&self.0, Core::current().now().plus(CATCH_UP));
-        at.files.retain(|file| self.version_path(version, &file.path).is_none());
+    pub async fn growing_ends(
+        &self,
+        mut at: GrowingAt,
+        is_in_version: impl Fn(&str) -> bool,
+    ) -> (Vec<String>, Vec<GrowingEnd>) {
+        let until = Core::current().now().plus(CATCH_UP);
+        at.files.retain(|file| !is_in_version(&file.path));
         let mut blank = BTreeSet::new();
         if !at.is_stale && at.files.iter().filter(|file| file.id.is_some()).count() > 1 {
-            inner.find_goals(&mut at.files, until).await;
+            self.find_goals(&mut at.files, until).await;
             let is_empty = |file: &Wanted| {
-                matches!(file.goal, Ok((_, 0))) && file.id.is_some() && inner.entry_at(&file.path).is_some()
+                matches!(file.goal, Ok((_, 0))) && file.id.is_some() && self.entry_at(&file.path).is_some()
             };
             let mut filled = BTreeSet::new();
             for file in at.files.iter().rev() {
@@ -127,16 +131,16 @@ impl Shard {
         loop {
             let survey = match at.is_stale {
                 true => Survey::default(),
-                false => inner.find_goals(&mut at.files, until).await,
+                false => self.find_goals(&mut at.files, until).await,
             };
-            inner.await_ends(&mut at).await;
+            self.await_ends(&mut at).await;
             let may_come = |file: &Wanted| match file.id {
                 Some(_) => file.goal != Err(TailError::Lost),
                 None => survey.has_writer(&file.path, None),
             };
-            let is_over = at.is_stale || inner.stopped.get() || Core::current().now() >= until;
+            let is_over = at.is_stale || self.replica.is_stopped() || Core::current().now() >= until;
             if is_over || !at.files.iter().any(|file| file.end.is_none() && may_come(file)) {
-                let (paths, mut ends) = inner.collect_ends(at, &blank, &survey);
+                let (paths, mut ends) = self.collect_ends(at, &blank, &survey);
                 self.check_logs(&mut ends).await;
                 return (paths, ends);
             }
@@ -155,16 +159,14 @@ impl Shard {
             };
         }
     }
-}
 
-impl Inner {
     /// Asks the voters how far the acknowledged appends of each file reach.
     async fn find_goals(&self, files: &mut [Wanted], until: Nanos) -> Survey {
-        let voters = self.group().voters();
+        let voters = self.replica.group().voters();
         let entries = files.iter().filter_map(|file| self.entry_at(&file.path));
         let mut nodes: BTreeSet<_> = voters.keys().copied().collect();
         entries.for_each(|entry| nodes.extend(entry.voters.iter().map(|(node, _)| *node)));
-        let survey = self.survey_tails(&nodes).await;
+        let survey = self.survey(&nodes).await;
         // The others may have ended their copies for an entry that this node has yet to apply.
         let current = if files.is_empty() { Ok(LogIndex(0)) } else { self.be_current(until).await };
         let (found, needed) = (voters.len() - survey.unknown(&voters).len(), voters.len() / 2 + 1);
@@ -196,9 +198,9 @@ impl Inner {
 
     /// Returns the end of a file, if this node has come to it. The file had the term `before` ahead of the barrier.
     fn end_of(&self, Wanted { path, id, goal, .. }: &Wanted, before: Term) -> Option<GrowingEnd> {
-        let sealed = self.group().machine().borrow().by_path(path).cloned();
+        let sealed = self.replica.manifest().by_path(path).cloned();
         let now = self.entry_at(path).map(|entry| entry.id);
-        let tail = self.tails.get(path).filter(|tail| tail.id() == now);
+        let tail = self.get(path).filter(|tail| tail.id() == now);
         let history = match sealed {
             Some(entry) => sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes)),
             None if id.map_or(tail.is_none(), |id| now != Some(id)) => {
@@ -238,7 +240,7 @@ impl Inner {
         survey: &Survey,
     ) -> (Vec<String>, Vec<GrowingEnd>) {
         let mut paths: Vec<String> = at.files.iter().map(|file| file.path.clone()).collect();
-        if !self.group().machine().borrow().lists_growing() {
+        if !self.replica.manifest().lists_growing() {
             paths.extend(survey.files.keys().filter(|path| survey.furthest(path).1 > 0).cloned());
         }
         paths.sort_unstable();

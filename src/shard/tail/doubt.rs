@@ -11,13 +11,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::end::End;
-use super::state::Tail;
-use crate::config::Work;
+use super::state::{Tail, Tails};
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::BACKOFF_FIRST;
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
-use crate::shard::context::Inner;
 use crate::tail::History;
 use crate::uring::{Priority, sleep};
 
@@ -50,13 +48,13 @@ pub(super) struct Doubt {
     problems: ProblemReporter,
 }
 
-impl Inner {
+impl Tails {
     /// Reacts to entries that this node has not seen, after the first index and up to the second one.
-    pub(in crate::shard) fn tails_skipped(self: &Rc<Self>, from: LogIndex, to: LogIndex) {
-        let ends = &self.tails.doubts;
+    pub(crate) fn entries_skipped(self: &Rc<Self>, from: LogIndex, to: LogIndex) {
+        let ends = &self.doubts;
         ends.last.set(ends.last.get().max(to));
         if ends.is_loaded.get() {
-            self.tails.all().iter().for_each(|tail| self.doubt_tail(tail, from, None));
+            self.all().iter().for_each(|tail| self.doubt_tail(tail, from, None));
         }
     }
 
@@ -74,13 +72,13 @@ impl Inner {
         let doubt = doubt.get_or_insert_with(|| Doubt {
             unsealed_to: from.max(LogIndex(1)),
             deleted: None,
-            problems: self.problems.reporter(),
+            problems: self.replica.problems.reporter(),
         });
         doubt.deleted = deleted.cloned().or(doubt.deleted.take());
-        let ends = &self.tails.doubts;
+        let ends = &self.doubts;
         ends.count.set(ends.count.get() + 1);
         if !ends.is_settling.replace(true) {
-            self.spawn(Priority::Urgent, Rc::clone(self).settle_all_doubts());
+            self.replica.spawn(Priority::Urgent, Rc::clone(self).settle_all_doubts());
         }
     }
 
@@ -88,11 +86,11 @@ impl Inner {
     pub(super) async fn settle_doubts(self: &Rc<Self>) {
         let ballot = |tail: &Tail| tail.state.borrow().copy.promised;
         let doubted: Vec<_> = self.doubted().into_iter().map(|tail| (ballot(&tail), tail)).collect();
-        let (voters, doubts) = (self.group().voters(), self.tails.doubts.count.get());
-        let survey = self.survey_tails(&voters.keys().copied().collect()).await;
+        let (voters, doubts) = (self.replica.group().voters(), self.doubts.count.get());
+        let survey = self.survey(&voters.keys().copied().collect()).await;
         // The barrier comes last, because the others may have ended their copies for an entry that is yet to come.
-        let is_current = self.group().read_barrier(BARRIER).await.is_ok();
-        if !is_current || self.group().voters() != voters || self.tails.doubts.count.get() != doubts {
+        let is_current = self.replica.group().read_barrier(BARRIER).await.is_ok();
+        if !is_current || self.replica.group().voters() != voters || self.doubts.count.get() != doubts {
             return;
         }
         let unknown = survey.unknown(&voters);
@@ -102,7 +100,7 @@ impl Inner {
             let copies = survey.files.get(tail.path.as_str());
             let has = |node| copies.is_some_and(|copies| copies.reach.contains_key(node));
             let lacking = voters.keys().filter(|node| !has(*node) && !unknown.contains(*node)).count();
-            let entry = self.group().machine().borrow().by_path(tail.path.as_str()).cloned();
+            let entry = self.replica.manifest().by_path(tail.path.as_str()).cloned();
             // A mere promise stays. Its writer may still be collecting the others.
             let is_promise = tail.state.borrow().copy.history == History::default();
             let has_ended = lacking * 2 > voters.len() && !is_promise;
@@ -112,8 +110,10 @@ impl Inner {
             }
             let Some(doubt) = tail.doubt.take() else { continue };
             match entry {
-                Some(entry) if self.store.is_held(entry.id, entry.root) => self.tail_landed(&entry),
-                Some(entry) => self.obtain(&entry, Work::CatchUp),
+                Some(entry) if self.replica.store.is_held(entry.id, entry.root) => {
+                    self.segment_landed(&entry)
+                }
+                Some(entry) => (self.on_sealed)(entry),
                 None if has_ended => self.end_tail(&tail, doubt.deleted.map_or(End::Forgotten, End::Deleted)),
                 None => {}
             }
@@ -135,23 +135,23 @@ impl Inner {
              without this node",
             "let the engine open the file, which copies it to them; if it was deleted, remove it and restart the node",
         );
-        doubt.problems.set([problem.in_shard(self.id).at_path(tail.path.as_str())]);
+        doubt.problems.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
         true
     }
 
     fn doubted(&self) -> Vec<Rc<Tail>> {
-        self.tails.all().into_iter().filter(|tail| tail.doubt.borrow().is_some()).collect()
+        self.all().into_iter().filter(|tail| tail.doubt.borrow().is_some()).collect()
     }
 
     async fn settle_all_doubts(self: Rc<Self>) {
         let mut rest = BACKOFF_FIRST;
-        while !self.stopped.get() && !self.doubted().is_empty() {
-            if self.group().leader().is_some() {
+        while !self.replica.is_stopped() && !self.doubted().is_empty() {
+            if self.replica.group().leader().is_some() {
                 self.settle_doubts().await;
                 rest = Nanos(rest.0 * 2).min(LOOK);
             }
             sleep(rest).await;
         }
-        self.tails.doubts.is_settling.set(false);
+        self.doubts.is_settling.set(false);
     }
 }

@@ -6,14 +6,13 @@ use std::rc::Rc;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::receive::encode_begin;
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use super::write::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::RelativePath;
-use crate::shard::context::Inner;
 use crate::tail::{Ballot, Election, History, fewest_copies, listed_quorum, quorum};
 use crate::transport::Stream;
 use crate::types::tail::TailError;
@@ -98,7 +97,7 @@ impl Candidacy {
     }
 }
 
-impl Inner {
+impl Tails {
     /// Collects promises, and returns the copy to go on with.
     pub(super) async fn elect(&self, tail: &Rc<Tail>, candidacy: &Candidacy) -> Result<Best, Defeat> {
         let Candidacy { claim, voters, copies } = candidacy;
@@ -111,10 +110,10 @@ impl Inner {
             false => election.offered(voter.0, history),
         };
         let (history, is_partial) = self.promise_own(tail, claim).await?;
-        note(&mut election, (self.node, self.incarnation), history, is_partial);
+        note(&mut election, (self.replica.node, self.replica.incarnation), history, is_partial);
         let mut others: BTreeSet<NodeId> = voters.iter().map(|(node, _)| *node).collect();
-        others.extend(self.members().into_iter().filter(|_| claim.id.is_some()));
-        others.retain(|node| *node != self.node && !is_unpromised);
+        others.extend(self.replica.members().into_iter().filter(|_| claim.id.is_some()));
+        others.retain(|node| *node != self.replica.node && !is_unpromised);
         let ask = async |node| (node, self.ask_promise(node, &tail.path, claim).await);
         let mut asked: FuturesUnordered<_> = others.into_iter().map(&ask).collect();
         let (mut streams, mut promised) = (Vec::new(), 0);
@@ -137,7 +136,7 @@ impl Inner {
         if claim.id.is_some() {
             election.settle_for(listed_quorum(voters.len(), *copies));
         }
-        let (node, history) = election.best(self.node).expect("this node has promised");
+        let (node, history) = election.best(self.replica.node).expect("this node has promised");
         if !election.is_won() {
             self.go_on_without_quorum(tail, candidacy, &election)
                 .map_err(|error| Defeat { promised, error })?;
@@ -149,11 +148,13 @@ impl Inner {
     /// Returns whether a majority of the voters has promised no later writer. A refusal is noted in `writing`.
     pub(super) async fn is_latest(&self, tail: &Tail, writing: &Writing) -> Result<(), TailError> {
         let (claim, voters) = (self.claim_of(tail, writing), self.voters_of(writing));
-        let others = voters.iter().filter(|(node, _)| *node != self.node);
+        let others = voters.iter().filter(|(node, _)| *node != self.replica.node);
         let ask = async |voter: &(NodeId, _)| (*voter, self.ask_promise(voter.0, &tail.path, &claim).await);
         let mut asked: FuturesUnordered<_> = others.map(&ask).collect();
-        let (mut found, needed) =
-            (usize::from(voters.contains(&(self.node, self.incarnation))), voters.len() / 2 + 1);
+        let (mut found, needed) = (
+            usize::from(voters.contains(&(self.replica.node, self.replica.incarnation))),
+            voters.len() / 2 + 1,
+        );
         while found < needed {
             match asked.next().await {
                 Some((voter, Promise::Given { stream, .. })) => {
@@ -177,7 +178,7 @@ impl Inner {
     ) -> Result<(), TailError> {
         let Candidacy { claim, voters, copies } = candidacy;
         let ((_, best), found) =
-            (election.best(self.node).expect("this node has promised"), election.promises());
+            (election.best(self.replica.node).expect("this node has promised"), election.promises());
         let has_all = voters.iter().all(|(node, _)| election.has_answer_of(*node));
         let is_accepted = self.is_loss_accepted(tail.path.as_str(), best.last().0.epoch);
         if claim.id.is_none() || !(has_all || is_accepted) {
@@ -198,10 +199,10 @@ impl Inner {
         );
         let remedy = format!(
             "check the engine's data, then run `ringway cluster accept-loss --shard {} PATH`",
-            self.id.0
+            self.replica.id.0
         );
         tail.gap.set([Problem::new(ProblemKind::FileLost, message, remedy)
-            .in_shard(self.id)
+            .in_shard(self.replica.id)
             .at_path(tail.path.as_str())]);
         Ok(())
     }

@@ -5,13 +5,12 @@
 
 use std::rc::Rc;
 
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::context::Inner;
 use crate::shard::tail::TAIL_LABEL;
 use crate::tail::History;
 use crate::types::tail::TailError;
@@ -55,10 +54,10 @@ impl Tail {
     }
 }
 
-impl Inner {
+impl Tails {
     /// Reacts to a segment that is here now.
-    pub(in crate::shard) fn tail_landed(self: &Rc<Self>, entry: &Rc<Entry>) {
-        match self.tails.get(entry.path().as_str()) {
+    pub(crate) fn segment_landed(self: &Rc<Self>, entry: &Rc<Entry>) {
+        match self.get(entry.path().as_str()) {
             Some(tail) if tail.precedes(entry.id.index) => {
                 self.end_tail(&tail, End::Registered(Rc::clone(entry)))
             }
@@ -68,9 +67,9 @@ impl Inner {
     }
 
     /// Reacts to the deletion of a segment at this index.
-    pub(in crate::shard) fn tail_deleted(self: &Rc<Self>, entry: &Rc<Entry>, index: LogIndex) {
-        let (ends, path) = (&self.tails.doubts, entry.path().as_str());
-        let (tail, has_grown) = (self.tails.get(path), entry.label(TAIL_LABEL).is_some());
+    pub(crate) fn segment_deleted(self: &Rc<Self>, entry: &Rc<Entry>, index: LogIndex) {
+        let (ends, path) = (&self.doubts, entry.path().as_str());
+        let (tail, has_grown) = (self.get(path), entry.label(TAIL_LABEL).is_some());
         if has_grown || tail.is_some() {
             ends.last.set(ends.last.get().max(index));
         }
@@ -86,52 +85,55 @@ impl Inner {
 
     /// Compares the copies of an earlier start with the log.
     pub(super) fn tails_loaded(self: &Rc<Self>) {
-        let ends = &self.tails.doubts;
+        let ends = &self.doubts;
         ends.is_loaded.set(true);
-        ends.early.take().values().for_each(|(entry, index)| self.tail_deleted(entry, *index));
-        for tail in self.tails.all() {
-            let entry = self.group().machine().borrow().by_path(tail.path.as_str()).cloned();
-            if let Some(entry) = entry.filter(|entry| self.store.is_held(entry.id, entry.root)) {
-                self.tail_landed(&entry);
+        ends.early.take().values().for_each(|(entry, index)| self.segment_deleted(entry, *index));
+        for tail in self.all() {
+            let entry = self.replica.manifest().by_path(tail.path.as_str()).cloned();
+            if let Some(entry) = entry.filter(|entry| self.replica.store.is_held(entry.id, entry.root)) {
+                self.segment_landed(&entry);
             }
         }
-        self.compare_tails(&self.group().machine().borrow());
-        self.tails_skipped(LogIndex(1), self.applied_to());
+        self.compare(&self.replica.manifest());
+        self.entries_skipped(LogIndex(1), self.applied_to());
     }
 
     /// Returns the index up to which this node has applied the log.
     pub(super) fn applied_to(&self) -> LogIndex {
-        self.group().watermarks().applied.max(self.group().machine().borrow().applied())
+        self.replica.group().watermarks().applied.max(self.replica.manifest().applied())
     }
 
     /// Forgets a tail, and removes its files soon.
     pub(super) fn end_tail(self: &Rc<Self>, tail: &Rc<Tail>, end: End) {
-        if self.tails.take_out(tail) {
+        if self.take_out(tail) {
             match (&end, tail.live_writer()) {
                 (End::Removed, Some(writing)) => tail.end(&writing, TailError::Removed),
-                _ => tail.stop_writer(matches!(&end, End::Registered(entry) if entry.origin == self.node)),
+                _ => tail
+                    .stop_writer(matches!(&end, End::Registered(entry) if entry.origin == self.replica.node)),
             }
-            self.spawn(Priority::Urgent, Rc::clone(self).clear_tail(Rc::clone(tail), end));
+            self.replica.spawn(Priority::Urgent, Rc::clone(self).clear_tail(Rc::clone(tail), end));
         }
     }
 
     /// Reports the appends in the quarantine, until a person has removed them.
     pub(super) fn report_appends_set_aside(self: &Rc<Self>) {
-        let (shard, number) = (Rc::clone(self), self.tails.reporting.get() + 1);
-        self.tails.reporting.set(number);
-        self.spawn(Priority::Bulk, async move {
-            let reporter = shard.problems.reporter();
-            while !shard.stopped.get() && shard.tails.reporting.get() == number {
-                match shard.store.appends_set_aside().await {
+        let (this, number) = (Rc::clone(self), self.reporting.get() + 1);
+        self.reporting.set(number);
+        self.replica.spawn(Priority::Bulk, async move {
+            let reporter = this.replica.problems.reporter();
+            while !this.replica.is_stopped() && this.reporting.get() == number {
+                match this.replica.store.appends_set_aside().await {
                     Ok(kept) if kept.is_empty() => return,
                     Ok(kept) => reporter.set(kept.into_iter().map(|(name, path, why)| {
                         let remedy =
                             format!("take what is needed from .ringway/quarantine/{name}, and remove it");
                         Problem::new(ProblemKind::AppendsSetAside, why, remedy)
-                            .in_shard(shard.id)
+                            .in_shard(this.replica.id)
                             .at_path(path)
                     })),
-                    Err(error) => tracing::debug!(%error, shard = %shard.id, "the quarantine cannot be read"),
+                    Err(error) => {
+                        tracing::debug!(%error, shard = %this.replica.id, "the quarantine cannot be read")
+                    }
                 }
                 sleep(LOOK).await;
             }
@@ -140,17 +142,17 @@ impl Inner {
 
     async fn clear_tail(self: Rc<Self>, tail: Rc<Tail>, end: End) {
         let _turn = tail.turn().await;
-        let (reporter, mut rest) = (self.problems.reporter(), BACKOFF_FIRST);
-        while !self.stopped.get() {
+        let (reporter, mut rest) = (self.replica.problems.reporter(), BACKOFF_FIRST);
+        while !self.replica.is_stopped() {
             let Err(error) = self.clear_files(&tail, &end).await else { break };
             let message =
                 format!("the copy of a growing file that has ended cannot be moved or removed: {error}");
             let problem = Problem::new(ProblemKind::FileBlocked, message, "check the disk");
-            reporter.set([problem.in_shard(self.id).at_path(tail.path.as_str())]);
+            reporter.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
             sleep(rest).await;
             rest = Nanos(rest.0 * 2).min(BACKOFF_MAX);
         }
-        self.tails.has_ended(tail.path.as_str());
+        self.has_ended(tail.path.as_str());
     }
 
     /// Sets the bytes aside that may be needed, and removes the rest. The caller has the turn.
@@ -159,7 +161,7 @@ impl Inner {
             End::Registered(entry) | End::Deleted(entry) => {
                 let why =
                     "the path was registered without appends that this node had, which may be acknowledged";
-                (tail.exceeds(entry).then_some(why), entry.origin == self.node)
+                (tail.exceeds(entry).then_some(why), entry.origin == self.replica.node)
             }
             End::Removed => (None, tail.stays_with_engine.get() || broken::is(Broken::TailFileLeft)),
             End::Forgotten => {
@@ -173,28 +175,37 @@ impl Inner {
         let (is_writer, file) = (tail.state.borrow().is_writer, tail.state.borrow().file.clone());
         // The file of a former writer would begin the next file of that name. The origin's file is its engine's.
         let is_stale = matches!(end, End::Deleted(_) | End::Removed);
-        let named = (&tail.path, tail.id());
+
         match (file, why) {
             (Some(file), Some(why)) if !is_writer => {
-                let from = (&tail.folder, tail.data());
-                self.store
-                    .set_appends_aside(&file, (from.0, &from.1), &tail.path, why)
+                self.replica
+                    .store
+                    .set_appends_aside(&file, &tail.folder, &tail.data(), &tail.path, why)
                     .await
                     .map_err(disk)?;
             }
             (Some(file), None) if is_writer && tail.is_owned() && is_stale => {
-                self.store.remove_growing(&file, &tail.path).await.map_err(disk)?;
+                self.replica.store.remove_growing(&file, &tail.path).await.map_err(disk)?;
             }
             (Some(file), _) if is_writer && !is_origin && (is_stale || why.is_some()) => {
-                self.store.set_growing_aside(&file, named, why).await.map_err(disk)?;
+                self.replica
+                    .store
+                    .set_growing_aside(&file, &tail.path, tail.id(), why)
+                    .await
+                    .map_err(disk)?;
             }
             (Some(_), None) if matches!(end, End::Removed) => self.move_copy_to_trash(tail).await,
             _ => {}
         }
         // A writer that has become a replica has left its engine's file at the path.
         if is_stale && !is_writer && !is_origin && tail.id().is_some() {
-            match self.store.open_growing(&tail.path, false).await {
-                Ok(file) => self.store.set_growing_aside(&file, named, None).await.map_err(disk)?,
+            match self.replica.store.open_growing(&tail.path, false).await {
+                Ok(file) => self
+                    .replica
+                    .store
+                    .set_growing_aside(&file, &tail.path, tail.id(), None)
+                    .await
+                    .map_err(disk)?,
                 Err(error)
                     if [Errno::NOT_FOUND, Errno::IS_A_DIRECTORY, Errno::NOT_A_DIRECTORY]
                         .contains(&error.errno) => {}
@@ -206,7 +217,7 @@ impl Inner {
         }
         if is_origin && tail.is_owned() && matches!(end, End::Registered(_)) {
             // No engine removes this file, so one of its two records has to outlive a power cut.
-            self.store.write_records().await;
+            self.replica.store.write_records().await;
         }
         tail.remove_files().await.map_err(disk)
     }

@@ -7,12 +7,11 @@
 use std::rc::Rc;
 
 use super::elect::{ANSWER, Candidacy};
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use super::write::Writing;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{TAIL_BEAT, TAIL_REST};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
-use crate::shard::context::Inner;
 use crate::tail::Term;
 use crate::types::tail::TailError;
 use crate::uring::{Core, sleep, timeout};
@@ -46,7 +45,7 @@ struct Rivals {
     above: u64,
 }
 
-impl Inner {
+impl Tails {
     /// Follows the entry until the writer ends.
     pub(super) async fn follow_entry(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
         let mut rivals = Rivals::default();
@@ -89,7 +88,7 @@ impl Inner {
 
     /// Takes a step towards the aim. Returns false if the file is there.
     async fn move_file(&self, tail: &Tail, writing: &Writing, file: &GrowingFile) -> bool {
-        let aim = self.group().machine().borrow().aim().clone();
+        let aim = self.replica.manifest().aim().clone();
         let is_there = file.voters == aim && file.survives_on == writing.survives_on;
         let future = writing.placing.take().and_then(|placing| placing.future).filter(|future| {
             future.proposed.map_or(future.voters == aim && !is_there, |seen| seen == file.changed_at)
@@ -121,7 +120,7 @@ impl Inner {
             // The entry tells the outcome.
             let _outcome = self.propose_plain(&command, Core::current().now().plus(ANSWER)).await;
             let is_known = || self.entry_at(&file.path).is_none_or(|now| now.changed_at != file.changed_at);
-            let _either = timeout(TAIL_REST, self.changed.until(|| is_known().then_some(()))).await;
+            let _either = timeout(TAIL_REST, self.replica.changed.until(|| is_known().then_some(()))).await;
         }
         is_moving
     }
@@ -193,7 +192,7 @@ impl Inner {
         writing.claim.set(candidacy.claim);
         self.begin_term(tail, writing, Some(candidacy.voters));
         tail.take_advance(writing);
-        tracing::info!(shard = %self.id, path, epoch = file.epoch, "this node goes on writing a growing file");
+        tracing::info!(shard = %self.replica.id, path, epoch = file.epoch, "this node goes on writing a growing file");
         Ok(())
     }
 }

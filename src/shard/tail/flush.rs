@@ -33,6 +33,7 @@ impl Tail {
     /// Writes bytes to the copy's file. With `durable_in`, the copy ends after them in this term, and the journal
     /// gets an entry at the same time. Returns whether the copy is durable then. The caller has the turn.
     pub(super) async fn write(&self, at: u64, bytes: &[u8], durable_in: Option<Term>) -> Result<bool, Errno> {
+        self.assert_turn();
         let file =
             self.state.borrow().file.clone().filter(|_| !self.state.borrow().has_failed).ok_or(Errno::IO)?;
         self.state.borrow_mut().unflushed.written(at, bytes);
@@ -98,6 +99,7 @@ impl Tail {
     /// Makes the copy durable by a new record. With `is_busy`, more appends follow: the journal keeps its blocks, and
     /// the record of a file that is not listed may carry a few bytes. The caller has the turn.
     pub(super) async fn flush_with(&self, is_busy: bool) -> Result<(), Errno> {
+        self.assert_turn();
         if self.state.borrow().has_failed {
             return Err(Errno::IO); // A second flush would report success for bytes that are lost.
         }
@@ -288,6 +290,7 @@ impl Tail {
 
     /// Removes the files of a tail that has ended. The caller has the turn.
     pub(super) async fn remove_files(&self) -> Result<(), Errno> {
+        self.assert_turn();
         if !self.state.borrow().has_record() {
             self.folder.remove(&format!("{}{UNFINISHED}", self.name)).await?;
         }

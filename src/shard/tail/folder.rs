@@ -8,12 +8,11 @@
 
 use std::cell::Cell;
 
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 use crate::journal::replace;
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::context::Inner;
 use crate::tail::Ballot;
 use crate::types::tail::TailError;
 use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
@@ -39,29 +38,29 @@ pub(super) enum Folder {
 }
 
 /// Sets the state back if the ids were not written after all.
-struct Naming<'a>(&'a Inner);
+struct Naming<'a>(&'a Tails);
 
 impl Drop for Naming<'_> {
     fn drop(&mut self) {
-        let state: &Cell<Folder> = &self.0.tails.folder_state;
+        let state: &Cell<Folder> = &self.0.folder_state;
         if state.get() == Folder::Naming {
             state.set(Folder::Unnamed);
         }
-        self.0.changed.notify();
+        self.0.replica.changed.notify();
     }
 }
 
-impl Inner {
+impl Tails {
     /// Compares the ids at a start.
     pub(super) async fn check_folder(&self, folder: Option<&Dir>) {
         let own = match folder {
             Some(folder) => read_id(folder).await,
             None => Ok(None),
         };
-        match (read_id(&self.journal).await, own) {
+        match (read_id(&self.replica.journal).await, own) {
             // The root gets the id last, before the first step.
-            (Ok(None), Ok(_)) if !self.group().is_log_lost() => {}
-            (Ok(Some(root)), Ok(Some(own))) if root == own => self.tails.folder_state.set(Folder::Named),
+            (Ok(None), Ok(_)) if !self.replica.group().is_log_lost() => {}
+            (Ok(Some(root)), Ok(Some(own))) if root == own => self.folder_state.set(Folder::Named),
             _ if broken::is(Broken::TailFolderTrusted) => {}
             // A start that cannot write this finds the same reason again.
             _ => _ = self.distrust_folder().await,
@@ -70,15 +69,15 @@ impl Inner {
 
     /// Notes durably that records may be missing.
     pub(super) async fn distrust_folder(&self) -> Result<(), Errno> {
-        self.tails.folder_state.set(Folder::Lost);
-        self.tails.wake();
-        write_id(&self.journal, Core::current().random()).await
+        self.folder_state.set(Folder::Lost);
+        self.wake();
+        write_id(&self.replica.journal, Core::current().random()).await
     }
 
     /// Sees to it that a later start notices the loss of the folder.
     pub(super) async fn name_folder(&self) -> Result<(), TailError> {
-        let state = &self.tails.folder_state;
-        self.changed.until(|| (state.get() != Folder::Naming).then_some(())).await;
+        let state = &self.folder_state;
+        self.replica.changed.until(|| (state.get() != Folder::Naming).then_some(())).await;
         if state.get() == Folder::Unnamed {
             state.set(Folder::Naming);
             let _naming = Naming(self);
@@ -96,14 +95,14 @@ impl Inner {
     /// Gives a record to each file whose record may be lost. Returns the problem if the disk refuses.
     pub(super) async fn recall_lost(&self) -> Option<Problem> {
         // The node had applied the opening of every file that it has forgotten.
-        self.group().read_barrier(BARRIER).await.ok()?;
+        self.replica.group().read_barrier(BARRIER).await.ok()?;
         let message =
             format!("the loss of copies of growing files cannot be noted: {}", self.mark_lost().await.err()?);
-        Some(Problem::new(ProblemKind::FileBlocked, message, "check the disk").in_shard(self.id))
+        Some(Problem::new(ProblemKind::FileBlocked, message, "check the disk").in_shard(self.replica.id))
     }
 
     async fn mark_lost(&self) -> Result<(), TailError> {
-        let files: Vec<_> = self.group().machine().borrow().all_growing().cloned().collect();
+        let files: Vec<_> = self.replica.manifest().all_growing().cloned().collect();
         for file in &files {
             let Some(tail) = self.copy_of(file).await? else { continue };
             let _turn = tail.turn().await;
@@ -118,22 +117,22 @@ impl Inner {
                 state.set_partial(true);
             }
             tail.flush().await.map_err(disk)?;
-            tracing::info!(shard = %self.id, path = %tail.path, "this node may have lost its copy of a growing file");
+            tracing::info!(shard = %self.replica.id, path = %tail.path, "this node may have lost its copy of a growing file");
         }
-        if self.tails.folder.borrow().is_none() {
-            self.journal.remove(NAME).await.map_err(disk)?;
-            self.tails.folder_state.set(Folder::Unnamed);
+        if self.folder.borrow().is_none() {
+            self.replica.journal.remove(NAME).await.map_err(disk)?;
+            self.folder_state.set(Folder::Unnamed);
             return Ok(());
         }
         self.write_ids().await?;
-        self.tails.folder_state.set(Folder::Named);
+        self.folder_state.set(Folder::Named);
         Ok(())
     }
 
     async fn write_ids(&self) -> Result<(), TailError> {
         let id = Core::current().random();
         write_id(&self.tails_folder().await?, id).await.map_err(disk)?;
-        write_id(&self.journal, id).await.map_err(disk)
+        write_id(&self.replica.journal, id).await.map_err(disk)
     }
 }
 

@@ -4,12 +4,11 @@
 use std::rc::Rc;
 
 use super::end::sealed_history;
-use super::state::{Tail, parse_path};
+use super::state::{Tail, Tails, parse_path};
 use crate::ids::Nanos;
 use crate::limits::{CHUNK_BYTES, TAIL_READ_BYTES_MAX, TAIL_READERS_MAX};
 use crate::manifest::Entry;
 use crate::segment::ReadError;
-use crate::shard::context::Shard;
 use crate::tail::{History, Resumed, TailPlace};
 use crate::types::tail::{FollowError, TailBytes, TailError, TailReader};
 use crate::uring::{Buffer, Core, Errno, deadline};
@@ -32,12 +31,12 @@ pub struct FollowRequest {
     pub is_durable: bool,
 }
 
-impl Shard {
+impl Tails {
     /// Returns the next bytes of a growing file, or of the segment that it has become. Waits until there are some.
     ///
     /// # Errors
     /// The bytes before the reader's place were replaced, the file has ended or cannot be read, or the path is bad.
-    pub async fn follow_tail(&self, request: FollowRequest) -> Result<TailBytes, FollowError> {
+    pub async fn follow(&self, request: FollowRequest) -> Result<TailBytes, FollowError> {
         let until = Core::current().now().plus(request.wait);
         let place = request.place;
         if let Err(TailError::Path { why }) = parse_path(&request.path) {
@@ -45,8 +44,8 @@ impl Shard {
         }
         loop {
             // A segment that is here has everything. Its tail may only be about to go.
-            let tail = self.0.tails.get(&request.path).filter(|_| !self.is_sealed_here(&request.path));
-            let changed = self.0.changed.notified();
+            let tail = self.get(&request.path).filter(|_| !self.is_sealed_here(&request.path));
+            let changed = self.replica.changed.notified();
             let found = match &tail {
                 Some(tail) => {
                     let grown = tail.changed.notified();
@@ -63,17 +62,17 @@ impl Shard {
                 }
                 None => match self.read_sealed(&request).await? {
                     Some(found) => Some(found),
-                    None if place.offset > 0 && self.0.has_tail_ended(&request.path, until).await => {
+                    None if place.offset > 0 && self.has_tail_ended(&request.path, until).await => {
                         return Err(FollowError::Removed);
                     }
                     None if deadline(until, changed).await.is_ok() => continue,
                     None => None,
                 },
             };
-            if self.0.stopped.get() {
+            if self.replica.is_stopped() {
                 return Err(FollowError::Stopped);
             }
-            let is_unlisted = tail.as_ref().is_some_and(|tail| tail.id().is_none()) && !self.0.lists_tails();
+            let is_unlisted = tail.as_ref().is_some_and(|tail| tail.id().is_none()) && !self.lists_tails();
             if request.is_durable && is_unlisted {
                 return Err(FollowError::LevelTooLow);
             }
@@ -88,9 +87,8 @@ impl Shard {
     }
 
     fn is_sealed_here(&self, path: &str) -> bool {
-        let machine = self.0.group().machine();
-        let state = machine.borrow();
-        state.by_path(path).is_some_and(|entry| self.0.store.is_held(entry.id, entry.root))
+        let state = self.replica.manifest();
+        state.by_path(path).is_some_and(|entry| self.replica.store.is_held(entry.id, entry.root))
     }
 
     fn note_reader(&self, request: &FollowRequest, found: &TailBytes) {
@@ -99,14 +97,14 @@ impl Shard {
         }
         let now = Core::current().now();
         let reader = TailReader {
-            shard: self.0.id.0,
+            shard: self.replica.id.0,
             name: request.reader.clone(),
             path: request.path.clone(),
             place: found.place,
             lag_bytes: found.lag_bytes,
             lag_millis: found.lag_millis,
         };
-        let mut readers = self.0.tails.readers.borrow_mut();
+        let mut readers = self.readers.borrow_mut();
         readers.retain(|_, (_, at)| now.since(*at) < FORGOTTEN);
         if readers.len() < TAIL_READERS_MAX || readers.contains_key(&request.reader) {
             readers.insert(request.reader.clone(), (reader, now));
@@ -117,17 +115,16 @@ impl Shard {
     async fn read_sealed(&self, request: &FollowRequest) -> Result<Option<TailBytes>, FollowError> {
         let (path, place) = (request.path.as_str(), request.place);
         let entry: Option<Rc<Entry>> = {
-            let machine = self.0.group().machine();
-            let state = machine.borrow();
+            let state = self.replica.manifest();
             state.by_path(path).cloned()
         };
-        let Some(entry) = entry.filter(|entry| self.0.store.is_held(entry.id, entry.root)) else {
+        let Some(entry) = entry.filter(|entry| self.replica.store.is_held(entry.id, entry.root)) else {
             return Ok(None);
         };
         let history = sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes));
         let at = place.offset;
         // The reader comes from a later file of this name, of which this node has not heard yet.
-        if self.0.lists_tails() && place.epoch > history.last().0.epoch.max(entry.id.index.0) {
+        if self.lists_tails() && place.epoch > history.last().0.epoch.max(entry.id.index.0) {
             return Ok(None);
         }
         let is_offset = request.is_durable && place.epoch == 0 && at <= entry.bytes;
@@ -141,7 +138,7 @@ impl Shard {
         if at >= entry.bytes {
             return Ok(Some(TailBytes { place, is_end: true, ..TailBytes::default() }));
         }
-        let reader = match self.0.store.open_segment(entry.id).await {
+        let reader = match self.replica.store.open_segment(entry.id).await {
             Ok(reader) => reader,
             Err(ReadError::NotHeld | ReadError::Changed { .. }) => return Ok(None),
             Err(error) => return Err(FollowError::Disk { why: error.to_string() }),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::elect::{ANSWER, Candidacy};
 use super::folder::Folder;
 use super::open::Standing;
-use super::state::{Tail, parse_path};
+use super::state::{Tail, Tails, parse_path};
 use super::survey::Survey;
 use super::voters::FORGOTTEN;
 use super::write::Writing;
@@ -22,7 +22,6 @@ use crate::limits::TAIL_SILENCE;
 use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
-use crate::shard::context::Inner;
 use crate::types::tail::TailError;
 use crate::uring::{Core, Notify, Priority, sleep, timeout};
 
@@ -57,33 +56,36 @@ struct Completion {
 /// Files that seem to have no writer, with the epochs of their entries. The epoch of a file without an entry is 0.
 type Quiet = BTreeMap<String, u64>;
 
-impl Inner {
+impl Tails {
     /// Looks after the growing files until the shard stops.
-    pub(in crate::shard) async fn keep_tails(self: Rc<Self>) {
-        let (reporter, mut quiet, mut rest) = (self.problems.reporter(), Quiet::new(), LOOK_FIRST);
-        while !self.stopped.get() {
-            let (woken, mut problems) = (self.tails.keeping.woken.notified(), Vec::new());
-            if self.tails.folder_state.get() == Folder::Lost {
+    pub(crate) async fn keep_forever(self: Rc<Self>) {
+        let (reporter, mut quiet, mut rest) = (self.replica.problems.reporter(), Quiet::new(), LOOK_FIRST);
+        while !self.replica.is_stopped() {
+            let (woken, mut problems) = (self.keeping.woken.notified(), Vec::new());
+            if self.folder_state.get() == Folder::Lost {
                 problems.extend(self.recall_lost().await);
             }
-            let is_leader = self.group().watermarks().role == GroupRole::Leader;
+            let is_leader = self.replica.group().watermarks().role == GroupRole::Leader;
             if is_leader {
                 self.aim_at_voters().await;
             }
             let now = self.quiet_files(is_leader);
             let before = std::mem::replace(&mut quiet, now);
             // A file that was just opened has a writer in a moment.
-            let due: Quiet =
-                before.iter().filter(|(path, epoch)| quiet.get(*path) == Some(epoch)).map(own).collect();
+            let due: Quiet = before
+                .iter()
+                .filter(|(path, epoch)| quiet.get(*path) == Some(epoch))
+                .map(|(path, epoch)| (path.clone(), *epoch))
+                .collect();
             let is_busy = self.complete_all(&due, &mut problems).await;
             reporter.set(problems);
-            let is_lost = self.tails.folder_state.get() == Folder::Lost;
+            let is_lost = self.folder_state.get() == Folder::Lost;
             rest = if is_busy || is_lost || quiet != before {
                 LOOK_FIRST
             } else {
                 Nanos(rest.0 * 2).min(LOOK_MAX)
             };
-            let has_files = !self.tails.is_empty() || !self.group().machine().borrow().aim().is_empty();
+            let has_files = !self.is_empty() || !self.replica.manifest().aim().is_empty();
             if is_lost || (has_files && self.lists_tails()) {
                 sleep(LOOK_FIRST).await;
                 let _either = timeout(rest.since(LOOK_FIRST), woken).await;
@@ -95,16 +97,17 @@ impl Inner {
 
     /// Makes the group's voters the aim, unless a change of them asks for another one.
     async fn aim_at_voters(&self) {
-        let (now, voters) = (Core::current().now(), self.group().voters().into_iter().collect::<Voters>());
-        let is_asked = self.tails.keeping.aimed_at.get().is_some_and(|at| now.since(at) < FORGOTTEN);
-        if !is_asked && !self.group().is_changing() {
+        let (now, voters) =
+            (Core::current().now(), self.replica.group().voters().into_iter().collect::<Voters>());
+        let is_asked = self.keeping.aimed_at.get().is_some_and(|at| now.since(at) < FORGOTTEN);
+        if !is_asked && !self.replica.group().is_changing() {
             self.set_aim(voters).await;
         }
     }
 
     /// Commits an aim, if the manifest has files and another one. The caller looks at the manifest for the outcome.
     pub(super) async fn set_aim(&self, voters: Voters) {
-        let aim = self.group().machine().borrow().aim().clone();
+        let aim = self.replica.manifest().aim().clone();
         if !aim.is_empty() && aim != voters {
             let _outcome =
                 self.propose_plain(&CommandV10::Aim(voters), Core::current().now().plus(ANSWER)).await;
@@ -115,14 +118,13 @@ impl Inner {
         if !self.lists_tails() {
             return Quiet::new();
         }
-        let machine = self.group().machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         // A writer that has just ended was heard lately. A move does not wait for that time to pass.
         // A writer that is no member any more sends nothing to new members.
-        let members = self.members();
+        let members = self.replica.members();
         let is_written = |file: &GrowingFile| {
             let stays = file.voters == *state.aim() && members.contains(&file.writer);
-            self.tails.get(&file.path).is_some_and(|tail| tail.writes() || (tail.is_heard() && stays))
+            self.get(&file.path).is_some_and(|tail| tail.writes() || (tail.is_heard() && stays))
         };
         let listed = state.all_growing().filter(|file| is_leader && !is_written(file));
         let unlisted = self.unlisted_paths().into_iter().map(|path| (path, 0));
@@ -131,15 +133,13 @@ impl Inner {
 
     /// Begins the completions that are due. Returns whether some file waits for its turn.
     async fn complete_all(self: &Rc<Self>, due: &Quiet, problems: &mut Vec<Problem>) -> bool {
-        let completions = &self.tails.keeping.completions;
-        completions
-            .borrow_mut()
-            .retain(|path, _| self.entry_at(path).is_some() || self.tails.get(path).is_some());
+        let completions = &self.keeping.completions;
+        completions.borrow_mut().retain(|path, _| self.entry_at(path).is_some() || self.get(path).is_some());
         if due.is_empty() || broken::is(Broken::TailUncompleted) {
             return false;
         }
-        let survey = self.survey_tails(&self.members().into_iter().collect()).await;
-        let (aim, mut is_busy) = (self.group().machine().borrow().aim().clone(), false);
+        let survey = self.survey(&self.replica.members().into_iter().collect()).await;
+        let (aim, mut is_busy) = (self.replica.manifest().aim().clone(), false);
         for (path, epoch) in due {
             let file = self.entry_at(path);
             if file.as_ref().map_or(0, |file| file.epoch) != *epoch
@@ -153,7 +153,7 @@ impl Inner {
                     continue;
                 }
                 Some(file) => survey.furthest_of(file).map(drop),
-                None => match survey.adopts(self.node, path, &self.group().voters()) {
+                None => match survey.adopts(self.replica.node, path, &self.replica.group().voters()) {
                     Some(found) => found,
                     None => continue,
                 },
@@ -180,12 +180,12 @@ impl Inner {
 
     async fn complete_once(self: Rc<Self>, path: String, seen: u64, members: BTreeSet<NodeId>) {
         let done = self.complete(&path, seen, &members).await;
-        if let Some(completion) = self.tails.keeping.completions.borrow_mut().get_mut(&path) {
+        if let Some(completion) = self.keeping.completions.borrow_mut().get_mut(&path) {
             completion.pause = Nanos(completion.pause.0 * 2).clamp(LOOK_FIRST, PAUSE_MAX);
             (completion.is_running, completion.next) = (false, Core::current().now().plus(completion.pause));
             completion.error = done.err();
         }
-        self.tails.wake();
+        self.wake();
     }
 
     /// Copies a file to these members, and moves it to the aim.
@@ -203,7 +203,7 @@ impl Inner {
                 return Ok(());
             }
         }
-        let above = self.tails.get(path).map_or(0, |tail| tail.refused_for.get());
+        let above = self.get(path).map_or(0, |tail| tail.refused_for.get());
         let opened = self.list_opening(&parse_path(path)?, opener, above, false, until).await?;
         let Some(file) = opened else { return Ok(()) };
         let Some(tail) = self.listed_copy(&file).await? else { return Ok(()) };
@@ -212,7 +212,7 @@ impl Inner {
             tail.refused_for.set(defeat.promised);
             defeat.error
         })?;
-        let taken = self.take_over(&tail, &candidacy, best, (Arc::new(|| Ok(())), None)).await?;
+        let taken = self.take_over(&tail, &candidacy, best, Arc::new(|| Ok(())), None).await?;
         let Some(writing) = taken else { return Ok(()) };
         // A writer lives as long as a handle has its length.
         let _handle = Arc::clone(&writing.advanced);
@@ -237,7 +237,7 @@ impl Inner {
             members.iter().filter(|node| progress.has_durable(**node, &history, history.len())).count()
         };
         let is_moved =
-            || self.entry_at(path).is_none_or(|file| file.voters == *self.group().machine().borrow().aim());
+            || self.entry_at(path).is_none_or(|file| file.voters == *self.replica.manifest().aim());
         let is_done = || (writing.is_over() || (copies() == members.len() && is_moved())).then_some(());
         loop {
             let before = received();
@@ -252,7 +252,7 @@ impl Inner {
     }
 
     fn incomplete(&self, path: &str, error: &TailError) -> Problem {
-        let accept = format!("`ringway cluster accept-loss --shard {} PATH`", self.id.0);
+        let accept = format!("`ringway cluster accept-loss --shard {} PATH`", self.replica.id.0);
         let problem = match *error == TailError::Lost {
             true => Problem::new(
                 ProblemKind::FileLost,
@@ -267,7 +267,7 @@ impl Inner {
                 ),
             ),
         };
-        problem.in_shard(self.id).at_path(path)
+        problem.in_shard(self.replica.id).at_path(path)
     }
 }
 
@@ -275,8 +275,4 @@ impl Survey {
     fn is_lost(&self, file: &GrowingFile) -> bool {
         self.furthest_of(file) == Err(TailError::Lost)
     }
-}
-
-fn own((path, epoch): (&String, &u64)) -> (String, u64) {
-    (path.clone(), *epoch)
 }

@@ -4,45 +4,49 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::end::End;
-use super::state::{Tail, disk, parse_path};
+use super::state::{Tail, Tails, disk, parse_path};
 use super::survey::ANSWER;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::segment::RelativePath;
-use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::{Encoded, ProposalError};
+use crate::shard::proposals::{Encoded, FOREIGN_SESSION};
 use crate::tail::{History, Listing, Reach, TailPlace};
+use crate::types::change::ChangeError;
 use crate::types::tail::TailError;
 use crate::uring::{Core, Priority, deadline, sleep, timeout};
 
 /// Pause before the leader is asked again.
 const RETRY: Nanos = Nanos::from_millis(20);
 
-impl Shard {
+impl Tails {
     /// Ends a growing file without a segment. Returns whether the manifest had the file. With `by_engine`, the file of
     /// this node's engine stays at its path.
     ///
     /// # Errors
     /// The level is too low, the path is registered, this node may not write, or no leader has answered.
-    pub async fn remove_tail(&self, path: &str, by_engine: bool, within: Nanos) -> Result<bool, TailError> {
-        let (inner, until) = (&self.0, Core::current().now().plus(within));
+    pub async fn remove(&self, path: &str, by_engine: bool, within: Nanos) -> Result<bool, TailError> {
+        let until = Core::current().now().plus(within);
         let path = parse_path(path)?;
-        inner.be_current(until).await?;
-        inner.need_tail_level(Level::GROWING).await?;
-        inner.until_adopted(path.as_str(), until).await?;
-        let (path, tail) = (path.as_str(), inner.tails.get(path.as_str()));
+        self.be_current(until).await?;
+        self.need_tail_level(Level::GROWING).await?;
+        self.until_adopted(path.as_str(), until).await?;
+        let (path, tail) = (path.as_str(), self.get(path.as_str()));
         tail.iter().for_each(|tail| tail.stays_with_engine.set(by_engine));
         let command = |ticket| CommandV10::Remove { ticket, path: path.to_owned() };
         let removed = async {
-            let done =
-                inner.propose_with_ticket(&command, until).await.map_err(|error| inner.tail_error(error))?;
-            inner.until_applied(done.index, until).await.map(|()| done)
+            let done = self
+                .proposals
+                .propose_with_ticket(&command, until)
+                .await
+                .map_err(|error| self.tail_error(error))?
+                .map_err(|refusal| self.tail_refused(refusal))?;
+            self.until_applied(done.index, until).await.map(|()| done)
         };
         let removed =
             removed.await.inspect_err(|_| tail.iter().for_each(|tail| tail.stays_with_engine.set(false)))?;
-        let is_registered = removed.unchanged > 0 && self.group().machine().borrow().by_path(path).is_some();
+        let is_registered = removed.unchanged > 0 && self.replica.manifest().by_path(path).is_some();
         if is_registered { Err(TailError::Registered) } else { Ok(removed.unchanged == 0) }
     }
 
@@ -51,10 +55,10 @@ impl Shard {
     /// # Errors
     /// The level is too low, or no leader has answered.
     pub async fn growing_files(&self, within: Nanos) -> Result<Vec<String>, TailError> {
-        self.0.be_current(Core::current().now().plus(within)).await?;
-        self.0.need_tail_level(Level::GROWING).await?;
-        let mut paths: BTreeSet<String> = self.0.unlisted_paths().into_iter().collect();
-        paths.extend(self.group().machine().borrow().all_growing().map(|file| file.path.clone()));
+        self.be_current(Core::current().now().plus(within)).await?;
+        self.need_tail_level(Level::GROWING).await?;
+        let mut paths: BTreeSet<String> = self.unlisted_paths().into_iter().collect();
+        paths.extend(self.replica.manifest().all_growing().map(|file| file.path.clone()));
         Ok(paths.into_iter().collect())
     }
 
@@ -62,22 +66,22 @@ impl Shard {
     ///
     /// # Errors
     /// The file has ended or is lost, too few voters answer, or the time is over.
-    pub async fn catch_up_tail(&self, path: &str, within: Nanos) -> Result<TailPlace, TailError> {
-        let (inner, until) = (&self.0, Core::current().now().plus(within));
-        inner.be_current(until).await?;
-        inner.need_tail_level(Level::GROWING).await?;
-        inner.until_adopted(path, until).await?;
-        let (id, mut due) = (inner.entry_at(path).ok_or_else(|| inner.why_ended(path))?.id, None::<Reach>);
+    pub async fn catch_up(&self, path: &str, within: Nanos) -> Result<TailPlace, TailError> {
+        let until = Core::current().now().plus(within);
+        self.be_current(until).await?;
+        self.need_tail_level(Level::GROWING).await?;
+        self.until_adopted(path, until).await?;
+        let (id, mut due) = (self.entry_at(path).ok_or_else(|| self.why_ended(path))?.id, None::<Reach>);
         loop {
             let file =
-                inner.entry_at(path).filter(|file| file.id == id).ok_or_else(|| inner.why_ended(path))?;
-            let survey = inner.survey_tails(&file.voters.iter().map(|(node, _)| *node).collect()).await;
+                self.entry_at(path).filter(|file| file.id == id).ok_or_else(|| self.why_ended(path))?;
+            let survey = self.survey(&file.voters.iter().map(|(node, _)| *node).collect()).await;
             // The voters may have ended their copies for an entry that this node has not applied.
-            inner.be_current(until).await?;
+            self.be_current(until).await?;
             let found = survey.furthest_of(&file);
             // A busy writer is always ahead of its replicas, so the first answer stays the goal.
             due = due.into_iter().chain(found.clone().ok()).min();
-            let tail = inner.tails.get(path).filter(|tail| tail.id() == Some(id));
+            let tail = self.get(path).filter(|tail| tail.id() == Some(id));
             let reached = || {
                 let history =
                     tail.as_ref().map(|tail| tail.state.borrow().copy.history.clone()).unwrap_or_default();
@@ -85,29 +89,27 @@ impl Shard {
                 (is_there && (due? <= history.rank() || (due?.1 == 0 && history.is_empty())))
                     .then(|| history.place(history.len()))
             };
-            let changed = tail.as_ref().map_or(&inner.changed, |tail| &tail.changed);
-            let is_same = || inner.entry_at(path).is_some_and(|file| file.id == id);
+            let changed = tail.as_ref().map_or(&self.replica.changed, |tail| &tail.changed);
+            let is_same = || self.entry_at(path).is_some_and(|file| file.id == id);
             match timeout(ANSWER, changed.until(reached)).await {
                 Ok(place) if is_same() => return Ok(place),
                 _ if found == Err(TailError::Lost) && is_same() => return Err(TailError::Lost),
-                _ if inner.stopped.get() => return Err(TailError::Stopped),
+                _ if self.replica.is_stopped() => return Err(TailError::Stopped),
                 _ if Core::current().now() < until => {}
                 _ => return Err(found.err().unwrap_or(TailError::TimedOut { durable: 0 })),
             }
         }
     }
-}
 
-impl Inner {
     /// Returns whether growing files have entries. After a start, the manifest may show the level before the cluster
     /// group does.
     pub(super) fn lists_tails(&self) -> bool {
-        self.proposals.level.get() >= Level::GROWING || self.group().machine().borrow().lists_growing()
+        self.replica.level() >= Level::GROWING || self.replica.manifest().lists_growing()
     }
 
     /// Fails unless the cluster has this level.
     pub(super) async fn need_tail_level(&self, level: Level) -> Result<(), TailError> {
-        if self.lists_tails() || self.reaches_level(level).await {
+        if self.lists_tails() || self.replica.reaches_level(level).await {
             Ok(())
         } else {
             Err(TailError::LevelTooLow)
@@ -116,12 +118,12 @@ impl Inner {
 
     /// Returns the entry of a path, as far as this node has applied the log.
     pub(super) fn entry_at(&self, path: &str) -> Option<Rc<GrowingFile>> {
-        self.group().machine().borrow().growing(path).cloned()
+        self.replica.manifest().growing(path).cloned()
     }
 
     /// Returns the error for a path that has no entry.
     pub(super) fn why_ended(&self, path: &str) -> TailError {
-        match self.group().machine().borrow().by_path(path) {
+        match self.replica.manifest().by_path(path) {
             Some(_) => TailError::Registered,
             None => TailError::Removed,
         }
@@ -131,9 +133,9 @@ impl Inner {
     pub(super) async fn be_current(&self, until: Nanos) -> Result<LogIndex, TailError> {
         loop {
             let left = until.since(Core::current().now()).max(ANSWER);
-            match self.group().read_barrier(left).await {
+            match self.replica.group().read_barrier(left).await {
                 Ok(index) => return Ok(index),
-                Err(_) if self.stopped.get() => return Err(TailError::Stopped),
+                Err(_) if self.replica.is_stopped() => return Err(TailError::Stopped),
                 Err(_) if Core::current().now() >= until => return Err(self.no_leader()),
                 Err(_) => sleep(RETRY).await,
             }
@@ -149,26 +151,28 @@ impl Inner {
         is_owned: bool,
         until: Nanos,
     ) -> Result<Option<Rc<GrowingFile>>, TailError> {
-        let promised =
-            self.tails.get(path.as_str()).map_or(0, |tail| tail.state.borrow().copy.promised.epoch);
+        let promised = self.get(path.as_str()).map_or(0, |tail| tail.state.borrow().copy.promised.epoch);
         let opening = Opening {
             path: path.as_str().to_owned(),
-            node: self.node,
+            node: self.replica.node,
             opener,
             ticket: None,
             above: above.max(promised),
-            voters: self.group().voters().into_iter().collect(),
+            voters: self.replica.group().voters().into_iter().collect(),
             is_owned,
         };
         let proposed = if matches!(opener, Opener::Completion { .. }) {
             self.propose_plain(&CommandV10::Open(opening), until).await
         } else {
             let command = |ticket| CommandV10::Open(Opening { ticket: Some(ticket), ..opening.clone() });
-            self.propose_with_ticket(&command, until).await.map(|done| done.index)
+            self.proposals
+                .propose_with_ticket(&command, until)
+                .await
+                .map(|decided| decided.map(|done| done.index))
         };
-        let index = match proposed {
-            Err(ProposalError::Refused(Refusal::Outdated)) => return Ok(None),
-            proposed => proposed.map_err(|error| self.tail_error(error))?,
+        let index = match proposed.map_err(|error| self.tail_error(error))? {
+            Err(Refusal::Outdated) => return Ok(None),
+            decided => decided.map_err(|refusal| self.tail_refused(refusal))?,
         };
         self.until_applied(index, until).await?;
         Ok(self.entry_at(path.as_str()).filter(|file| file.changed_at == index))
@@ -179,11 +183,13 @@ impl Inner {
         &self,
         command: &CommandV10,
         until: Nanos,
-    ) -> Result<LogIndex, ProposalError> {
-        let answered = self.propose_until_answered(Encoded::v10(&command.encode()), until).await?;
+    ) -> Result<Result<LogIndex, Refusal>, ChangeError> {
+        let answered = self.proposals.propose_until_answered(Encoded::v10(&command.encode()), until).await?;
         match answered.outcome {
-            Outcome::Refused(refusal) => Err(ProposalError::Refused(refusal)),
-            Outcome::Applied { .. } | Outcome::SessionOpened | Outcome::SessionRetired => Ok(answered.index),
+            Outcome::Refused(refusal) => Ok(Err(refusal)),
+            Outcome::Applied { .. } | Outcome::SessionOpened | Outcome::SessionRetired => {
+                Ok(Ok(answered.index))
+            }
         }
     }
 
@@ -202,15 +208,15 @@ impl Inner {
         if is_open {
             tail.list_as(file);
         } else {
-            self.tails.forget_unused(&tail);
+            self.forget_unused(&tail);
         }
         Ok(Some(tail).filter(|tail| is_open && tail.id() == Some(file.id) && !tail.is_gone.get()))
     }
 
     /// Compares the copies with the manifest. A copy ends once this node has applied its opening, and the manifest no
     /// longer has the file.
-    pub(in crate::shard) fn compare_tails(self: &Rc<Self>, state: &State) {
-        for tail in self.tails.all() {
+    pub(crate) fn compare(self: &Rc<Self>, state: &State) {
+        for tail in self.all() {
             let file = state.growing(tail.path.as_str());
             let was_listed = tail.id().is_some();
             file.iter().for_each(|file| tail.list_as(file));
@@ -228,69 +234,80 @@ impl Inner {
                 continue;
             }
             match state.by_path(tail.path.as_str()) {
-                Some(entry) if self.store.is_held(entry.id, entry.root) => self.tail_landed(entry),
+                Some(entry) if self.replica.store.is_held(entry.id, entry.root) => self.segment_landed(entry),
                 // The copy ends when it has become the segment.
-                Some(entry) => tail.stop_writer(entry.origin == self.node),
+                Some(entry) => tail.stop_writer(entry.origin == self.replica.node),
                 None if broken::is(Broken::TailEndIgnored) => {}
                 None => self.end_tail(&tail, End::Removed),
             }
         }
-        self.tails.wake();
+        self.wake();
     }
 
     /// Returns the paths of this node's copies whose files are from before level 10, and still grow.
     pub(super) fn unlisted_paths(&self) -> Vec<String> {
         let is_unlisted = |tail: &Rc<Tail>| {
-            let is_registered = self.group().machine().borrow().by_path(tail.path.as_str()).is_some();
+            let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
             let is_open = tail.doubt.borrow().is_none() && !is_registered;
             is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
         };
-        self.tails.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
+        self.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
     }
 
     /// Waits until a file from before level 10 has its entry, if this node knows one at the path.
     async fn until_adopted(&self, path: &str, until: Nanos) -> Result<(), TailError> {
         let is_adopted = || (!self.unlisted_paths().iter().any(|other| other == path)).then_some(());
-        deadline(until, self.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
+        deadline(until, self.replica.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
     }
 
     async fn until_applied(&self, index: LogIndex, until: Nanos) -> Result<(), TailError> {
         let is_applied = || (self.applied_to() >= index).then_some(());
         let until = until.max(Core::current().now().plus(ANSWER));
-        deadline(until, self.changed.until(is_applied)).await.map_err(|_| self.no_leader())
+        deadline(until, self.replica.changed.until(is_applied)).await.map_err(|_| self.no_leader())
+    }
+
+    fn tail_refused(&self, refusal: Refusal) -> TailError {
+        if matches!(refusal, Refusal::Operation { reason: Reason::AlreadyExists { .. }, .. }) {
+            return TailError::Registered;
+        }
+        if refusal == Refusal::GrowingFull {
+            TailError::TooMany
+        } else {
+            self.tail_error(ChangeError::refused(refusal))
+        }
+    }
+
+    fn tail_error(&self, error: ChangeError) -> TailError {
+        match error {
+            ChangeError::Refused { ordinal: Some(_), why } => TailError::Path { why },
+            ChangeError::Refused { why, .. } if why == FOREIGN_SESSION => self.no_leader(),
+            ChangeError::Refused { why, .. } | ChangeError::ConditionFailed { why, .. } => {
+                TailError::Invalid { why }
+            }
+            ChangeError::NotHolder { holder, .. } => {
+                TailError::NotHolder { holder: holder.filter(|holder| *holder != self.replica.node) }
+            }
+            ChangeError::TooMany => TailError::Busy,
+            ChangeError::Disk { why } => disk(why),
+            ChangeError::DiskFull { .. } => TailError::DiskFull,
+            ChangeError::Stopped => TailError::Stopped,
+            ChangeError::NoLeader { .. } | ChangeError::OutcomeUnknown => self.no_leader(),
+            // Only a batch with files has these errors.
+            ChangeError::Path { .. }
+            | ChangeError::File { .. }
+            | ChangeError::Changed { .. }
+            | ChangeError::FlatDiffers { .. }
+            | ChangeError::LevelTooLow
+            | ChangeError::Elsewhere(_)
+            | ChangeError::NotFound { .. }
+            | ChangeError::NoMajority { .. }
+            | ChangeError::NeedsLevel { .. } => self.no_leader(),
+        }
     }
 
     fn no_leader(&self) -> TailError {
-        let needed = u32::try_from(self.group().voters().len() / 2 + 1).expect("few nodes");
+        let needed = u32::try_from(self.replica.group().voters().len() / 2 + 1).expect("few nodes");
         TailError::NoQuorum { found: 0, needed }
-    }
-
-    fn tail_error(&self, error: ProposalError) -> TailError {
-        match error {
-            ProposalError::Refused(Refusal::Operation { reason: Reason::AlreadyExists { .. }, .. }) => {
-                TailError::Registered
-            }
-            ProposalError::Refused(Refusal::Operation { reason, .. }) => {
-                TailError::Path { why: reason.to_string() }
-            }
-            ProposalError::Refused(Refusal::GrowingFull) => TailError::TooMany,
-            ProposalError::Refused(Refusal::Fenced { holder, .. }) => TailError::NotHolder {
-                holder: Some(holder).filter(|holder| holder.0 != 0 && *holder != self.node),
-            },
-            ProposalError::Refused(refusal) => TailError::Invalid { why: refusal.to_string() },
-            ProposalError::TooMany => TailError::Busy,
-            ProposalError::Disk { why } => disk(why),
-            ProposalError::DiskFull(_) => TailError::DiskFull,
-            ProposalError::Stopped => TailError::Stopped,
-            ProposalError::NoLeader { .. }
-            | ProposalError::OutcomeUnknown
-            | ProposalError::Foreign
-            | ProposalError::NoConditions
-            | ProposalError::Path { .. }
-            | ProposalError::Digest { .. }
-            | ProposalError::Changed { .. }
-            | ProposalError::FlatDiffers { .. } => self.no_leader(),
-        }
     }
 }
 

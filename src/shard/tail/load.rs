@@ -10,48 +10,44 @@ use crate::ids::LogIndex;
 use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::{DiskError, RelativePath};
-use crate::shard::context::Inner;
 use crate::tail::{History, JOURNAL_START, Journal, Listing, TailRecord};
-use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority, timeout};
+use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority};
 
 impl Tails {
     /// Returns the places of unreadable records. While there is one, the node cannot tell what it lacks.
     pub(super) fn unread(&self) -> Vec<String> {
         self.unread.borrow().iter().map(|name| place_of(name)).collect()
     }
-}
 
-impl Inner {
     /// Reads the records of an earlier start.
-    pub(in crate::shard) async fn load_tails(self: &Rc<Self>) -> Result<(), DiskError> {
-        let folder = self.store.tails().await?;
+    pub(crate) async fn load(self: &Rc<Self>) -> Result<(), DiskError> {
+        let folder = self.replica.store.tails().await?;
         self.check_folder(folder.as_ref()).await;
         let Some(folder) = folder else {
             self.tails_loaded();
             return Ok(());
         };
-        self.tails.unread.borrow_mut().insert(String::new());
+        self.unread.borrow_mut().insert(String::new());
         let problems = self.load_unread(&folder, |_| ()).await;
-        *self.tails.folder.borrow_mut() = Some(folder.clone());
+        *self.folder.borrow_mut() = Some(folder.clone());
         self.tails_loaded();
         self.report_appends_set_aside();
         if !problems.is_empty() {
-            self.spawn(Priority::Bulk, Rc::clone(self).load_later(folder, problems));
+            self.replica.spawn(Priority::Bulk, Rc::clone(self).load_later(folder, problems));
         }
         Ok(())
     }
 
     /// Reports the copies that could not be read, and tries them again.
     async fn load_later(self: Rc<Self>, folder: Dir, mut problems: Vec<Problem>) {
-        let reporter = self.problems.reporter();
+        let reporter = self.replica.problems.reporter();
         while !problems.is_empty() {
             reporter.set(problems);
-            let is_stopped = self.changed.until(|| self.stopped.get().then_some(()));
-            if timeout(AGAIN, is_stopped).await.is_ok() {
+            if self.replica.stops_within(AGAIN).await {
                 return;
             }
             problems = self.load_unread(&folder, |tail| self.doubt_tail(tail, LogIndex(1), None)).await;
-            self.compare_tails(&self.group().machine().borrow());
+            self.compare(&self.replica.manifest());
         }
     }
 
@@ -61,10 +57,10 @@ impl Inner {
             let message = format!("this node cannot read what it has of growing files: {errno}");
             let remedy = "check the disk and the limit on open files; removing a record gives its copy up";
             Problem::new(ProblemKind::FileUnchecked, message, remedy)
-                .in_shard(self.id)
+                .in_shard(self.replica.id)
                 .at_path(place_of(name))
         };
-        if self.tails.unread.borrow().contains("") {
+        if self.unread.borrow().contains("") {
             let names = match folder.list().await {
                 Ok(names) => names,
                 Err(errno) => return vec![problem("", errno)],
@@ -72,20 +68,20 @@ impl Inner {
             let names = names.iter().filter_map(|name| std::str::from_utf8(&name.bytes).ok());
             for name in names.clone().filter(|name| name.ends_with(UNFINISHED)) {
                 if let Err(errno) = folder.remove(name).await {
-                    tracing::warn!(shard = %self.id, name, %errno, "an unfinished record stays until the next start");
+                    tracing::warn!(shard = %self.replica.id, name, %errno, "an unfinished record stays until the next start");
                 }
             }
             let names = names.filter_map(|name| {
                 [".record", ".data", MARKER].iter().find_map(|end| name.strip_suffix(end))
             });
             let names: BTreeSet<String> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-            *self.tails.unread.borrow_mut() = names;
+            *self.unread.borrow_mut() = names;
         }
-        let (names, mut problems) = (self.tails.unread.borrow().clone(), Vec::new());
+        let (names, mut problems) = (self.unread.borrow().clone(), Vec::new());
         for name in names {
             match self.load_tail(folder, &name).await {
                 Ok(tail) => {
-                    self.tails.unread.borrow_mut().remove(&name);
+                    self.unread.borrow_mut().remove(&name);
                     tail.as_deref().into_iter().for_each(&loaded);
                 }
                 Err(errno) => problems.push(problem(&name, errno)),
@@ -107,7 +103,7 @@ impl Inner {
             return self.give_up_unrecorded(folder, name).await.map(|()| None);
         };
         let Ok(path) = RelativePath::parse(&record.path) else { return Err(Errno::INVALID) };
-        let tail = Tail::new(self, path, name.to_owned(), folder.clone());
+        let tail = Tail::new(&self.replica, path, name.to_owned(), folder.clone());
         {
             let mut state = tail.state.borrow_mut();
             state.durable = record.copy.history.len();
@@ -142,8 +138,8 @@ impl Inner {
             }
         }
         if tail.state.borrow().is_writer {
-            let file = self.store.open_growing(&tail.path, false).await;
-            let is_registered = self.group().machine().borrow().by_path(&record.path).is_some();
+            let file = self.replica.store.open_growing(&tail.path, false).await;
+            let is_registered = self.replica.manifest().by_path(&record.path).is_some();
             match file {
                 Err(error) if error.errno != Errno::NOT_FOUND && !is_registered => return Err(error.errno),
                 file => tail.state.borrow_mut().file = file.ok(),
@@ -153,7 +149,7 @@ impl Inner {
         let is_marked = folder.stat_name(&format!("{name}{MARKER}")).await.is_ok();
         tail.state.borrow_mut().is_marked = is_marked;
         tail.note("made durable", &tail.mark().await);
-        self.tails.all.borrow_mut().insert(record.path, Rc::clone(&tail));
+        self.all.borrow_mut().insert(record.path, Rc::clone(&tail));
         Ok(Some(tail))
     }
 
@@ -161,7 +157,7 @@ impl Inner {
     /// another one, such as a deleted segment.
     fn has_opened(&self, tail: &Tail) -> bool {
         let copy = &tail.state.borrow().copy;
-        copy.promised.node == self.node && copy.history != History::default()
+        copy.promised.node == self.replica.node && copy.history != History::default()
     }
 
     /// Gives up a copy whose record is damaged or missing. Its bytes may be the last ones, so they are set aside.
@@ -171,7 +167,7 @@ impl Inner {
         match (folder.open(&data, OpenOptions::default()).await, RelativePath::parse(&data)) {
             (Ok(file), Ok(path)) if file.stat().await?.bytes > 0 => {
                 let why = "the record of this copy of a growing file was damaged or missing";
-                let aside = self.store.set_appends_aside(&file, (folder, &data), &path, why).await;
+                let aside = self.replica.store.set_appends_aside(&file, folder, &data, &path, why).await;
                 aside.map_err(|error| error.errno)?;
             }
             (Ok(_), _) => folder.remove(&data).await?,

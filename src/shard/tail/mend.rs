@@ -8,12 +8,11 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::receive::{decode_begin, encode_begin};
-use super::state::{AGAIN, Tail};
+use super::state::{AGAIN, Tail, Tails};
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::context::{Inner, Shard};
 use crate::tail::{History, Records, RecordsStop, is_log_file};
 use crate::uring::{Buffer, Core, Priority, Task, sleep, timeout, yield_now};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
@@ -49,17 +48,17 @@ pub enum LogUnchecked {
 
 /// Bytes that a replica lacks when its stream begins. Those of a log are verified just before they are sent.
 pub(super) struct Backlog {
-    shard: Rc<Inner>,
+    tails: Rc<Tails>,
     tail: Rc<Tail>,
     /// Offset up to which the records are verified.
     sound: Cell<u64>,
     end: u64,
 }
 
-impl Shard {
+impl Tails {
     /// Returns whether the cluster's level allows logs.
     pub async fn takes_logs(&self) -> bool {
-        self.0.need_tail_level(Level::GROWING).await.is_ok()
+        self.need_tail_level(Level::GROWING).await.is_ok()
     }
 
     /// Verifies this node's copy of a log's growing file, and repairs it.
@@ -67,48 +66,22 @@ impl Shard {
     /// # Errors
     /// A record cannot be repaired, which is a problem from then on. Or the copy has ended.
     pub async fn check_log(&self, path: &str) -> Result<CheckedLog, LogUnchecked> {
-        let tail = self.0.tails.get(path).ok_or(LogUnchecked::Gone)?;
-        Box::pin(self.0.check_copy(&tail)).await
-    }
-}
-
-impl Backlog {
-    /// Returns the bytes of a copy that follow the first `durable` ones of a replica.
-    pub(super) fn of(shard: &Rc<Inner>, tail: &Rc<Tail>, durable: u64) -> Self {
-        let end = if is_log_file(tail.path.as_str()) { tail.state.borrow().copy.history.len() } else { 0 };
-        Self { shard: Rc::clone(shard), tail: Rc::clone(tail), sound: Cell::new(durable), end }
+        let tail = self.get(path).ok_or(LogUnchecked::Gone)?;
+        Box::pin(self.check_copy(&tail)).await
     }
 
-    /// Returns whether the bytes up to an offset may be sent. Damaged records are repaired first.
-    pub(super) async fn may_send(&self, to: u64) -> bool {
-        let to = to.min(self.end);
-        if self.sound.get() < to {
-            self.sound.set(Box::pin(scan(&self.tail, self.sound.get()..to, self.end)).await.0);
-        }
-        if self.sound.get() < to {
-            if !self.shard.spawn_check(&self.tail).await.unwrap_or(false) {
-                sleep(AGAIN).await;
-                return false;
-            }
-            self.sound.set(self.end);
-        }
-        true
-    }
-}
-
-impl Inner {
     /// Verifies and repairs a copy if its file is one of a log. The task returns whether the copy is sound. It goes on
     /// when its handle is dropped, because a write must not be cut short.
     pub(super) fn spawn_check(self: &Rc<Self>, tail: &Rc<Tail>) -> Task<bool> {
-        let (shard, tail) = (Rc::clone(self), Rc::clone(tail));
-        let check = async move { !is_log_file(tail.path.as_str()) || shard.check_copy(&tail).await.is_ok() };
+        let (tails, tail) = (Rc::clone(self), Rc::clone(tail));
+        let check = async move { !is_log_file(tail.path.as_str()) || tails.check_copy(&tail).await.is_ok() };
         Core::current().spawn(Priority::Urgent, check)
     }
 
     /// Returns the bytes of the answer to `TailStep::Fetch`.
     pub(super) async fn serve_range(&self, step: &Step<'_>) -> Option<Vec<u8>> {
         let (path, history) = decode_begin(step.bytes)?;
-        let tail = self.tails.get(path.as_str())?;
+        let tail = self.get(path.as_str())?;
         let _turn = tail.turn().await;
         let common = tail.state.borrow().copy.history.common(&history);
         let bytes = common.min(step.end).checked_sub(step.at)?.min(TAIL_PIECE_BYTES as u64);
@@ -127,7 +100,7 @@ impl Inner {
             let sound = self.fetch_sound(tail, &history, at).await;
             if sound.is_none() {
                 // The others may have ended their copies for an entry that is yet to come.
-                let _without_a_leader = self.group().read_barrier(ANSWER).await;
+                let _without_a_leader = self.replica.group().read_barrier(ANSWER).await;
             }
             let _turn = tail.turn().await;
             let (now, file) = (tail.state.borrow().copy.history.clone(), tail.state.borrow().file.clone());
@@ -145,7 +118,7 @@ impl Inner {
             tail.note("repaired", &written);
             let refused = |errno| LogUnchecked::Disk { why: format!("repairing {}: {errno}", tail.path) };
             written.and(tail.flush().await).map_err(refused)?;
-            tracing::warn!(shard = %self.id, path = %tail.path, offset = at, "a damaged record of a log is repaired");
+            tracing::warn!(shard = %self.replica.id, path = %tail.path, offset = at, "a damaged record of a log is repaired");
             (from, mended) = (at, Some(at));
         }
     }
@@ -157,14 +130,14 @@ impl Inner {
         let remedy = "start the nodes that are down, and open the log again; \
                       `ringway cluster remove-growing --shard N PATH` gives the file's records up";
         let problem = Problem::new(ProblemKind::FileDamaged, message, remedy);
-        tail.damage.set([problem.in_shard(self.id).at_path(tail.path.as_str())]);
+        tail.damage.set([problem.in_shard(self.replica.id).at_path(tail.path.as_str())]);
         LogUnchecked::Damaged { offset }
     }
 
     /// Returns sound records that begin at an offset, from the first member that has them.
     async fn fetch_sound(&self, tail: &Tail, history: &History, at: u64) -> Option<Vec<u8>> {
         let begin = encode_begin(&tail.path, history);
-        for node in self.members().into_iter().filter(|node| *node != self.node) {
+        for node in self.replica.members().into_iter().filter(|node| *node != self.replica.node) {
             if let Some(sound) = self.fetch_from(node, &begin, at, history.len()).await {
                 return Some(sound);
             }
@@ -195,6 +168,30 @@ impl Inner {
                 }
             }
         }
+    }
+}
+
+impl Backlog {
+    /// Returns the bytes of a copy that follow the first `durable` ones of a replica.
+    pub(super) fn of(tails: &Rc<Tails>, tail: &Rc<Tail>, durable: u64) -> Self {
+        let end = if is_log_file(tail.path.as_str()) { tail.state.borrow().copy.history.len() } else { 0 };
+        Self { tails: Rc::clone(tails), tail: Rc::clone(tail), sound: Cell::new(durable), end }
+    }
+
+    /// Returns whether the bytes up to an offset may be sent. Damaged records are repaired first.
+    pub(super) async fn may_send(&self, to: u64) -> bool {
+        let to = to.min(self.end);
+        if self.sound.get() < to {
+            self.sound.set(Box::pin(scan(&self.tail, self.sound.get()..to, self.end)).await.0);
+        }
+        if self.sound.get() < to {
+            if !self.tails.spawn_check(&self.tail).await.unwrap_or(false) {
+                sleep(AGAIN).await;
+                return false;
+            }
+            self.sound.set(self.end);
+        }
+        true
     }
 }
 

@@ -50,8 +50,10 @@ mod write;
 pub use advanced::{Advanced, MayWrite, OpenedTail};
 pub(crate) use end::sealed_history;
 pub use follow::FollowRequest;
+pub(crate) use land::{Grown, GrownCopy, Landing};
 pub use mend::{CheckedLog, LogUnchecked};
-pub(crate) use state::Tails;
+pub(crate) use seal::Sealing;
+pub use state::Tails;
 
 /// Name of the label with the history of a segment that was replicated while it grew.
 pub const TAIL_LABEL: &str = "ringway.tail";

@@ -5,13 +5,12 @@ use std::rc::Rc;
 use super::advanced::{MayWrite, OpenedTail};
 use super::elect::{ANSWER, Best, Candidacy, Claim, Defeat};
 use super::folder::Folder;
-use super::state::{Tail, disk, parse_path};
+use super::state::{Tail, Tails, disk, parse_path};
 use super::write::Writing;
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{GrowingFile, Opener};
 use crate::segment::{RelativePath, copy_range};
-use crate::shard::context::{Inner, Shard};
 use crate::tail::{Ballot, History, Term, fewest_copies};
 use crate::transport::Stream;
 use crate::types::tail::{TailError, TailOptions};
@@ -52,29 +51,29 @@ impl Drop for Standing {
     }
 }
 
-impl Shard {
+impl Tails {
     /// Makes this node the writer of a growing file. Every earlier writer is refused from then on. The call
     /// gives up once `is_wanted` is false, so that it supersedes no later opening of the same engine.
     ///
     /// # Errors
     /// This node may not write, the path is registered, or too few replicas have answered.
-    pub async fn open_tail(
-        &self,
+    pub async fn open(
+        self: &Rc<Self>,
         path: &str,
         options: TailOptions,
         may_write: MayWrite,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<OpenedTail, TailError> {
-        let (inner, path) = (&self.0, parse_path(path)?);
+        let path = parse_path(path)?;
         if options.survives_on == Some(0) {
             return Err(TailError::Invalid { why: "`survives_on` is 0, and must be at least 1".to_owned() });
         }
         let until = Core::current().now().plus(options.timeout);
         let level = if options.is_owned || options.next_to.is_some() { Level::GROWING } else { Level::TAIL };
-        if inner.proposals.level.get() < level {
+        if self.replica.level() < level {
             // Without a leader, this node cannot know the level.
-            inner.be_current(until).await?;
-            inner.need_tail_level(level).await?;
+            self.be_current(until).await?;
+            self.need_tail_level(level).await?;
         }
         while let Err(refusal) = may_write() {
             if Core::current().now() >= until {
@@ -87,7 +86,7 @@ impl Shard {
             Attempts { path, options, may_write, is_wanted, until, above: 0, epoch: None, error };
         let mut standing = None;
         loop {
-            if let Some(writing) = inner.attempt_opening(&mut attempts, &mut standing).await? {
+            if let Some(writing) = self.attempt_opening(&mut attempts, &mut standing).await? {
                 let (epoch, advanced) = (writing.engine_epoch, writing.advanced.clone());
                 return Ok(OpenedTail { epoch, place: writing.start, advanced });
             }
@@ -98,9 +97,7 @@ impl Shard {
             }
         }
     }
-}
 
-impl Inner {
     /// Makes one attempt. Returns `None` if another one may succeed.
     async fn attempt_opening(
         self: &Rc<Self>,
@@ -109,10 +106,10 @@ impl Inner {
     ) -> Result<Option<Rc<Writing>>, TailError> {
         let index = self.be_current(attempts.until).await?;
         let path = attempts.path.clone();
-        if self.tails.get(path.as_str()).is_some_and(|tail| tail.doubt.borrow().is_some()) {
+        if self.get(path.as_str()).is_some_and(|tail| tail.doubt.borrow().is_some()) {
             self.settle_doubts().await;
         }
-        if self.group().machine().borrow().by_path(path.as_str()).is_some() {
+        if self.replica.manifest().by_path(path.as_str()).is_some() {
             return Err(TailError::Registered);
         }
         if !(attempts.is_wanted)() {
@@ -133,8 +130,8 @@ impl Inner {
             // The earlier writer has stopped waiting for this opening. Its new epoch would end the new writer.
             Ok(_) if self.entry_at(path.as_str()).is_some_and(is_taken_back) => Ok(None),
             Ok(best) => {
-                let engine = (attempts.may_write.clone(), attempts.options.survives_on);
-                self.take_over(&tail, &candidacy, best, engine).await
+                let (may_write, survives_on) = (attempts.may_write.clone(), attempts.options.survives_on);
+                self.take_over(&tail, &candidacy, best, may_write, survives_on).await
             }
             Err(Defeat { error: TailError::Lost, .. }) => Err(TailError::Lost),
             Err(Defeat { promised, error }) => {
@@ -152,7 +149,7 @@ impl Inner {
         let Attempts { path, options, until, above, epoch, error, .. } = attempts;
         let last = self.entry_at(path.as_str());
         // Half-way through a change, the voters that a new entry would get are too few.
-        if self.tails.folder_state.get() == Folder::Lost || (last.is_none() && self.group().is_changing()) {
+        if self.folder_state.get() == Folder::Lost || (last.is_none() && self.replica.group().is_changing()) {
             return Ok(None);
         }
         // An earlier attempt may have replaced the epoch that the condition names.
@@ -185,9 +182,9 @@ impl Inner {
     ) -> Result<(Rc<Tail>, Candidacy), TailError> {
         let tail = self.tail_at(path).await?;
         let epoch = index.0.max(*above).max(tail.state.borrow().copy.promised.epoch) + 1;
-        let ballot = Ballot { epoch, node: self.node };
+        let ballot = Ballot { epoch, node: self.replica.node };
         let claim = Claim { ballot, known: self.applied_to(), id: None, is_completion: false };
-        let voters: Vec<_> = self.group().voters().into_iter().collect();
+        let voters: Vec<_> = self.replica.group().voters().into_iter().collect();
         let copies = fewest_copies(voters.len(), options.survives_on);
         Ok((tail, Candidacy { claim, voters, copies }))
     }
@@ -199,7 +196,8 @@ impl Inner {
         tail: &Rc<Tail>,
         Candidacy { claim, voters, .. }: &Candidacy,
         mut best: Best,
-        (may_write, survives_on): (MayWrite, Option<u32>),
+        may_write: MayWrite,
+        survives_on: Option<u32>,
     ) -> Result<Option<Rc<Writing>>, TailError> {
         let (_turn, ballot) = (tail.turn().await, claim.ballot);
         // A node that has lost its record may have drawn the epoch of its earlier opening again.
@@ -209,27 +207,27 @@ impl Inner {
         }
         // A deleted segment keeps its name for a while. Its bytes are no part of the new file.
         let deleted =
-            self.store.id_at(&tail.path).filter(|id| self.group().machine().borrow().has_removed(id));
+            self.replica.store.id_at(&tail.path).filter(|id| self.replica.manifest().has_removed(id));
         if let Some(id) = deleted.filter(|_| !claim.is_completion) {
-            self.store.take_name(id).await.map_err(disk)?;
+            self.replica.store.take_name(id).await.map_err(disk)?;
         }
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
         }
         if claim.id.is_none() {
             // A node that became a voter meanwhile may follow an earlier writer.
-            let is_current = self.group().read_barrier(ANSWER).await.is_ok();
-            if !is_current || !self.group().voters().into_iter().eq(voters.iter().copied()) {
+            let is_current = self.replica.group().read_barrier(ANSWER).await.is_ok();
+            if !is_current || !self.replica.group().voters().into_iter().eq(voters.iter().copied()) {
                 return Ok(None);
             }
         }
-        let is_registered = self.group().machine().borrow().by_path(tail.path.as_str()).is_some();
+        let is_registered = self.replica.manifest().by_path(tail.path.as_str()).is_some();
         if is_registered || tail.is_gone.get() || tail.id() != claim.id {
             return Ok(None);
         }
         // No attempt begins anew from here on: the next one would look for the private copy.
         if !tail.state.borrow().is_writer && !claim.is_completion && !tail.is_owned() {
-            self.store.give_growing(&tail.folder, &tail.data(), &tail.path).await.map_err(disk)?;
+            self.replica.store.give_growing(&tail.folder, &tail.data(), &tail.path).await.map_err(disk)?;
             tail.state.borrow_mut().is_writer = true;
         }
         tail.doubt.take();
@@ -250,7 +248,7 @@ impl Inner {
         tail.changed.notify();
         let replicating = Rc::clone(self).write_tail(Rc::clone(tail), Rc::clone(&writing));
         drop(Core::current().spawn(Priority::Urgent, replicating));
-        let (shard, path, epoch, len) = (self.id, &tail.path, ballot.epoch, writing.start.offset);
+        let (shard, path, epoch, len) = (self.replica.id, &tail.path, ballot.epoch, writing.start.offset);
         let work = if claim.is_completion { "completes the copies of" } else { "writes" };
         tracing::info!(%shard, %path, epoch, len, "this node {work} a growing file");
         Ok(Some(writing))
@@ -272,7 +270,7 @@ impl Inner {
             Some(file) => file,
             None => {
                 // This node has had no copy. An engine may have written the file before it opened the tail.
-                let file = self.store.open_growing(&tail.path, true).await.map_err(disk)?;
+                let file = self.replica.store.open_growing(&tail.path, true).await.map_err(disk)?;
                 tail.state.borrow_mut().is_writer = true;
                 file
             }

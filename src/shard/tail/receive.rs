@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::elect::Claim;
-use super::state::{Arriving, Tail};
+use super::state::{Arriving, Tail, Tails};
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, NodeId};
@@ -12,7 +12,6 @@ use crate::limits::{
     TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES,
 };
 use crate::segment::{RelativePath, copy_start};
-use crate::shard::context::{Inner, Shard};
 use crate::tail::{Ballot, History};
 use crate::transport::Stream;
 use crate::uring::{Buffer, Core, Errno, Reach, Room, timeout};
@@ -69,12 +68,12 @@ impl Answers {
     }
 }
 
-impl Shard {
+impl Tails {
     /// Takes the steps of a writer on another node until its stream ends.
-    pub async fn receive_tail(self, node: NodeId, mut stream: Stream) {
+    pub async fn receive(self: Rc<Self>, node: NodeId, mut stream: Stream) {
         let (mut following, mut heard) = (None::<Following>, Core::current().now());
         let mut answers = Answers::default();
-        while !self.0.stopped.get() {
+        while !self.replica.is_stopped() {
             let wait = if answers.held.is_some() { TAIL_ANSWER_DELAY } else { TAIL_SYNC_INTERVAL };
             let message = match timeout(wait, stream.receive()).await {
                 Ok(Ok(message)) => message,
@@ -95,10 +94,10 @@ impl Shard {
             heard = Core::current().now();
             let Ok(Body::Tail(step)) = message.decode() else { break };
             if step.step == TailStep::Append && !step.bytes.is_empty() {
-                let pacer = &self.0.replication.options.pacer;
+                let pacer = &self.receiving;
                 pacer.of(work(step.end.saturating_sub(step.at))).pass(step.bytes.len()).await;
             }
-            let answer = self.0.take_step(node, &step, &mut following).await;
+            let answer = self.take_step(node, &step, &mut following).await;
             match step.step == TailStep::Majority {
                 true if step.sync => break,
                 true => continue,
@@ -110,42 +109,9 @@ impl Shard {
                 break;
             }
         }
-        flush_idle(following.as_ref(), !self.0.stopped.get()).await;
-    }
-}
-
-/// Returns the kind of work of sending to a replica that lacks so many bytes. The limits on bytes per second have a
-/// share for each kind.
-pub(super) fn work(lacking: u64) -> Work {
-    if lacking > TAIL_WINDOW_BYTES { Work::CatchUp } else { Work::Live }
-}
-
-/// Makes received bytes durable that no writer has waited for, and lets the copy rest.
-async fn flush_idle(following: Option<&Following>, has_ended: bool) {
-    let Some(following @ Following { tail, .. }) = following else { return };
-    let _turn = tail.turn().await;
-    let is_due = {
-        let state = tail.state.borrow();
-        state.durable != state.copy.history.len() && !state.is_writer && !state.has_failed
-    };
-    if (is_due && !tail.is_gone.get()) || (!following.is_over() && tail.may_rest(has_ended)) {
-        let _logged = tail.flush().await;
-    }
-}
-
-impl Answer {
-    fn of(tail: &Tail, answer: TailAnswer) -> Self {
-        let state = tail.state.borrow();
-        let (received, durable) = (state.copy.history.len(), state.durable);
-        Self { answer, epoch: state.copy.promised.epoch, received, durable, bytes: Vec::new() }
+        flush_idle(following.as_ref(), !self.replica.is_stopped()).await;
     }
 
-    fn refused() -> Self {
-        Self { answer: TailAnswer::Refused, epoch: 0, received: 0, durable: 0, bytes: Vec::new() }
-    }
-}
-
-impl Inner {
     async fn take_step(&self, node: NodeId, step: &Step<'_>, following: &mut Option<Following>) -> Answer {
         match step.step {
             TailStep::Promise | TailStep::Follow => {
@@ -157,9 +123,10 @@ impl Inner {
             }
             TailStep::Append => match following {
                 Some(following) => {
-                    let room = self.store.grant(Room::of_bytes(step.bytes.len() as u64), Reach::IntoReserve);
+                    let room =
+                        self.replica.store.grant(Room::of_bytes(step.bytes.len() as u64), Reach::IntoReserve);
                     match room.await {
-                        Ok(_room) => following.append(step, self.proposals.level.get()).await,
+                        Ok(_room) => following.append(step, self.replica.level()).await,
                         Err(_) => Answer::refused(),
                     }
                 }
@@ -216,7 +183,7 @@ impl Inner {
         }
         let done = match step.step == TailStep::Promise {
             true => self.promise(&tail, ballot).await,
-            false => self.follow(&tail, &claim, &writer).await,
+            false => self.follow_writer(&tail, &claim, &writer).await,
         };
         let (answer, number) = (done.ok()?, tail.state.borrow().cuts);
         let (at, whole_at) = (answer.received, writer.len());
@@ -228,11 +195,11 @@ impl Inner {
     async fn listed_for(&self, path: &RelativePath, claim: &Claim, id: LogIndex) -> Option<Rc<Tail>> {
         let is_known =
             |tail: &Rc<Tail>| tail.id() == Some(id) && tail.state.borrow().copy.promised == claim.ballot;
-        if let Some(tail) = self.tails.get(path.as_str()).filter(is_known) {
+        if let Some(tail) = self.get(path.as_str()).filter(is_known) {
             return Some(tail);
         }
         let is_applied = || (self.applied_to() >= claim.known).then_some(());
-        timeout(APPLIED_WITHIN, self.group().changed().until(is_applied)).await.ok()?;
+        timeout(APPLIED_WITHIN, self.replica.group().changed().until(is_applied)).await.ok()?;
         let file = self.entry_at(path.as_str()).filter(|file| file.id == id)?;
         self.listed_copy(&file).await.ok()?
     }
@@ -240,25 +207,24 @@ impl Inner {
     /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
     async fn tail_for(&self, path: &RelativePath, ballot: Ballot, unsealed_to: LogIndex) -> Option<Rc<Tail>> {
         let is_known =
-            self.tails.get(path.as_str()).is_some_and(|tail| tail.state.borrow().copy.promised == ballot);
+            self.get(path.as_str()).is_some_and(|tail| tail.state.borrow().copy.promised == ballot);
         let is_checked = !is_known && unsealed_to.0 > 0;
         let may_grow = || {
-            let is_behind = is_checked && unsealed_to < self.tails.doubts.last.get();
+            let is_behind = is_checked && unsealed_to < self.doubts.last.get();
             let is_listed = self.entry_at(path.as_str()).is_some()
-                || self.tails.get(path.as_str()).is_some_and(|tail| tail.id().is_some());
+                || self.get(path.as_str()).is_some_and(|tail| tail.id().is_some());
             // The copy of a listed file still tells an earlier writer that it is outbid.
             let is_earlier = self
-                .tails
                 .get(path.as_str())
                 .is_some_and(|tail| ballot.epoch <= tail.state.borrow().copy.promised.epoch);
             !is_behind
                 && (!is_listed || is_earlier)
-                && self.group().machine().borrow().by_path(path.as_str()).is_none()
+                && self.replica.manifest().by_path(path.as_str()).is_none()
         };
         if is_checked {
             // The entries before the opening may end the copy of an earlier file of this name.
             let is_applied = || (self.applied_to() >= unsealed_to).then_some(());
-            timeout(APPLIED_WITHIN, self.group().changed().until(is_applied)).await.ok()?;
+            timeout(APPLIED_WITHIN, self.replica.group().changed().until(is_applied)).await.ok()?;
         }
         if !may_grow() {
             return None;
@@ -284,7 +250,7 @@ impl Inner {
     }
 
     /// Begins to follow a writer, with the bytes that both have. The caller has the turn.
-    async fn follow(&self, tail: &Tail, claim: &Claim, writer: &History) -> Result<Answer, Errno> {
+    async fn follow_writer(&self, tail: &Tail, claim: &Claim, writer: &History) -> Result<Answer, Errno> {
         let ballot = claim.ballot;
         if tail.state.borrow().copy.clone().promise(ballot).is_err() {
             return Ok(Answer::of(tail, TailAnswer::Superseded));
@@ -325,7 +291,7 @@ impl Inner {
         tail.flush().await?;
         let is_hashed = tail.state.borrow().hasher.as_ref().is_some_and(|hasher| hasher.len() == received);
         if !is_hashed && !claim.is_completion {
-            tail.hash_again(self.store.kernel(), received).await?;
+            tail.hash_again(self.replica.store.kernel(), received).await?;
         }
         Ok(Answer { received, ..Answer::of(tail, TailAnswer::Done) })
     }
@@ -358,7 +324,38 @@ impl Inner {
         }
         let Some(named) = named else { return Ok(()) };
         tail.flush().await?;
-        self.store.remove_growing(&named, &tail.path).await.map_err(|error| error.errno)
+        self.replica.store.remove_growing(&named, &tail.path).await.map_err(|error| error.errno)
+    }
+}
+
+/// Returns the kind of work of sending to a replica that lacks so many bytes. The limits on bytes per second have a
+/// share for each kind.
+pub(super) fn work(lacking: u64) -> Work {
+    if lacking > TAIL_WINDOW_BYTES { Work::CatchUp } else { Work::Live }
+}
+
+/// Makes received bytes durable that no writer has waited for, and lets the copy rest.
+async fn flush_idle(following: Option<&Following>, has_ended: bool) {
+    let Some(following @ Following { tail, .. }) = following else { return };
+    let _turn = tail.turn().await;
+    let is_due = {
+        let state = tail.state.borrow();
+        state.durable != state.copy.history.len() && !state.is_writer && !state.has_failed
+    };
+    if (is_due && !tail.is_gone.get()) || (!following.is_over() && tail.may_rest(has_ended)) {
+        let _logged = tail.flush().await;
+    }
+}
+
+impl Answer {
+    fn of(tail: &Tail, answer: TailAnswer) -> Self {
+        let state = tail.state.borrow();
+        let (received, durable) = (state.copy.history.len(), state.durable);
+        Self { answer, epoch: state.copy.promised.epoch, received, durable, bytes: Vec::new() }
+    }
+
+    fn refused() -> Self {
+        Self { answer: TailAnswer::Refused, epoch: 0, received: 0, durable: 0, bytes: Vec::new() }
     }
 }
 

@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use super::write::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
-use crate::shard::context::Shard;
 use crate::tail::{TailPlace, Term};
 use crate::types::tail::{ShardTails, TailError, TailReplica, TailStatus};
 use crate::uring::{Core, timeout};
 
-impl Shard {
+impl Tails {
     /// Looks at the length that the engine has given.
-    pub fn tail_advanced(&self, path: &str, epoch: u64) {
+    pub fn advanced(&self, path: &str, epoch: u64) {
         if let Ok((tail, writing)) = self.written(path, epoch) {
             tail.take_advance(&writing);
         }
@@ -25,7 +24,7 @@ impl Shard {
     ///
     /// # Errors
     /// This node no longer writes, or the disk refuses the record.
-    pub async fn cut_tail(&self, path: &str, epoch: u64, len: u64) -> Result<TailPlace, TailError> {
+    pub async fn truncate(&self, path: &str, epoch: u64, len: u64) -> Result<TailPlace, TailError> {
         let (tail, writing) = self.written(path, epoch)?;
         let _turn = tail.turn().await;
         tail.take_advance(&writing);
@@ -45,7 +44,7 @@ impl Shard {
             writing.progress.borrow_mut().begin(state.copy.history.last().0);
         }
         tail.flush().await.map_err(disk)?;
-        self.0.count_own(&tail, &writing);
+        self.count_own(&tail, &writing);
         tail.changed.notify();
         Ok(tail.place())
     }
@@ -55,7 +54,7 @@ impl Shard {
     ///
     /// # Errors
     /// The time is over, or this node no longer writes.
-    pub async fn wait_tail_durable(
+    pub async fn wait_durable(
         &self,
         path: &str,
         epoch: u64,
@@ -64,10 +63,10 @@ impl Shard {
         within: Nanos,
     ) -> Result<usize, TailError> {
         let (tail, writing) = self.written(path, epoch)?;
-        if let Some(asked) = replicas.filter(|asked| *asked > self.0.voters_of(&writing).len()) {
+        if let Some(asked) = replicas.filter(|asked| *asked > self.voters_of(&writing).len()) {
             // Any node of the cluster may yet get a copy.
-            let mut nodes: BTreeSet<NodeId> = self.0.members().into_iter().collect();
-            nodes.extend(self.0.addresses.borrow().keys());
+            let mut nodes: BTreeSet<NodeId> = self.replica.members().into_iter().collect();
+            nodes.extend(self.replica.addresses.borrow().keys());
             let count = |count| u32::try_from(count).unwrap_or(u32::MAX);
             if asked > nodes.len() {
                 return Err(TailError::TooFewReplicas { asked: count(asked), nodes: count(nodes.len()) });
@@ -111,7 +110,7 @@ impl Shard {
 
     /// Ends the writer. The file and its copies stay, and any node may open the tail again. A seal that is under
     /// way goes on first.
-    pub fn close_tail(&self, path: &str, epoch: u64) {
+    pub fn close(&self, path: &str, epoch: u64) {
         if let Ok((tail, writing)) = self.written(path, epoch)
             && writing.seals.get() == 0
         {
@@ -122,10 +121,10 @@ impl Shard {
 
     /// Returns this node's copies, the listed files that it lacks, and the readers.
     #[must_use]
-    pub fn tails(&self) -> ShardTails {
-        let readers = self.0.tails.readers.borrow();
-        let mut tails: Vec<_> = self.0.tails.all().iter().map(|tail| self.status_of(tail)).collect();
-        let absent = self.0.absent_tails().into_iter();
+    pub fn status(&self) -> ShardTails {
+        let readers = self.readers.borrow();
+        let mut tails: Vec<_> = self.all().iter().map(|tail| self.status_of(tail)).collect();
+        let absent = self.absent_tails().into_iter();
         tails.extend(absent.map(|file| TailStatus { is_missing: true, ..self.status_of_entry(&file.path) }));
         tails.sort_unstable_by(|one, other| one.path.cmp(&other.path));
         let readers = readers.values().map(|(reader, _)| reader.clone()).collect();
@@ -134,9 +133,9 @@ impl Shard {
 
     /// Returns the part of a status that the manifest knows.
     fn status_of_entry(&self, path: &str) -> TailStatus {
-        let file = self.0.entry_at(path);
+        let file = self.entry_at(path);
         TailStatus {
-            shard: self.0.id.0,
+            shard: self.replica.id.0,
             path: path.to_owned(),
             writer: file.as_ref().map(|file| file.writer.0),
             voters: file.iter().flat_map(|file| &file.voters).map(|(node, _)| node.0).collect(),
@@ -154,7 +153,7 @@ impl Shard {
             TailReplica { node: node.0, received, durable }
         };
         let replicas = writing.as_ref().map_or(Vec::new(), |writing| {
-            self.0.members().into_iter().map(|node| replica(writing, node)).collect()
+            self.replica.members().into_iter().map(|node| replica(writing, node)).collect()
         });
         TailStatus {
             is_writer: writing.is_some(),
@@ -168,7 +167,7 @@ impl Shard {
     }
 
     pub(super) fn written(&self, path: &str, epoch: u64) -> Result<(Rc<Tail>, Rc<Writing>), TailError> {
-        let tail = self.0.tails.get(path).ok_or(TailError::Stopped)?;
+        let tail = self.get(path).ok_or(TailError::Stopped)?;
         let writing = tail.writer(epoch)?;
         Ok((tail, writing))
     }

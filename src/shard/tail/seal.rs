@@ -4,36 +4,36 @@
 //! level 10 the log knows no epochs. A majority then confirms the writer right before the proposal, and `end` keeps the
 //! appends of a writer that opens the file between that confirmation and the commit.
 
-use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::advanced::Advanced;
 use super::elect::no_quorum;
 use super::end::sealed_history;
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use super::write::Writing;
 use crate::ids::Nanos;
 use crate::journal::{Change, NewSegment};
-use crate::shard::context::{Inner, Shard};
-use crate::shard::proposals::ProposalError;
 use crate::shard::tail::TAIL_LABEL;
 use crate::tail::History;
+use crate::types::change::ChangeError;
 use crate::types::tail::TailError;
 use crate::uring::{Core, sleep, timeout};
 
 /// Pause before the voters are asked again.
 const RETRY: Nanos = Nanos::from_millis(100);
 
-/// Seal that is under way. While the value lives, the registration of its file is proposed as a seal.
-pub struct Sealing {
-    shard: Shard,
+/// Seal that is under way. Its writer stays for as long as the value lives.
+pub(crate) struct Sealing {
+    tails: Rc<Tails>,
+    handle: Arc<Advanced>,
     /// `None` if an earlier seal of the same writer is registered already.
-    seal: Option<Rc<Seal>>,
+    seal: Option<Seal>,
     new: NewSegment,
 }
 
 /// State of a seal.
-pub(super) struct Seal {
+struct Seal {
     tail: Rc<Tail>,
     writing: Held,
     /// History of the file that is sealed, and its text for the label.
@@ -41,7 +41,6 @@ pub(super) struct Seal {
     label: String,
     /// Epoch of the writer, if the file is listed.
     epoch: Option<u64>,
-    refusal: RefCell<Option<TailError>>,
 }
 
 /// Writer that stays for a seal, also after its engine has dropped it.
@@ -55,64 +54,75 @@ impl Drop for Held {
 
 impl Sealing {
     /// Returns the change that registers the file.
-    #[must_use]
-    pub fn change(&self) -> Change {
+    pub(crate) fn change(&self) -> Change {
         Change::Register(self.new.clone())
     }
 
-    /// Returns the reason why the change was not proposed, if the writer has ended first.
-    #[must_use]
-    pub fn refusal(&self) -> Option<TailError> {
-        self.seal.as_ref()?.refusal.borrow().clone()
+    /// Returns the epoch of the writer, if the file is listed.
+    pub(crate) fn epoch(&self) -> Option<u64> {
+        self.seal.as_ref()?.epoch
+    }
+
+    /// Checks that the seal may still be proposed, after its file is hashed.
+    pub(crate) async fn confirm(&self, within: Nanos) -> Result<(), ChangeError> {
+        let Some(seal) = &self.seal else { return Ok(()) };
+        let confirmed = self.tails.confirm_seal(seal, within).await;
+        confirmed.map_err(|error| self.tails.seal_error(&self.new.path, &self.handle, error))
     }
 
     /// Returns whether the file was opened again or has ended. A new seal then goes on, or tells the reason.
-    pub async fn is_outdated(&self, until: Nanos) -> bool {
-        let (inner, Some(seal)) = (&self.shard.0, &self.seal) else { return false };
-        inner.be_current(until).await.is_ok()
-            && inner.entry_at(&self.new.path).map(|file| file.epoch) != seal.epoch
+    pub(crate) async fn is_outdated(&self, until: Nanos) -> bool {
+        let Some(seal) = &self.seal else { return false };
+        self.tails.be_current(until).await.is_ok()
+            && self.tails.entry_at(&self.new.path).map(|file| file.epoch) != seal.epoch
     }
 }
 
-impl Drop for Sealing {
-    fn drop(&mut self) {
-        let Some(seal) = &self.seal else { return };
-        self.shard.0.tails.seals.borrow_mut().retain(|other| !Rc::ptr_eq(other, seal));
-    }
-}
-
-impl Shard {
+impl Tails {
     /// Begins to seal the file `new.path`. Waits until a majority has all of it, for as long as replicas make progress.
     /// The other replicas get their last bytes meanwhile or afterwards.
     ///
-    /// # Errors
-    /// This node no longer writes, the file has bytes that the engine has not given, or no majority answers.
-    pub async fn prepare_seal(
-        &self,
+    /// Fails if this node no longer writes, the file has bytes that the engine has not given, or no majority answers.
+    pub(crate) async fn prepare_seal(
+        self: &Rc<Self>,
         mut new: NewSegment,
-        (epoch, handle): (u64, &Advanced),
+        epoch: u64,
+        handle: &Arc<Advanced>,
         within: Nanos,
-    ) -> Result<Sealing, TailError> {
-        let begun = match self.0.own_seal(&new.path, handle.epoch()) {
+    ) -> Result<Sealing, ChangeError> {
+        let begun = match self.own_seal(&new.path, handle.epoch()) {
             Some(_) => Err(TailError::Registered),
-            None => self.begin_seal(&new.path, epoch, within).await.map(Rc::new),
+            None => self.begin_seal(&new.path, epoch, within).await,
         };
-        let (label, seal) = match (self.0.own_seal(&new.path, handle.epoch()), begun) {
+        let (label, seal) = match (self.own_seal(&new.path, handle.epoch()), begun) {
             (Some(label), _) => (label, None),
-            (None, begun) => begun.map(|seal| (seal.label.clone(), Some(seal)))?,
+            (None, Ok(seal)) => (seal.label.clone(), Some(seal)),
+            (None, Err(error)) => return Err(self.seal_error(&new.path, handle, error)),
         };
         new.labels.push((TAIL_LABEL.to_owned(), label));
-        self.0.tails.seals.borrow_mut().extend(seal.clone());
-        Ok(Sealing { shard: self.clone(), seal, new })
+        Ok(Sealing { tails: Rc::clone(self), handle: Arc::clone(handle), seal, new })
+    }
+
+    /// Returns the error of a seal that its writer has refused.
+    fn seal_error(&self, path: &str, handle: &Advanced, error: TailError) -> ChangeError {
+        // The reason outlives the copy.
+        let error = handle.ended.get().filter(|_| error == TailError::Stopped).cloned().unwrap_or(error);
+        if let TailError::NotHolder { holder } = error {
+            ChangeError::NotHolder { epoch: 0, holder }
+        } else if matches!(error, TailError::NoQuorum { .. }) {
+            ChangeError::NoLeader { last: self.replica.group().leader() }
+        } else {
+            ChangeError::File { path: path.to_owned(), why: error.to_string() }
+        }
     }
 
     async fn begin_seal(&self, path: &str, epoch: u64, within: Nanos) -> Result<Seal, TailError> {
-        let (inner, (tail, writing)) = (&self.0, self.written(path, epoch)?);
+        let (tail, writing) = self.written(path, epoch)?;
         writing.seals.set(writing.seals.get() + 1);
         let held = Held(Rc::clone(&writing));
         writing.nudged.notify();
         if tail.is_owned() {
-            inner.name_owned(&tail, &writing).await?;
+            self.name_owned(&tail, &writing).await?;
         }
         let (file, expected) =
             (tail.state.borrow().file.clone().ok_or(TailError::Stopped)?, writing.advanced.get());
@@ -129,12 +139,13 @@ impl Shard {
                 history.len() >= expected && writing.progress.borrow().is_durable(history, expected, None);
             match writing.ended.borrow().clone() {
                 Some(why) => Some(Err(why)),
-                None => (has_all && (!inner.lists_tails() || inner.has_last_opening(&tail, &writing)))
+                None => (has_all && (!self.lists_tails() || self.has_last_opening(&tail, &writing)))
                     .then_some(Ok(())),
             }
         };
-        let received =
-            || inner.members().into_iter().map(|node| writing.progress.borrow().of(node).0).sum::<u64>();
+        let received = || {
+            self.replica.members().into_iter().map(|node| writing.progress.borrow().of(node).0).sum::<u64>()
+        };
         let mut before = received();
         loop {
             match timeout(within, tail.changed.until(is_ready)).await {
@@ -143,7 +154,7 @@ impl Shard {
                 Err(_) => {
                     let found =
                         writing.progress.borrow().durable(&tail.state.borrow().copy.history, expected);
-                    return Err(no_quorum(found, inner.voters_of(&writing).len() / 2 + 1));
+                    return Err(no_quorum(found, self.voters_of(&writing).len() / 2 + 1));
                 }
             }
         }
@@ -152,40 +163,7 @@ impl Shard {
             return Err(TailError::Short { expected, found: history.len() });
         }
         let (label, epoch) = (history.to_label(), claim.id.map(|_| claim.ballot.epoch));
-        Ok(Seal { tail, writing: held, history, label, epoch, refusal: RefCell::default() })
-    }
-}
-
-impl Inner {
-    /// Returns the epoch of the writer if these changes are the seal of a listed file.
-    pub(in crate::shard) fn epoch_of_seal(&self, asked: &[Change]) -> Option<u64> {
-        self.seals_of(asked).first()?.epoch
-    }
-
-    /// Checks a seal among these changes, after its file is hashed.
-    ///
-    /// # Errors
-    /// The seal must not be proposed. Its `Sealing` has the reason.
-    pub(in crate::shard) async fn confirm_seals(
-        &self,
-        asked: &[Change],
-        within: Nanos,
-    ) -> Result<(), ProposalError> {
-        let seals = self.seals_of(asked);
-        let Some(seal) = seals.first() else { return Ok(()) };
-        // Boxed, to keep the future of every other change small.
-        let Err(refusal) = Box::pin(self.confirm_seal(seal, within)).await else { return Ok(()) };
-        seals.iter().for_each(|seal| *seal.refusal.borrow_mut() = Some(refusal.clone()));
-        Err(ProposalError::Changed { path: seal.tail.path.as_str().to_owned() })
-    }
-
-    fn seals_of(&self, asked: &[Change]) -> Vec<Rc<Seal>> {
-        let [Change::Register(new)] = asked else { return Vec::new() };
-        let is_asked = |seal: &&Rc<Seal>| {
-            let is_label = |(name, label): &(String, String)| name == TAIL_LABEL && *label == seal.label;
-            seal.tail.path.as_str() == new.path && new.labels.iter().any(is_label)
-        };
-        self.tails.seals.borrow().iter().filter(is_asked).cloned().collect()
+        Ok(Seal { tail, writing: held, history, label, epoch })
     }
 
     async fn confirm_seal(&self, seal: &Seal, within: Nanos) -> Result<(), TailError> {
@@ -218,7 +196,7 @@ impl Inner {
             return Err(why);
         }
         let now = tail.state.borrow().copy.history.rank();
-        match self.group().machine().borrow().by_path(tail.path.as_str()) {
+        match self.replica.manifest().by_path(tail.path.as_str()) {
             Some(_) => Err(TailError::Registered),
             None if now.0.epoch != history.last().0.epoch => Ok(true),
             None if now != history.rank() => Err(TailError::Short { expected: history.len(), found: now.1 }),
@@ -228,8 +206,8 @@ impl Inner {
 
     /// Returns the label of the segment at a path, if this node's writer of this epoch has sealed it.
     fn own_seal(&self, path: &str, epoch: u64) -> Option<String> {
-        let entry = self.group().machine().borrow().by_path(path).cloned()?;
-        let is_own = entry.origin == self.node && sealed_history(&entry)?.last().0.epoch == epoch;
+        let entry = self.replica.manifest().by_path(path).cloned()?;
+        let is_own = entry.origin == self.replica.node && sealed_history(&entry)?.last().0.epoch == epoch;
         entry.label(TAIL_LABEL).filter(|_| is_own).map(str::to_owned)
     }
 }

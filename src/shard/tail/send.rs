@@ -12,13 +12,12 @@ use futures_util::future::select;
 use super::elect::Claim;
 use super::mend::Backlog;
 use super::receive::{encode_begin, work};
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use super::write::Writing;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{
     TAIL_BEAT, TAIL_MAJORITY_DELAY, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,
 };
-use crate::shard::context::Inner;
 use crate::tail::Term;
 use crate::transfer::Pacer;
 use crate::transport::{Stream, StreamReceiver, StreamSender};
@@ -57,10 +56,10 @@ struct Sending {
     is_awaited: bool,
 }
 
-impl Inner {
+impl Tails {
     /// Keeps a stream to one replica.
     pub(super) async fn send_to(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>, node: NodeId) {
-        while !self.stopped.get() && !writing.is_over() {
+        while !self.replica.is_stopped() && !writing.is_over() {
             let term = writing.progress.borrow().term();
             // A stream that begins after the seal could bring a copy back that has ended.
             if let Some(stream) = self.tail_stream(node).await.filter(|_| !writing.is_over()) {
@@ -70,7 +69,7 @@ impl Inner {
                     writing.progress.borrow_mut().keep(|other| other != node);
                     self.count_voters(&writing);
                 }
-                let pacer = &self.replication.options.serving;
+                let pacer = &self.serving;
                 send_all(&self, &tail, &writing, node, pacer, self.claim_of(&tail, &writing), stream).await;
                 writing.progress.borrow_mut().is_lost(node);
             }
@@ -82,7 +81,7 @@ impl Inner {
 
 /// Sends a tail to a replica until the stream breaks, the engine cuts the file, or the writer ends.
 async fn send_all(
-    shard: &Rc<Inner>,
+    tails: &Rc<Tails>,
     tail: &Rc<Tail>,
     writing: &Writing,
     node: NodeId,
@@ -98,7 +97,7 @@ async fn send_all(
     let (term, _) = history.last();
     let sending = Sending {
         term,
-        backlog: Backlog::of(shard, tail, durable),
+        backlog: Backlog::of(tails, tail, durable),
         at: Cell::new(received),
         received: Cell::new(received),
         target: Cell::new(received),

@@ -8,26 +8,37 @@ use super::doubt::{Doubt, Doubts};
 use super::elect::Claim;
 use super::folder::Folder;
 use super::keeper::Keeping;
-use super::seal::Seal;
 use super::voters::Changes;
 use super::write::Writing;
 use crate::digest::{TreeHasher, chunk_digest};
 use crate::ids::{LogIndex, Nanos, ShardId};
 use crate::limits::{TAIL_MARKS_MAX, TAIL_SILENCE, TAILS_MAX};
-use crate::manifest::SafePath;
+use crate::manifest::{Entry, SafePath};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::RelativePath;
-use crate::shard::context::Inner;
+use crate::shard::proposals::Proposals;
+use crate::shard::replica::Replica;
 use crate::tail::{Ballot, Copy, History, Journal, Listing, TailPlace, Term, Unflushed};
+use crate::transfer::Pacer;
 use crate::types::tail::{TailError, TailReader};
 use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
 
 /// Pause before a copy that could not be read or landed is tried again.
 pub(super) const AGAIN: Nanos = Nanos::from_secs(5);
 
+/// Callback for a segment that was a growing file.
+pub(crate) type OnSealed = Box<dyn Fn(Rc<Entry>)>;
+
 /// Owner of the shard's tails.
-#[derive(Default)]
-pub(crate) struct Tails {
+pub struct Tails {
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    /// Limits on the bytes that this node receives, and on those that it serves.
+    pub(super) receiving: Pacer,
+    pub(super) serving: Pacer,
+    /// Reports a registered segment that was not obtained because the copy at its path was in doubt.
+    pub(super) on_sealed: OnSealed,
+
     pub(super) all: RefCell<BTreeMap<String, Rc<Tail>>>,
     pub(super) folder: RefCell<Option<Dir>>,
     pub(super) folder_state: Cell<Folder>,
@@ -36,8 +47,6 @@ pub(crate) struct Tails {
     /// Readers by their names, with the time of their last request.
     pub(super) readers: RefCell<BTreeMap<String, (TailReader, Nanos)>>,
     pub(super) changes: RefCell<Changes>,
-    /// Seals that are under way.
-    pub(super) seals: RefCell<Vec<Rc<Seal>>>,
     pub(super) keeping: Keeping,
     pub(super) doubts: Doubts,
     /// Number of the task that reports the appends in the quarantine.
@@ -197,13 +206,41 @@ impl State {
 }
 
 impl Tails {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        proposals: &Rc<Proposals>,
+        receiving: Pacer,
+        serving: Pacer,
+        on_sealed: OnSealed,
+    ) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            proposals: Rc::clone(proposals),
+            receiving,
+            serving,
+            on_sealed,
+            all: RefCell::default(),
+            folder: RefCell::default(),
+            unread: RefCell::default(),
+            readers: RefCell::default(),
+            changes: RefCell::default(),
+            empty: RefCell::default(),
+            ending: RefCell::default(),
+            folder_state: Cell::default(),
+            reporting: Cell::default(),
+            keeping: Keeping::default(),
+            doubts: Doubts::default(),
+            ended: Notify::default(),
+        }
+    }
+
     /// Returns whether the shard has no tail.
-    pub(in crate::shard) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.all.borrow().is_empty()
     }
 
     /// Lets the keeper look at the files.
-    pub(in crate::shard) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.keeping.woken.notify();
     }
 
@@ -247,52 +284,50 @@ impl Tails {
     pub(super) async fn until_ended(&self, path: &str) {
         self.ended.until(|| (!self.ending.borrow().contains(path)).then_some(())).await;
     }
-}
 
-impl Inner {
     /// Returns the folder of the copies, and creates it if there is none.
     pub(super) async fn tails_folder(&self) -> Result<Dir, TailError> {
         // The files of a stopped shard may be about to be deleted.
-        if self.stopped.get() {
+        if self.replica.is_stopped() {
             return Err(TailError::Stopped);
         }
-        let known = self.tails.folder.borrow().clone();
+        let known = self.folder.borrow().clone();
         let folder = match known {
             Some(folder) => folder,
-            None => self.store.make_tails().await.map_err(disk)?,
+            None => self.replica.store.make_tails().await.map_err(disk)?,
         };
-        *self.tails.folder.borrow_mut() = Some(folder.clone());
+        *self.folder.borrow_mut() = Some(folder.clone());
         Ok(folder)
     }
 
     /// Returns the tail of a path, and creates it if there is none.
     pub(super) async fn tail_at(&self, path: &RelativePath) -> Result<Rc<Tail>, TailError> {
-        if timeout(TAIL_SILENCE, self.tails.until_ended(path.as_str())).await.is_err() {
+        if timeout(TAIL_SILENCE, self.until_ended(path.as_str())).await.is_err() {
             return Err(disk("the copy of an earlier file of this name is not removed yet"));
         }
-        if let Some(tail) = self.tails.get(path.as_str()) {
+        if let Some(tail) = self.get(path.as_str()) {
             return Ok(tail);
         }
         // The manifest limits the listed files. Copies of those that have ended may still be here.
-        if self.tails.all.borrow().len() >= TAILS_MAX && self.entry_at(path.as_str()).is_none() {
+        if self.all.borrow().len() >= TAILS_MAX && self.entry_at(path.as_str()).is_none() {
             return Err(TailError::TooMany);
         }
         let folder = self.tails_folder().await?;
-        let name = chunk_digest(self.store.kernel(), path.as_str().as_bytes()).to_string();
-        if ["", name.as_str()].into_iter().any(|name| self.tails.unread.borrow().contains(name)) {
+        let name = chunk_digest(self.replica.store.kernel(), path.as_str().as_bytes()).to_string();
+        if ["", name.as_str()].into_iter().any(|name| self.unread.borrow().contains(name)) {
             return Err(disk("the copy that this node may have cannot be read"));
         }
-        let tail = Tail::new(self, path.clone(), name, folder);
+        let tail = Tail::new(&self.replica, path.clone(), name, folder);
         // Readers wait for the shard until there is a copy.
-        self.changed.notify();
+        self.replica.changed.notify();
         // Another task may have created it meanwhile.
-        let mut all = self.tails.all.borrow_mut();
+        let mut all = self.all.borrow_mut();
         Ok(Rc::clone(all.entry(path.as_str().to_owned()).or_insert(tail)))
     }
 }
 
 impl Tail {
-    pub(super) fn new(shard: &Inner, path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
+    pub(super) fn new(replica: &Replica, path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
         Rc::new(Self {
             path,
             name,
@@ -307,11 +342,11 @@ impl Tail {
             stays_with_engine: Cell::new(false),
             is_dated: Cell::new(false),
             doubt: RefCell::default(),
-            shard: shard.id,
+            shard: replica.id,
             failing: Cell::new(None),
-            problems: shard.problems.reporter(),
-            gap: shard.problems.reporter(),
-            damage: shard.problems.reporter(),
+            problems: replica.problems.reporter(),
+            gap: replica.problems.reporter(),
+            damage: replica.problems.reporter(),
         })
     }
 
@@ -344,6 +379,11 @@ impl Tail {
     /// Waits until no other task changes the copy.
     pub(super) async fn turn(&self) -> Permit {
         self.turn.until(|| self.turn.has_room().then(|| self.turn.take())).await
+    }
+
+    /// Asserts that a task has the turn, which every change of the copy's files needs.
+    pub(super) fn assert_turn(&self) {
+        debug_assert!(!self.turn.has_room(), "the copy of {} changes without its turn", self.path);
     }
 
     /// Returns the place at the end of the copy.

@@ -6,13 +6,12 @@ use futures_util::future::join_all;
 
 use super::elect::no_quorum;
 use super::folder::Folder;
-use super::state::Tail;
+use super::state::{Tail, Tails};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_LISTED_MAX};
 use crate::manifest::GrowingFile;
-use crate::shard::context::Inner;
 use crate::tail::{Reach, Term, fewest_copies, listed_quorum, quorum};
-use crate::transport::{Peer, Stream};
+use crate::transport::Stream;
 use crate::types::tail::TailError;
 use crate::uring::timeout;
 use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep, Writer};
@@ -140,9 +139,9 @@ impl Survey {
     }
 }
 
-impl Inner {
+impl Tails {
     /// Asks these nodes for their growing files. Registered files are left out: segments have rules of their own.
-    pub(super) async fn survey_tails(&self, nodes: &BTreeSet<NodeId>) -> Survey {
+    pub(super) async fn survey(&self, nodes: &BTreeSet<NodeId>) -> Survey {
         let asked = nodes.iter().map(|node| async { Some((*node, self.tails_of(*node).await?)) });
         let mut survey = Survey { asked: nodes.clone(), ..Survey::default() };
         for (node, (incarnation, list)) in join_all(asked).await.into_iter().flatten() {
@@ -157,16 +156,19 @@ impl Inner {
                 copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
             }
         }
-        let machine = self.group().machine();
+        let machine = self.replica.group().machine();
         survey.files.retain(|path, _| machine.borrow().by_path(path).is_none());
         survey
     }
 
     /// Opens a stream for steps with a member.
     pub(super) async fn tail_stream(&self, node: NodeId) -> Option<Stream> {
-        let address = self.addresses.borrow().get(&node).copied()?;
-        let peer = Peer { node: Some(node), address };
-        self.transport.open_stream(peer, self.id.group(), Class::Tail, Purpose::Tail).await.ok()
+        let peer = self.replica.peer(node)?;
+        self.replica
+            .transport
+            .open_stream(peer, self.replica.id.group(), Class::Tail, Purpose::Tail)
+            .await
+            .ok()
     }
 
     /// Returns the bytes of the answer to `TailStep::List`.
@@ -184,8 +186,8 @@ impl Inner {
 
     /// Returns a member's incarnation and growing files, or `None` if it does not answer.
     async fn tails_of(&self, node: NodeId) -> Option<(Incarnation, Vec<Listed>)> {
-        if node == self.node {
-            return Some((self.incarnation, self.list_tails("", usize::MAX).await?));
+        if node == self.replica.node {
+            return Some((self.replica.incarnation, self.list_tails("", usize::MAX).await?));
         }
         let list = async {
             let (mut stream, mut list) = (self.tail_stream(node).await?, Vec::<Listed>::new());
@@ -204,12 +206,12 @@ impl Inner {
     /// Returns the growing files of this node whose paths follow `after`, as far as they are durable. Returns `None`
     /// if the list may lack one.
     async fn list_tails(&self, after: &str, count: usize) -> Option<Vec<Listed>> {
-        let may_have_forgotten = self.tails.folder_state.get() == Folder::Lost && self.lists_tails();
-        if !self.tails.unread().is_empty() || may_have_forgotten {
+        let may_have_forgotten = self.folder_state.get() == Folder::Lost && self.lists_tails();
+        if !self.unread().is_empty() || may_have_forgotten {
             return None;
         }
         let mut list = Vec::new();
-        let tails = self.tails.all().into_iter().filter(|tail| tail.path.as_str() > after);
+        let tails = self.all().into_iter().filter(|tail| tail.path.as_str() > after);
         for tail in tails.take(count) {
             // A writer's copy may be busy for long, and its acknowledged bytes are durable.
             if tail.writes() && tail.id().is_some() {

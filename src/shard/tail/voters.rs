@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
+use super::state::Tails;
 use super::survey::{ANSWER, Copies, Survey, ask};
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
@@ -18,7 +19,6 @@ use crate::limits::{PATH_BYTES_MAX, TAILS_MAX};
 use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::VotersGuard;
-use crate::shard::context::{Inner, Shard};
 use crate::tail::{Reach, Spread};
 use crate::types::tail::TailError;
 use crate::uring::{Core, Priority, sleep, timeout};
@@ -56,30 +56,30 @@ struct Asked<'a> {
     future: &'a BTreeSet<NodeId>,
 }
 
-impl Shard {
+impl Tails {
     /// Accepts that changes of the voters lose the bytes of these growing files, for ten minutes or until a file is
     /// opened again. From level 9 on, the other members are told too. Returns the paths that some member has.
-    pub async fn accept_tail_loss(&self, paths: &[String]) -> Vec<String> {
-        let inner = &self.0;
+    pub async fn accept_loss(&self, paths: &[String]) -> Vec<String> {
         if paths.is_empty() {
             return Vec::new();
         }
-        let members: BTreeSet<NodeId> = inner.members().into_iter().chain([inner.node]).collect();
-        let survey = inner.survey_tails(&members).await;
+        let members: BTreeSet<NodeId> =
+            self.replica.members().into_iter().chain([self.replica.node]).collect();
+        let survey = self.survey(&members).await;
         let known = paths
             .iter()
             .filter(|path| survey.files.contains_key(*path))
             .map(|path| (path, survey.epoch_of(path)));
-        let accepted: Vec<_> = known.filter(|(path, epoch)| inner.note_accepted_loss(path, *epoch)).collect();
+        let accepted: Vec<_> = known.filter(|(path, epoch)| self.note_accepted_loss(path, *epoch)).collect();
         let tell = async |node: NodeId| {
-            let mut stream = inner.tail_stream(node).await?;
+            let mut stream = self.tail_stream(node).await?;
             for (path, epoch) in &accepted {
                 timeout(ANSWER, ask(&mut stream, TailStep::AcceptLoss, *epoch, path)).await.ok()??;
             }
             Some(())
         };
-        if inner.proposals.level.get() >= Level::TAIL_LOSS {
-            let others = members.iter().filter(|node| **node != inner.node);
+        if self.replica.level() >= Level::TAIL_LOSS {
+            let others = members.iter().filter(|node| **node != self.replica.node);
             join_all(others.map(|node| timeout(FORGOTTEN, tell(*node)))).await;
         }
         accepted.iter().map(|(path, _)| (*path).clone()).collect()
@@ -91,17 +91,17 @@ impl Shard {
     /// A listed file also counts while a future voter lacks bytes of a voter that goes, as a segment does. The leader
     /// completes it meanwhile. An engine's file does not, because its replicas may never be level. `running` are the
     /// nodes that have just answered another question. If one of them does not list its files, it is waited for.
-    pub async fn tails_at_risk(
+    pub async fn at_risk(
         &self,
         future: &BTreeSet<NodeId>,
         running: &BTreeSet<NodeId>,
     ) -> Option<Vec<String>> {
-        if self.0.proposals.level.get() < Level::TAIL {
+        if self.replica.level() < Level::TAIL {
             return Some(Vec::new());
         }
-        let asked = self.0.ask_voters(future).await?;
+        let asked = self.ask_voters(future).await?;
         let at_risk = asked.survey.files.iter().filter(|(path, copies)| {
-            let (survey, file) = (&asked.survey, self.0.entry_at(path));
+            let (survey, file) = (&asked.survey, self.entry_at(path));
             let is_safe = match &file {
                 Some(file) => !matches!(survey.furthest_of(file), Err(TailError::NoQuorum { .. })),
                 None => asked.spread(copies).is_safe(),
@@ -113,7 +113,7 @@ impl Shard {
             let is_lacked = is_unheard || future.intersection(running).any(lacks);
             let is_behind = file.is_some() && !copies.has_engine && is_lacked;
             (is_behind || (!survey.has_writer(path, file.as_deref()) && !is_safe))
-                && !self.0.is_loss_accepted(path, survey.epoch_of(path))
+                && !self.is_loss_accepted(path, survey.epoch_of(path))
         });
         Some(at_risk.map(|(path, _)| path.clone()).collect())
     }
@@ -121,30 +121,29 @@ impl Shard {
     /// Returns the growing files of which this node has durable bytes that none of the remaining nodes has, except
     /// those whose loss is accepted. A node that does not answer has nothing. While this node cannot read some
     /// records, returns their places.
-    pub async fn tails_only_here(&self, remaining: &BTreeSet<NodeId>) -> Vec<String> {
-        let inner = &self.0;
-        let unread = inner.tails.unread();
-        if inner.tails.is_empty() || !unread.is_empty() {
+    pub async fn only_here(&self, remaining: &BTreeSet<NodeId>) -> Vec<String> {
+        let unread = self.unread();
+        if self.is_empty() || !unread.is_empty() {
             return unread;
         }
         // This node is asked first, so that the others are not behind merely because a writer goes on.
-        let here = inner.survey_tails(&BTreeSet::from([inner.node])).await;
-        let others = remaining.iter().copied().filter(|node| *node != inner.node).collect();
-        let there = inner.survey_tails(&others).await;
+        let here = self.survey(&BTreeSet::from([self.replica.node])).await;
+        let others = remaining.iter().copied().filter(|node| *node != self.replica.node).collect();
+        let there = self.survey(&others).await;
         let only_here = here.files.iter().filter(|(path, copies)| {
-            let own = copies.reach[&inner.node];
+            let own = copies.reach[&self.replica.node];
             let furthest = there.files.get(*path).and_then(|copies| copies.reach.values().max());
             own.1 > 0
                 && furthest.is_none_or(|reach| *reach < own)
-                && !inner.is_loss_accepted(path, own.0.epoch)
+                && !self.is_loss_accepted(path, own.0.epoch)
         });
         only_here.map(|(path, _)| path.clone()).collect()
     }
 
     /// Returns those of the learners that have to stay members, because growing files still count on their copies. A
     /// promotion that was called off leaves such files. They are moved back to the voters meanwhile.
-    pub(crate) async fn needed_by_tails(&self, mut learners: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-        let (inner, machine) = (&self.0, self.0.group().machine());
+    pub(crate) async fn needed_learners(self: &Rc<Self>, mut learners: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let machine = self.replica.group().machine();
         learners.retain(|learner| {
             let state = machine.borrow();
             state
@@ -153,27 +152,25 @@ impl Shard {
                 .chain(state.aim())
                 .any(|(node, _)| node == learner)
         });
-        let voters = inner.group().voters().into_keys().collect();
+        let voters = self.replica.group().voters().into_keys().collect();
         let is_moot = learners.is_empty() || broken::is(Broken::TailLearnerDropped);
-        if is_moot || inner.has_tails_on(&voters).await { BTreeSet::new() } else { learners }
+        if is_moot || self.has_tails_on(&voters).await { BTreeSet::new() } else { learners }
     }
 
     /// Returns whether this node has a copy at this path whose file has or had an entry in the manifest.
     #[must_use]
     pub fn has_listed_copy(&self, path: &str) -> bool {
-        self.0.tails.get(path).is_some_and(|tail| tail.id().is_some())
+        self.get(path).is_some_and(|tail| tail.id().is_some())
     }
-}
 
-impl Inner {
     /// Returns the guard that the shard's group asks before it changes its voters.
-    pub(in crate::shard) fn guard_of_voters(self: &Rc<Self>) -> VotersGuard {
-        let shard = Rc::downgrade(self);
+    pub(crate) fn guard_of_voters(self: &Rc<Self>) -> VotersGuard {
+        let this = Rc::downgrade(self);
         Box::new(move |future| {
-            let shard = shard.clone();
+            let this = this.clone();
             Box::pin(async move {
-                match shard.upgrade() {
-                    Some(shard) => shard.has_tails_on(&future).await,
+                match this.upgrade() {
+                    Some(this) => this.has_tails_on(&future).await,
                     None => false,
                 }
             })
@@ -182,26 +179,26 @@ impl Inner {
 
     /// Notes that the bytes of a file may be lost, up to those of this epoch. Returns false if there is no room.
     pub(super) fn note_accepted_loss(&self, path: &str, epoch: u64) -> bool {
-        let (accepted, now) = (&mut self.tails.changes.borrow_mut().accepted, Core::current().now());
+        let (accepted, now) = (&mut self.changes.borrow_mut().accepted, Core::current().now());
         if accepted.len() >= TAILS_MAX {
             accepted.retain(|known, (_, at)| known != path && now.since(*at) < ACCEPTED_FOR);
         }
         let has_room = accepted.len() < TAILS_MAX && path.len() <= PATH_BYTES_MAX;
         if has_room {
             accepted.insert(path.to_owned(), (epoch, now));
-            self.tails.get(path).iter().for_each(|tail| tail.gap.clear());
-            self.tails.wake();
+            self.get(path).iter().for_each(|tail| tail.gap.clear());
+            self.wake();
         }
         has_room
     }
 
     /// Returns whether the future voters have enough copies of all growing files. The other files are problems.
     async fn has_tails_on(self: &Rc<Self>, future: &BTreeSet<NodeId>) -> bool {
-        if self.proposals.level.get() < Level::TAIL || broken::is(Broken::TailVotersUnasked) {
+        if self.replica.level() < Level::TAIL || broken::is(Broken::TailVotersUnasked) {
             return true;
         }
         let Some(asked) = self.ask_voters(future).await else { return false };
-        let before = self.tails.changes.borrow_mut().waiting.remove(future);
+        let before = self.changes.borrow_mut().waiting.remove(future);
         let (mut targets, mut problems, mut lost) = (BTreeMap::new(), Vec::new(), Vec::new());
         let is_unlisted = |(path, _): &(&String, &Copies)| self.entry_at(path).is_none();
         for (path, copies) in asked.survey.files.iter().filter(is_unlisted) {
@@ -222,16 +219,16 @@ impl Inner {
         }
         if problems.is_empty() {
             for path in lost {
-                tracing::warn!(shard = %self.id, path, "the voters change with the accepted loss of a growing file");
+                tracing::warn!(shard = %self.replica.id, path, "the voters change with the accepted loss of a growing file");
             }
             return true;
         }
         let looked = Core::current().now();
-        self.spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone(), looked));
-        let reporter = before.map_or_else(|| self.problems.reporter(), |before| before.problems);
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone(), looked));
+        let reporter = before.map_or_else(|| self.replica.problems.reporter(), |before| before.problems);
         reporter.set(problems);
         let waiting = Waiting { targets, looked, problems: reporter };
-        self.tails.changes.borrow_mut().waiting.insert(future.clone(), waiting);
+        self.changes.borrow_mut().waiting.insert(future.clone(), waiting);
         false
     }
 
@@ -245,7 +242,7 @@ impl Inner {
     ) -> Vec<Problem> {
         let files = || -> Vec<Rc<GrowingFile>> {
             let is_kept = |file: &&Rc<GrowingFile>| survey.furthest_of(file) != Err(TailError::Lost);
-            self.group().machine().borrow().all_growing().filter(is_kept).cloned().collect()
+            self.replica.manifest().all_growing().filter(is_kept).cloned().collect()
         };
         let (new, mut behind) = (&(*future - present) & &survey.members(), files());
         behind.retain(|file| {
@@ -256,21 +253,23 @@ impl Inner {
             target.1 > 0 && new.iter().any(|node| survey.reach(path, *node) < target)
         });
         if behind.is_empty() && !files().is_empty() {
-            let members = self.group().members().into_iter().filter(|member| future.contains(&member.node));
+            let members =
+                self.replica.group().members().into_iter().filter(|member| future.contains(&member.node));
             let aim: Voters = members.map(|member| (member.node, member.member.incarnation)).collect();
-            self.tails.keeping.aimed_at.set(Some(Core::current().now()));
+            self.keeping.aimed_at.set(Some(Core::current().now()));
             self.set_aim(aim.clone()).await;
             let elsewhere = || files().into_iter().filter(|file| file.voters != aim).collect::<Vec<_>>();
             let _either =
-                timeout(MOVED_WITHIN, self.changed.until(|| elsewhere().is_empty().then_some(()))).await;
+                timeout(MOVED_WITHIN, self.replica.changed.until(|| elsewhere().is_empty().then_some(())))
+                    .await;
             behind = elsewhere();
         }
-        self.tails.wake();
+        self.wake();
         let message = "a change of the voters waits until the future ones have this growing file";
         let remedy = "check the connections, disks and rate limits of the file's writer and of the voters";
         let problem = |file: &Rc<GrowingFile>| {
             Problem::new(ProblemKind::GrowingFileBehind, message, remedy)
-                .in_shard(self.id)
+                .in_shard(self.replica.id)
                 .at_path(file.path.as_str())
         };
         behind.iter().map(problem).collect()
@@ -279,7 +278,7 @@ impl Inner {
     /// Ends the problems of a change, unless this node asks for it again after this time.
     async fn forget_change(self: Rc<Self>, future: BTreeSet<NodeId>, looked: Nanos) {
         sleep(FORGOTTEN).await;
-        let waiting = &mut self.tails.changes.borrow_mut().waiting;
+        let waiting = &mut self.changes.borrow_mut().waiting;
         if waiting.get(&future).is_some_and(|change| change.looked == looked) {
             waiting.remove(&future);
         }
@@ -287,17 +286,16 @@ impl Inner {
 
     /// Asks the present and the future voters. Returns `None` if no majority of the present ones can tell what it has.
     async fn ask_voters<'a>(&self, future: &'a BTreeSet<NodeId>) -> Option<Asked<'a>> {
-        let voters = self.group().voters();
+        let voters = self.replica.group().voters();
         let present: BTreeSet<NodeId> = voters.keys().copied().collect();
-        let survey = self.survey_tails(&(&present | future)).await;
+        let survey = self.survey(&(&present | future)).await;
         let unknown = survey.unknown(&voters);
         (unknown.len() * 2 < present.len()).then_some(Asked { survey, present, unknown, future })
     }
 
     /// Returns whether an operator accepts the loss of a file whose latest copy has this epoch.
     pub(super) fn is_loss_accepted(&self, path: &str, latest: u64) -> bool {
-        self.tails
-            .changes
+        self.changes
             .borrow()
             .accepted
             .get(path)
@@ -315,11 +313,11 @@ impl Inner {
                 format!(
                     "let an engine open the file, or give its bytes up on this node: `ringway cluster \
                      accept-loss --shard {} PATH`, or `Shard::accept_tail_loss`",
-                    self.id.0
+                    self.replica.id.0
                 ),
             ),
         };
-        Problem::new(ProblemKind::GrowingFileBehind, message, remedy).in_shard(self.id).at_path(path)
+        Problem::new(ProblemKind::GrowingFileBehind, message, remedy).in_shard(self.replica.id).at_path(path)
     }
 }
 

@@ -9,12 +9,11 @@ use super::advanced::{Advanced, MayWrite};
 use super::append::Appends;
 use super::elect::Claim;
 use super::entry::Placing;
-use super::state::{Tail, disk};
+use super::state::{Tail, Tails, disk};
 use crate::broken::{self, Broken};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{TAIL_BEAT, TAIL_MARKS_MAX};
 use crate::manifest::Voters;
-use crate::shard::context::Inner;
 use crate::tail::{History, Progress, TailPlace, Term, VoterSet};
 use crate::types::tail::TailError;
 use crate::uring::{Core, Notify, Priority, Task, sleep, timeout};
@@ -185,7 +184,7 @@ impl Tail {
     }
 }
 
-impl Inner {
+impl Tails {
     /// Replicates a tail until its writer ends.
     pub(super) async fn write_tail(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
         let core = Core::current();
@@ -208,15 +207,15 @@ impl Inner {
         }
         let mut senders: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
         let mut earlier = (core.now(), 0);
-        while !self.stopped.get() && !writing.is_over() && !tail.is_gone.get() {
+        while !self.replica.is_stopped() && !writing.is_over() && !tail.is_gone.get() {
             let nudged = writing.nudged.notified();
             tail.take_advance(&writing);
             // No handle is left: the engine has dropped the reply of the opening, or its word did not get through.
             if Arc::strong_count(&writing.advanced) == 1 && writing.seals.get() == 0 {
                 break;
             }
-            let members = self.members();
-            for node in members.iter().copied().filter(|node| *node != self.node) {
+            let members = self.replica.members();
+            for node in members.iter().copied().filter(|node| *node != self.replica.node) {
                 senders.entry(node).or_insert_with(|| {
                     let (tail, writing) = (Rc::clone(&tail), Rc::clone(&writing));
                     core.spawn(Priority::Urgent, Rc::clone(&self).send_to(tail, writing, node))
@@ -246,7 +245,7 @@ impl Inner {
         }
         tail.end(&writing, TailError::Stopped);
         if !writing.is_sealed.get() {
-            if !self.stopped.get() && tail.id().is_some() {
+            if !self.replica.is_stopped() && tail.id().is_some() {
                 // The streams tell their replicas how much a majority has at the end.
                 sleep(TAIL_BEAT).await;
             }
@@ -258,7 +257,9 @@ impl Inner {
     /// so it counts only when it votes in its new incarnation.
     pub(super) fn count_voters(&self, writing: &Writing) {
         let met = writing.met.borrow();
-        let found = |node: NodeId| if node == self.node { Some(&self.incarnation) } else { met.get(&node) };
+        let found = |node: NodeId| {
+            if node == self.replica.node { Some(&self.replica.incarnation) } else { met.get(&node) }
+        };
         let set = |voters: &Voters| {
             let met = voters.iter().filter(|(node, voter)| found(*node) == Some(voter));
             VoterSet { size: voters.len(), met: met.map(|(node, _)| *node).collect() }
@@ -272,7 +273,7 @@ impl Inner {
     /// Returns the voters of the writer's file.
     pub(super) fn voters_of(&self, writing: &Writing) -> Voters {
         let listed = writing.placing.borrow().as_ref().map(|placing| placing.voters.clone());
-        listed.unwrap_or_else(|| self.group().voters().into_iter().collect())
+        listed.unwrap_or_else(|| self.replica.group().voters().into_iter().collect())
     }
 
     /// Returns the claim that the writer's streams name.
@@ -293,9 +294,10 @@ impl Inner {
 
     /// Tells the writer how much of its own file is durable. The caller has the turn.
     pub(super) fn count_own(&self, tail: &Tail, writing: &Writing) {
+        tail.assert_turn();
         let state = tail.state.borrow();
         writing.progress.borrow_mut().has(
-            self.node,
+            self.replica.node,
             state.copy.history.last().0,
             state.durable,
             state.durable,
@@ -318,7 +320,7 @@ impl Inner {
             if writing.is_over() {
                 // A seal makes the file durable by itself, and a later writer has written a record of its own.
                 let is_last = tail.state.borrow().copy.promised == writing.claim.get().ballot;
-                if is_last && tail.may_rest(true) && !writing.is_sealed.get() && !self.stopped.get() {
+                if is_last && tail.may_rest(true) && !writing.is_sealed.get() && !self.replica.is_stopped() {
                     let _logged = tail.flush().await;
                 }
                 return;

@@ -37,10 +37,10 @@ pub async fn follow(node: NodeId, shard: Shard, checks: SharedChecks) {
         let place = checks.borrow_mut().followers.entry(key).or_default().place;
         let told = match place {
             None => Err(EventsGone),
-            Some(place) => shard.events_after(place).await,
+            Some(place) => shard.events.after(place).await,
         };
         let Ok(events) = told else {
-            let Some(now) = shard.events_end().await else { return };
+            let Some(now) = shard.events.end().await else { return };
             checks.borrow_mut().followers.entry(key).or_default().walk(now, &shard);
             continue;
         };
@@ -114,7 +114,7 @@ impl Follower {
 
     /// Checks an idle node: the consumer has received all events.
     pub fn has_heard_all(&self, shard: &Shard) -> Result<(), Violation> {
-        let end = shard.events_end_now();
+        let end = shard.events.end_now();
         if self.place != end {
             return Err(Violation(format!("heard up to {:?}, told up to {end:?}", self.place)));
         }
@@ -123,7 +123,7 @@ impl Follower {
 
     /// Checks that a consumer which has received all events knows the exact state.
     fn agrees(&self, shard: &Shard) -> Result<(), Violation> {
-        if self.place != shard.events_end_now() {
+        if self.place != shard.events.end_now() {
             return Ok(());
         }
         let machine = shard.group().machine();
@@ -137,7 +137,8 @@ impl Follower {
                 self.paths
             )));
         }
-        let has_all = shard.overdue().is_some() && shard.transfers(0).missing == 0 && !shard.is_checking();
+        let has_all =
+            shard.overdue().is_some() && shard.transfers(0).missing == 0 && !shard.health.is_checking();
         match visible(&state).find(|entry| has_all && shard.is_here(entry) && !self.here.contains(&entry.id))
         {
             Some(untold) => Err(Violation(format!("nobody said that {:?} stands here", untold.id))),

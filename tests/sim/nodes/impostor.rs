@@ -102,7 +102,7 @@ fn a_member_uses_and_retires_its_own_sessions_and_none_of_another_node() {
         assert_eq!(status(&mut scene, &foreign), FOREIGN, "{foreign:?}");
     }
     assert_eq!(scene.leader.watermarks().committed, before, "nothing of it went into the log");
-    assert_eq!(scene.leader.foreign_proposals(), 3);
+    assert_eq!(scene.leader.proposals.foreign_proposals(), 3);
     assert_eq!(status(&mut scene, &Command::RetireSession { session: own }), APPLIED);
 }
 

@@ -16,7 +16,7 @@ const SHARD: ShardId = ShardId(0);
 fn heard(cluster: &Cluster) -> u32 {
     let nodes = cluster.nodes();
     let pairs = nodes.iter().flat_map(|one| nodes.iter().map(move |other| (*one, *other)));
-    let loads = pairs.filter_map(|(one, other)| cluster.shard(one, SHARD)?.load_of(other));
+    let loads = pairs.filter_map(|(one, other)| cluster.shard(one, SHARD)?.replication.load_of(other));
     loads.max().unwrap_or_default()
 }
 

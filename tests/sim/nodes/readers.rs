@@ -59,7 +59,7 @@ pub async fn read_versions(node: NodeId, shard: Shard, checks: SharedChecks) {
 async fn next_version(shard: &Shard, from: LogIndex) -> Option<Arc<HeldVersion>> {
     loop {
         let until = Core::current().now().plus(PATIENCE);
-        match shard.hold_version(from, until).await {
+        match shard.readers.hold_version(from, until).await {
             Ok(held) => return Some(held),
             Err(_) if Core::current().now() < until => return None,
             Err(_) => {}
@@ -71,7 +71,7 @@ fn list(shard: &Shard, index: LogIndex) -> Vec<std::rc::Rc<Entry>> {
     let mut listed = Vec::new();
     let mut after: Option<String> = None;
     loop {
-        let page = shard.version_paths(index, "", after.as_deref());
+        let page = shard.readers.version_paths(index, "", after.as_deref());
         after = page.entries.last().map(|last| last.path().as_str().to_owned());
         listed.extend(page.entries);
         if !page.has_more {

@@ -105,7 +105,7 @@ fn ends_after_its_change(
         }
     }
     meanwhile(&mut cluster)?;
-    let is_empty = |shard: ringway::shard::Shard| shard.registrar(UnixNanos(0)).depth == 0;
+    let is_empty = |shard: ringway::shard::Shard| shard.registrar().status(UnixNanos(0)).depth == 0;
     assert!(cluster.until(secs(60), |cluster| cluster.shard(node, SHARD).is_some_and(is_empty))?);
     cluster.go_on(secs(2))?;
     assert!(is_gone(&cluster), "seed {seed}");

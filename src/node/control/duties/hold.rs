@@ -258,8 +258,9 @@ impl DutyKeeper {
     async fn has_queued(&self, shards: &[ShardId]) -> bool {
         for shard in shards {
             let core = self.parts.core_of(shard.group());
-            let left: Reply<u64> =
-                ask_shard(core, *shard, async |shard| Ok(shard.drain(Core::current().now()).await));
+            let left: Reply<u64> = ask_shard(core, *shard, async |shard| {
+                Ok(shard.registrar().drain(Core::current().now()).await)
+            });
             if left.await.is_ok_and(|left| left > 0) {
                 return true;
             }

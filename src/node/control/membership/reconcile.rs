@@ -122,7 +122,7 @@ pub(crate) async fn reconcile_shard(
     let mut reconciler = MembershipReconciler::default();
     let (group, mut told) = (shard.id().group(), BTreeSet::new());
     let mut reporter = ProgressReporter::default();
-    let has_installed = |node, life, index| shard.has_all_of_voters(node, life, index);
+    let has_installed = |node, life, index| shard.copies.has_all_of_voters(node, life, index);
     while let Some(role) = look(shard.group(), reconciler.busy).await {
         let voters: BTreeSet<NodeId> = shard.group().voter_sets().into_iter().flatten().collect();
         if shard.group().is_asleep() && voters == told {
@@ -153,7 +153,7 @@ pub(crate) async fn reconcile_shard(
         }
         let members = shard.group().members().into_iter();
         let going = members.filter(|member| !member.voter && !placement.nodes.contains_key(&member.node));
-        let needed = Box::pin(shard.needed_by_tails(going.map(|member| member.node).collect())).await;
+        let needed = Box::pin(shard.tails.needed_learners(going.map(|member| member.node).collect())).await;
         reconciler.step(shard.group(), &placement, has_installed, |node, _| !needed.contains(&node)).await;
         reporter.look(&shard, &whole, &cluster).await;
     }

@@ -64,7 +64,8 @@ impl Leaver {
     fn advance(&mut self, shard: &Shard, mut question: CopyQuestion) {
         question.cleared = match self.step {
             Step::Serves
-                if !shard.has_exact_holdings() && Core::current().now().since(self.seen) < FAREWELL =>
+                if !shard.copies.has_exact_holdings()
+                    && Core::current().now().since(self.seen) < FAREWELL =>
             {
                 return;
             }
@@ -74,7 +75,7 @@ impl Leaver {
             Step::Departs(_) | Step::Done => return,
         };
         let (shard, cleared) = (shard.clone(), question.cleared);
-        let verdict = self.inquiry.poll(|| async move { shard.ask_about_copy(&question).await });
+        let verdict = self.inquiry.poll(|| async move { shard.copies.ask_about_copy(&question).await });
         self.step = match (self.step, verdict) {
             (Step::Serves, Some(verdict)) if verdict.is_clear() => Step::Departs(verdict.index),
             (Step::Serves, _) => Step::Serves,
@@ -98,7 +99,7 @@ impl ProgressReporter {
                 since: *since,
                 seen: Core::current().now(),
                 step: Step::Serves,
-                inquiry: Inquiry::new(shard.problems(), shard.id(), *node),
+                inquiry: Inquiry::new(&shard.replica.problems, shard.id(), *node),
             });
             if placement.nodes.contains_key(node) {
                 let also_going = leaving.keys().copied().collect();

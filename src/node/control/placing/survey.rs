@@ -180,7 +180,7 @@ fn name(list: &mut Vec<FileAtRisk>, shard: ShardId, files: FileList, growing: bo
 
 fn ask_here(parts: &CoreParts, shard: ShardId, question: CopyQuestion) -> Reply<CopyVerdict, NoAnswer> {
     let core = parts.core_of(shard.group());
-    ask_shard(core, shard, async move |shard| Ok(Box::pin(shard.ask_about_copy(&question)).await))
+    ask_shard(core, shard, async move |shard| Ok(Box::pin(shard.copies.ask_about_copy(&question)).await))
 }
 
 /// Asks in one of this node's shards for another node, and returns the bytes of the verdict.

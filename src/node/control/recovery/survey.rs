@@ -105,14 +105,14 @@ async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
     let (last, is_voter) =
         (group.figures().last, group.voters().get(&config.node) == Some(&node.identity.incarnation));
     ShardLog {
-        generation: shard.transport().generation(),
+        generation: shard.replica.transport.generation(),
         log: TakenLog { end: (last.term, last.index), agreed: shard.watermarks().applied },
         voters: group.voter_sets().into_iter().map(|set| set.into_iter().collect()).collect(),
         is_opening: false,
         is_unopened: false,
         votes: is_voter && !group.lacks_entries() && group.watermarks().role != GroupRole::Stopped,
-        is_led: group.live_leader().is_some() && !shard.transport().is_silent(),
-        missing: shard.files_beyond_log(PATHS_MAX),
+        is_led: group.live_leader().is_some() && !shard.replica.transport.is_silent(),
+        missing: shard.replication.files_beyond_log(PATHS_MAX),
         growing: Taken(vec![(config.cluster, growing)]).encode(),
     }
 }

@@ -64,7 +64,7 @@ impl Run {
                     .into_iter()
                     .for_each(|deletes| _ = due.remove(&(*id, refused.path.clone(), deletes)));
             }
-            shard.registrar(UnixNanos(0)).depth > 0
+            shard.registrar().status(UnixNanos(0)).depth > 0
         });
     }
 

@@ -4,14 +4,11 @@
 //! Announcements are soft state. A node sends one after every change and every second, so a lost one costs only a
 //! moment.
 
-use std::rc::Rc;
-
-use crate::cluster::Level;
+use super::parts::Shard;
 use crate::ids::{Nanos, NodeId};
-use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
-use crate::shard::context::{Inner, Shard};
+use crate::shard::replication::LOAD_FULL;
 use crate::transfer::{Announced, Driver};
-use crate::transport::{Peer, Stream};
+use crate::transport::Stream;
 use crate::uring::{Core, Priority, Task, sleep, timeout};
 use crate::wire::{Announce, Body, Class, Purpose};
 
@@ -23,29 +20,26 @@ const SLEEP_INTERVAL: Nanos = Nanos::from_secs(30);
 const GATHER: Nanos = Nanos::from_millis(2);
 /// Pause before a node that does not answer is tried again.
 const REST: Nanos = Nanos::from_millis(500);
-/// Bit of the load that tells a full disk. An earlier build takes such a node for a busy one.
-const FULL: u32 = 1 << 31;
-
 impl Shard {
     /// Receives the announcements of a peer until its stream ends.
     pub async fn receive_announcements(self, node: NodeId, mut stream: Stream) {
-        if let Some(driver) = self.0.replication.driver.get() {
+        if let Some(driver) = self.replication.driver() {
             driver.came_back(node);
         }
         while let Ok(message) = stream.receive().await {
             let told = match message.decode() {
                 Ok(Body::Announce(told)) => told,
-                Ok(Body::Compare(told)) if told.shard == self.0.id => {
-                    self.0.receive_digests(node, &told);
+                Ok(Body::Compare(told)) if told.shard == self.replica.id => {
+                    self.health.receive_digests(node, &told);
                     continue;
                 }
-                Ok(Body::Suspect(told)) if told.shard == self.0.id => {
-                    self.0.is_suspected(told.segment);
+                Ok(Body::Suspect(told)) if told.shard == self.replica.id => {
+                    self.health.suspect(told.segment);
                     continue;
                 }
                 _ => return,
             };
-            if told.shard != self.0.id {
+            if told.shard != self.replica.id {
                 return;
             }
             let announced = Announced {
@@ -54,33 +48,32 @@ impl Shard {
                 applied: told.applied,
                 held_to: told.held_to,
                 exceptions: told.exceptions,
-                load: told.load & !FULL,
-                is_full: told.load & FULL != 0,
+                load: told.load & !LOAD_FULL,
+                is_full: told.load & LOAD_FULL != 0,
             };
-            if let Some(driver) = self.0.replication.driver.get() {
+            if let Some(driver) = self.replication.driver() {
                 driver.announce(node, announced);
             }
-            self.0.changed.notify();
+            self.replica.changed.notify();
         }
     }
-}
 
-impl Inner {
     /// Keeps one announcing task for each other member.
-    pub(in crate::shard) async fn announce_forever(self: Rc<Self>) {
+    pub(super) async fn announce_forever(self) {
         let mut told = std::collections::BTreeMap::<NodeId, Task<()>>::new();
-        while !self.stopped.get() {
-            let changed = self.changed.notified();
-            let others: Vec<NodeId> = self.members().into_iter().filter(|node| *node != self.node).collect();
+        while !self.replica.is_stopped() {
+            let changed = self.replica.changed.notified();
+            let others: Vec<NodeId> =
+                self.replica.members().into_iter().filter(|node| *node != self.replica.node).collect();
             let known =
                 |driver: &Driver| driver.with_sources(|sources| sources.nodes().eq(others.iter().copied()));
-            if let Some(driver) = self.replication.driver.get().filter(|driver| !known(driver)) {
+            if let Some(driver) = self.replication.driver().filter(|driver| !known(driver)) {
                 driver.set_sources(others.iter().copied());
-                self.retire_soon();
+                self.proposals.retire_soon();
             }
             for node in &others {
                 told.entry(*node).or_insert_with(|| {
-                    Core::current().spawn(Priority::Urgent, Rc::clone(&self).announce_to(*node))
+                    Core::current().spawn(Priority::Urgent, self.clone().announce_to(*node))
                 });
             }
             told.retain(|node, task| {
@@ -98,13 +91,14 @@ impl Inner {
         }
     }
 
-    async fn announce_to(self: Rc<Self>, node: NodeId) {
-        while !self.stopped.get() {
-            let address = self.addresses.borrow().get(&node).copied();
-            if let Some(address) = address {
-                let peer = Peer { node: Some(node), address };
-                let opened =
-                    self.transport.open_stream(peer, self.id.group(), Class::Control, Purpose::Soft).await;
+    async fn announce_to(self, node: NodeId) {
+        while !self.replica.is_stopped() {
+            if let Some(peer) = self.replica.peer(node) {
+                let opened = self
+                    .replica
+                    .transport
+                    .open_stream(peer, self.replica.id.group(), Class::Control, Purpose::Soft)
+                    .await;
                 if let Ok(stream) = opened {
                     self.send_announcements(node, &stream).await;
                 }
@@ -117,13 +111,13 @@ impl Inner {
     /// announcements wake this task. A node that does not know this member yet drops the first ones.
     async fn send_announcements(&self, node: NodeId, stream: &Stream) {
         let (mut last, mut compared, mut due) = (None::<Announce>, None, Nanos(0));
-        while !self.stopped.get() {
-            let changed = self.changed.notified();
-            let now = self.announcement();
+        while !self.replica.is_stopped() {
+            let changed = self.replica.changed.notified();
+            let now = self.replication.announcement();
             // A change of the load alone causes no announcement. The load is sent with the next change, or after the
             // interval.
             let is_told = |last: &Announce| {
-                Announce { load: (now.load & !FULL) | (last.load & FULL), ..last.clone() } == now
+                Announce { load: (now.load & !LOAD_FULL) | (last.load & LOAD_FULL), ..last.clone() } == now
             };
             if !last.as_ref().is_some_and(is_told) {
                 if stream.send(now.clone()).await.is_err() {
@@ -131,7 +125,7 @@ impl Inner {
                 }
                 (last, due) = (Some(now), Core::current().now().plus(self.interval()));
             }
-            if self.send_health(node, stream, &mut compared).await.is_err() {
+            if self.health.send_health(node, stream, &mut compared).await.is_err() {
                 return;
             }
             due = due.min(Core::current().now().plus(self.interval()));
@@ -145,25 +139,6 @@ impl Inner {
 
     /// Returns the longest time between two announcements.
     fn interval(&self) -> Nanos {
-        if self.group().is_asleep() { SLEEP_INTERVAL } else { INTERVAL }
-    }
-
-    fn announcement(&self) -> Announce {
-        let installed = self.replication.installed.borrow();
-        let stuck = &self.replication.stuck.borrow().reasons;
-        let are_many = stuck.len() > ANNOUNCE_EXCEPTIONS_MAX / 2;
-        let (held_to, exceptions) = match are_many && self.proposals.level.get() >= Level::ANNOUNCED_RANGE {
-            true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
-            false => installed.held(),
-        };
-        Announce {
-            incarnation: self.incarnation,
-            shard: self.id,
-            load: self.serve_limiter.serving() | if self.takes_no_data() { FULL } else { 0 },
-            installed: installed.installed(),
-            applied: self.watermarks().applied,
-            held_to,
-            exceptions,
-        }
+        if self.replica.group().is_asleep() { SLEEP_INTERVAL } else { INTERVAL }
     }
 }

@@ -1,7 +1,7 @@
-//! The line of a shard's events in memory: the latest events, and those that are not written yet.
+//! Event log of a shard in memory: the latest events, and those that are not written yet.
 //!
-//! After a start, the log repeats entries that an earlier start has applied. The line emits each event once only:
-//! - Events of entries up to `applied` are in the line already.
+//! After a start, the log repeats entries that an earlier start has applied. The event log emits each event once only:
+//! - Events of entries up to `applied` are in the event log already.
 //! - Until the log has repeated these entries, the manifest is an old one. Changes of segments on this node are held
 //!   back meanwhile. Their events follow then, for segments that are still in the manifest.
 //! - A segment may have landed before a kill, without a written event. The start finds the segment and emits the event.
@@ -18,9 +18,9 @@ use crate::types::event::{Event, EventCursor, EventKind, EventSegment};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EventsGone;
 
-/// Installed segments that the line has reported: all up to the index `to`, and those in `ids`.
+/// Installed segments that the event log has reported: all up to the index `to`, and those in `ids`.
 ///
-/// This matters for a segment that is found here, and was not fetched just now. The line may not have reported it: a
+/// This matters for a segment that is found here, and was not fetched just now. The event log may not have reported it: a
 /// kill came first, or the log reaches its entry only now.
 #[derive(Debug, Default)]
 struct EmittedInstalls {
@@ -47,7 +47,7 @@ impl EmittedInstalls {
     }
 }
 
-/// Progress of the manifest beside the events that the line has. Every event for the line is one of these transitions:
+/// Progress of the manifest beside the events that the event log has. Every event for the event log is one of these transitions:
 ///
 /// | from | the manifest reaches `index` | the log is lost |
 /// |---|---|---|
@@ -57,16 +57,16 @@ impl EmittedInstalls {
 /// | `Current { applied }` | `Current { applied: max(applied, index) }` | `New` |
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Progress {
-    /// The line has no events of entries.
+    /// The event log has no events of entries.
     New,
     /// An earlier start has left the events of entries up to `applied`, and the manifest is older.
     Behind { applied: LogIndex },
-    /// The line has the events of entries up to `applied`, and so does the manifest.
+    /// The event log has the events of entries up to `applied`, and so does the manifest.
     Current { applied: LogIndex },
 }
 
 impl Progress {
-    /// Returns the log index up to which the events of entries are in the line.
+    /// Returns the log index up to which the events of entries are in the event log.
     fn applied(self) -> Option<LogIndex> {
         match self {
             Self::New => None,
@@ -116,7 +116,7 @@ pub(crate) struct EventLog {
     written: u64,
     /// Whether the disk refuses to write events. Consumers then receive events that are not written.
     refused: bool,
-    /// Whether the line has a gap after the events in the files. The files are cleared before the next event is
+    /// Whether the event log has a gap after the events in the files. The files are cleared before the next event is
     /// written.
     broken: bool,
     progress: Progress,
@@ -136,7 +136,7 @@ pub(crate) struct EventLog {
 }
 
 impl EventLog {
-    /// Creates the line of a start, which continues after the events that the start has found.
+    /// Creates the event log of a start, which continues after the events that the start has found.
     pub fn new(life: u64, found: Option<EventsFound>) -> Self {
         let kept = found.unwrap_or_default();
         let told_to = if kept.closed { kept.applied } else { kept.installed_first };
@@ -179,7 +179,7 @@ impl EventLog {
         match self.progress.applied() {
             Some(applied) if index > applied => self.leave_gap(index),
             Some(_) => {}
-            // No consumer has a place in the line yet. A new consumer walks the manifest first.
+            // No consumer has a place in the event log yet. A new consumer walks the manifest first.
             None => self.told.all_to(index),
         }
         self.is_look_due = false;
@@ -222,7 +222,7 @@ impl EventLog {
         self.unavailable.clear();
     }
 
-    /// Leaves a gap in the line: consumers have to walk the manifest at index `to`.
+    /// Leaves a gap in the event log: consumers have to walk the manifest at index `to`.
     fn leave_gap(&mut self, to: LogIndex) {
         self.told.all_to(to);
         self.last += 1;
@@ -261,11 +261,11 @@ impl EventLog {
         match (is_news, self.progress.is_behind()) {
             (false, _) => {}
             (true, true) => self.later.push((entry.id, what)),
-            (true, false) => self.send_announcements(entry, what),
+            (true, false) => self.emit_local(entry, what),
         }
     }
 
-    fn send_announcements(&mut self, entry: &Entry, what: Local) {
+    fn emit_local(&mut self, entry: &Entry, what: Local) {
         match what {
             Local::Landed | Local::Held => {
                 self.unavailable.remove(&entry.id);
@@ -417,12 +417,12 @@ impl EventLog {
         self.refused = true;
     }
 
-    /// Returns the log index up to which the events of entries are in the line.
+    /// Returns the log index up to which the events of entries are in the event log.
     pub fn applied(&self) -> LogIndex {
         self.progress.applied().unwrap_or_default()
     }
 }
 
 #[cfg(test)]
-#[path = "line_tests.rs"]
+#[path = "log_tests.rs"]
 mod tests;

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use super::context::Shard;
-use crate::ids::Nanos;
+use super::digest::FileSource;
+use super::pending::Pending;
+use super::state::Commits;
 use crate::journal::{Change, Facts, NewSegment};
-use crate::shard::proposals::ProposalError;
+use crate::shard::proposals::Prepared;
 use crate::stats::CheckpointStats;
-use crate::types::change::{BatchRequest, Committed, Durability};
+use crate::types::change::{ChangeError, ChangeOptions, Committed};
 use crate::types::sync::SyncError;
 use crate::uring::Core;
 
@@ -33,17 +34,17 @@ pub struct Captured {
     pub facts: Facts,
 }
 
-impl Shard {
+impl Commits {
     /// Returns the place for a new checkpoint, or `None` while another one is under way.
     #[must_use]
     pub fn begin_checkpoint(&self) -> Option<CheckpointPlace> {
-        let mut under_way = self.0.checkpoint.borrow_mut();
+        let mut under_way = self.checkpoint.borrow_mut();
         if under_way.strong_count() > 0 {
             return None;
         }
         let hold = Arc::new(());
         *under_way = Arc::downgrade(&hold);
-        let (folder, stats) = (self.0.store.checkpoints_folder(), Arc::clone(&self.0.checkpoints));
+        let (folder, stats) = (self.replica.store.checkpoints_folder(), Arc::clone(&self.checkpoints));
         Some(CheckpointPlace { folder, stats, _hold: hold })
     }
 
@@ -51,34 +52,34 @@ impl Shard {
     /// becomes an update. The deletion of a growing file's path is left out: its earlier segment is deleted already.
     ///
     /// # Errors
-    /// As `perform`. The call also fails if no leader says what is committed.
+    /// As for any batch. The call also fails if no leader says what is committed.
     pub async fn checkpoint(
         &self,
         files: Vec<Captured>,
         mut deleted: Vec<String>,
-        durability: Durability,
-        timeout: Nanos,
-    ) -> Result<Committed, ProposalError> {
+        options: ChangeOptions,
+    ) -> Result<Committed, ChangeError> {
         // A read barrier brings the manifest up to date first. An entry that this node has not applied yet may register
         // one of the paths.
-        self.due(Core::current().now().plus(timeout)).await.map_err(|why| match why {
-            SyncError::Stopped => ProposalError::Stopped,
-            SyncError::NoLeader { .. }
-            | SyncError::Late(_)
-            | SyncError::NotAMember { .. }
-            | SyncError::Elsewhere(_)
-            | SyncError::Busy => ProposalError::NoLeader { last: self.group().live_leader() },
+        self.replica.committed_index(Core::current().now().plus(options.timeout)).await.map_err(|why| {
+            match why {
+                SyncError::Stopped => ChangeError::Stopped,
+                SyncError::NoLeader { .. }
+                | SyncError::Late(_)
+                | SyncError::NotAMember { .. }
+                | SyncError::Elsewhere(_)
+                | SyncError::Busy => ChangeError::NoLeader { last: self.replica.group().live_leader() },
+            }
         })?;
         let mut names = Vec::with_capacity(files.len());
         let mut asked = Vec::with_capacity(files.len() + deleted.len());
         {
-            let machine = self.group().machine();
-            let state = machine.borrow();
+            let state = self.replica.manifest();
             deleted.retain(|path| state.growing(path).is_none());
             for Captured { path, name, facts } in files {
                 if state.growing(&path).is_some() {
                     let why = "a growing file has it; give the checkpoint's file another path".to_owned();
-                    return Err(ProposalError::Path { path, why });
+                    return Err(ChangeError::Path { path, why });
                 }
                 let update = state.by_path(&path).is_some();
                 let new = NewSegment { facts: Some(facts), ..NewSegment::at(path) };
@@ -88,14 +89,22 @@ impl Shard {
         }
         let reason = || "checkpoint".to_owned();
         asked.extend(deleted.into_iter().map(|path| Change::Delete { path, reason: reason() }));
-        let (conditions, changes, captured) = (Vec::new(), asked, names);
-        self.perform(BatchRequest { conditions, changes, captured, durability, timeout, compacts: false })
-            .await
+        let mut pending = Pending::begin(self, Prepared::default()).await?;
+        let add_all = async {
+            for (at, change) in asked.iter().enumerate() {
+                pending
+                    .add(change, names.get(at).map_or(FileSource::File, |name| FileSource::Captured(name)))
+                    .await?;
+            }
+            Ok(())
+        };
+        let added = add_all.await;
+        pending.finish(added, &asked, options).await?.map_err(ChangeError::refused)
     }
 
     /// Returns the counters of the shard's checkpoints.
     #[must_use]
     pub fn checkpoints(&self) -> &CheckpointStats {
-        &self.0.checkpoints
+        &self.checkpoints
     }
 }

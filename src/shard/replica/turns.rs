@@ -19,7 +19,7 @@ pub(crate) struct Turns {
 pub(crate) struct Turn(Option<Rc<Turns>>);
 
 impl Turns {
-    pub(in crate::shard) async fn take(self: &Rc<Self>) -> Turn {
+    pub(crate) async fn take(self: &Rc<Self>) -> Turn {
         if self.taken.get() < OBJECT_READS_MAX {
             self.taken.set(self.taken.get() + 1);
             return Turn(Some(Rc::clone(self)));

@@ -3,35 +3,35 @@
 
 use std::collections::BTreeSet;
 
-use super::context::{Inner, Shard};
+use super::state::Replication;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::proposals::FullDisks;
+use crate::shard::replica::FullDisks;
 use crate::uring::{Core, Grant, Reach, Room};
 
 /// Time for which a file that did not fit makes the node count as full. The file is tried again before that.
 const REFUSAL_LASTS: Nanos = Nanos::from_secs(3);
 
 /// Room for the small contents of a batch, as files and in the log.
-pub(super) type Grants<'a> = (Option<Grant<'a>>, Grant<'a>);
+pub(crate) type Grants<'a> = (Option<Grant<'a>>, Grant<'a>);
 
-impl Shard {
+impl Replication {
     /// Looks at the disks if that is due, and returns whether `lacks_space`.
     pub(crate) async fn look_at_space(&self) -> bool {
-        self.0.look_at_reserves().await;
+        self.replica.look_at_reserves().await;
         self.lacks_space()
     }
 
     /// Returns whether this node takes no new data, or too many other voters do not.
     pub(crate) fn lacks_space(&self) -> bool {
-        self.0.is_reserve_reached() || self.0.lacks_majority_with_space()
+        self.replica.is_reserve_reached() || self.lacks_majority_with_space()
     }
 
     /// Returns the problem of a shard that takes no write through any node, for lack of space.
     pub(crate) fn full_problem(&self, is_writer: impl FnOnce() -> bool) -> Option<Problem> {
-        let is_full = self.0.takes_no_data();
-        let why = match self.0.lacks_space_in_majority(is_full) {
+        let is_full = self.takes_no_data();
+        let why = match self.lacks_space_in_majority(is_full) {
             true => "no majority of its nodes has space",
             false if is_full && is_writer() => "the disk of its writer is full",
             false => return None,
@@ -39,29 +39,23 @@ impl Shard {
         let remedy = "add space on the full disks, or delete files; writes resume by themselves";
         Some(Problem::new(ProblemKind::ShardFull, format!("no write is taken, because {why}"), remedy))
     }
-}
-
-impl Inner {
-    pub(super) fn is_reserve_reached(&self) -> bool {
-        self.reserves.files.is_reached() || self.reserves.log.is_reached()
-    }
 
     /// Returns whether this node tells the others that it is full. That is also so while one file does not fit.
-    pub(super) fn takes_no_data(&self) -> bool {
-        let waits = || self.replication.installed.borrow().missing().next().is_some();
-        let is_refused = || Core::current().now() < self.replication.refused_at.get().plus(REFUSAL_LASTS);
-        self.is_reserve_reached() || (self.replication.is_full.get() && is_refused() && waits())
+    pub(crate) fn takes_no_data(&self) -> bool {
+        let waits = || self.installed().missing().next().is_some();
+        let is_refused = || Core::current().now() < self.refused_at.get().plus(REFUSAL_LASTS);
+        self.replica.is_reserve_reached() || (self.is_full.get() && is_refused() && waits())
     }
 
     /// Returns whether other voters have announced a full disk, and the rest are no majority.
-    pub(super) fn lacks_majority_with_space(&self) -> bool {
+    pub(crate) fn lacks_majority_with_space(&self) -> bool {
         self.lacks_space_in_majority(false)
     }
 
     fn lacks_space_in_majority(&self, is_own_full: bool) -> bool {
-        let Some(driver) = self.replication.driver.get() else { return false };
+        let Some(driver) = self.driver() else { return false };
         driver.with_sources(|sources| {
-            let is_full = |node: &NodeId| match *node == self.node {
+            let is_full = |node: &NodeId| match *node == self.replica.node {
                 true => is_own_full,
                 false => sources.announced(*node).is_some_and(|told| told.is_full),
             };
@@ -69,56 +63,49 @@ impl Inner {
                 return false;
             }
             // A voter that is down takes nothing either, and the full one would have to log every put.
-            let heard =
-                Vec::from_iter(self.transport.connections().into_iter().filter_map(|one| one.peer.node));
-            let takes = |node: &&NodeId| (**node == self.node || heard.contains(node)) && !is_full(node);
+            let heard = Vec::from_iter(
+                self.replica.transport.connections().into_iter().filter_map(|one| one.peer.node),
+            );
+            let takes =
+                |node: &&NodeId| (**node == self.replica.node || heard.contains(node)) && !is_full(node);
             let lacks = |set: &BTreeSet<NodeId>| {
                 set.iter().any(is_full) && set.iter().filter(takes).count() <= set.len() / 2
             };
-            self.group().voter_sets().iter().any(lacks)
+            self.replica.group().voter_sets().iter().any(lacks)
         })
     }
 
-    pub(super) async fn look_at_reserves(&self) {
-        let before = self.is_reserve_reached();
-        self.reserves.files.look_if_due().await;
-        self.reserves.log.look_if_due().await;
-        if self.is_reserve_reached() != before {
-            self.changed.notify();
-        }
-    }
-
     /// Grants room for the files of a batch, of which the log carries so many bytes.
-    pub(super) async fn admit_puts(&self, files: Room, logged: u64) -> Result<Grants<'_>, FullDisks> {
+    pub(crate) async fn admit_puts(&self, files: Room, logged: u64) -> Result<Grants<'_>, FullDisks> {
         // These files are committed, and will take their room.
-        let waiting = self.replication.inline.borrow().waiting() as u64;
+        let waiting = self.waiting_in_log() as u64;
         let waiting = Room { bytes: waiting * INLINE_FILE_BYTES_MAX, inodes: waiting };
         // The log may be on the same file system.
         let files = files.plus(Room::of_bytes(logged));
         let own = || {
-            self.changed.notify();
+            self.replica.changed.notify();
             FullDisks::Own
         };
-        let for_files = self.store.grant(files, Reach::ToReserve).await.map_err(|_| own())?;
-        if !self.reserves.files.has_room(waiting, Reach::IntoReserve) {
-            self.reserves.files.look_if_due().await;
-            self.reserves.files.has_room(waiting, Reach::IntoReserve).then_some(()).ok_or_else(own)?;
+        let for_files = self.replica.store.grant(files, Reach::ToReserve).await.map_err(|_| own())?;
+        if !self.replica.reserves.files.has_room(waiting, Reach::IntoReserve) {
+            self.replica.reserves.files.look_if_due().await;
+            self.replica
+                .reserves
+                .files
+                .has_room(waiting, Reach::IntoReserve)
+                .then_some(())
+                .ok_or_else(own)?;
         }
-        let for_log =
-            self.reserves.log.grant(Room::of_bytes(logged), Reach::ToReserve).await.ok_or_else(own)?;
+        let for_log = self
+            .replica
+            .reserves
+            .log
+            .grant(Room::of_bytes(logged), Reach::ToReserve)
+            .await
+            .ok_or_else(own)?;
         match self.lacks_majority_with_space() {
             true => Err(FullDisks::Others),
             false => Ok((for_files, for_log)),
         }
-    }
-
-    /// Returns the problem of a reserve that is reached.
-    pub(super) fn reserve_problem(&self) -> Option<Problem> {
-        self.is_reserve_reached().then(|| {
-            let message = "the disk is full up to its reserve, so this node takes no puts and no appends";
-            let remedy =
-                "delete files, or add space; reads and deletions go on, and writes resume by themselves";
-            Problem::new(ProblemKind::DiskFull, message, remedy).in_shard(self.id)
-        })
     }
 }

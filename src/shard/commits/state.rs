@@ -1,0 +1,36 @@
+//! Owner of a shard's commits.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+
+use crate::shard::proposals::Proposals;
+use crate::shard::replica::Replica;
+use crate::shard::replication::Replication;
+use crate::stats::CheckpointStats;
+
+/// Commits the batches of this node.
+pub struct Commits {
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    pub(super) replication: Rc<Replication>,
+    /// Marks the checkpoint under way, if there is one.
+    pub(super) checkpoint: RefCell<Weak<()>>,
+    pub(super) checkpoints: Arc<CheckpointStats>,
+}
+
+impl Commits {
+    pub(crate) fn new(
+        replica: &Rc<Replica>,
+        proposals: &Rc<Proposals>,
+        replication: &Rc<Replication>,
+    ) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            proposals: Rc::clone(proposals),
+            replication: Rc::clone(replication),
+            checkpoint: RefCell::default(),
+            checkpoints: Arc::default(),
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! This node's replica of a shard, as every part of the shard needs it. Nothing here knows those parts.
+//!
+//! - `context` has the group, the store and the tasks, and tells when something has changed.
+//! - `barrier` waits until the manifest is current.
+//! - `reserves` knows whether the disks take new data, and `turns` limits the open files of reads and uploads.
+
+mod barrier;
+mod context;
+mod reserves;
+mod turns;
+
+pub(crate) use context::segment_want;
+pub use context::{Addresses, Replica};
+pub(crate) use reserves::{FullDisks, Reserves};
+pub(crate) use turns::Turns;

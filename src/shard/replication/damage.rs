@@ -1,0 +1,74 @@
+//! Segments that have landed, and are suspected or known to be damaged now. `health` finds them.
+
+use std::cell::Ref;
+use std::collections::BTreeSet;
+
+use super::state::{Replication, ReplicationEvent};
+use crate::ids::SegmentId;
+use crate::manifest::Entry;
+
+impl Replication {
+    /// Adds segments whose files are to be hashed, and returns all of them.
+    pub(crate) fn begin_checks(&self, found: impl IntoIterator<Item = SegmentId>) -> BTreeSet<SegmentId> {
+        self.checking.borrow_mut().extend(found);
+        self.checking().clone()
+    }
+
+    pub(crate) fn end_check(&self, id: SegmentId) {
+        self.checking.borrow_mut().remove(&id);
+    }
+
+    /// Counts a segment as held again, because its file has the right content after all.
+    pub(crate) fn recognised(&self, id: SegmentId) {
+        self.tell(ReplicationEvent::Recognised(id));
+    }
+
+    /// Marks a segment as damaged. Returns false if its repair has begun already.
+    pub(crate) fn begin_repair(&self, entry: &Entry) -> bool {
+        let is_new = self.repairing.borrow_mut().insert(entry.id);
+        if is_new {
+            self.installed.borrow_mut().damage(entry.id);
+            let installed = self.installed().installed();
+            self.tell(ReplicationEvent::Lost(entry, installed));
+        }
+        is_new
+    }
+
+    /// Returns whether the segment had a repair.
+    pub(crate) fn end_repair(&self, id: SegmentId) -> bool {
+        self.repairing.borrow_mut().remove(&id)
+    }
+
+    /// Borrows the segments whose files are yet to be hashed.
+    pub(crate) fn checking(&self) -> Ref<'_, BTreeSet<SegmentId>> {
+        self.checking.borrow()
+    }
+
+    /// Returns the segments that are being repaired.
+    pub(crate) fn repairing(&self) -> Vec<SegmentId> {
+        self.repairing.borrow().iter().copied().collect()
+    }
+
+    pub(crate) fn is_repairing(&self, id: SegmentId) -> bool {
+        self.repairing.borrow().contains(&id)
+    }
+
+    /// Returns whether a segment is repaired, or its file is yet to be hashed.
+    pub(super) fn is_being_checked(&self, id: SegmentId) -> bool {
+        self.is_repairing(id) || self.checking().contains(&id) || self.replica.store.is_found_damaged(id)
+    }
+
+    /// Makes the fetch of a segment due at once, if it rests.
+    pub fn hurry(&self, id: SegmentId) {
+        if let Some(driver) = self.driver() {
+            driver.hurry_one(id);
+        }
+    }
+
+    /// Returns whether a segment is damaged here, and no node that answers has served the sound bytes.
+    #[must_use]
+    pub fn is_beyond_repair(&self, id: SegmentId) -> bool {
+        let driver = self.driver().filter(|_| self.is_repairing(id));
+        driver.is_some_and(|driver| driver.with_plan(|plan| plan.is_unavailable(id)))
+    }
+}

@@ -1,0 +1,102 @@
+//! Start and stop of replication. The start brings the inventory in line with the manifest before any fetch begins.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use super::state::{Replication, ReplicationEvent};
+use crate::ids::{LogIndex, NodeId, SegmentId};
+use crate::manifest::{Entry, State};
+use crate::raft::Group;
+use crate::segment::{ATTRIBUTES_LABEL, Attributes, DiskError, Want as SegmentWant};
+use crate::shard::replica::segment_want;
+use crate::transfer::{Driver, Failure, Fetcher};
+use crate::transport::Peer;
+use crate::uring::{Core, Priority};
+
+impl Replication {
+    /// Settles the files that an earlier process has left. `kept` returns the removed segments that readers need.
+    pub(crate) async fn settle_files(
+        &self,
+        group: &Group<State>,
+        kept: impl FnOnce() -> BTreeSet<SegmentId>,
+    ) -> Result<(), DiskError> {
+        let manifest = Rc::downgrade(&group.machine());
+        self.replica.store.find_attributes_by(move |id| {
+            Attributes::parse(manifest.upgrade()?.borrow().entry(&id)?.label(ATTRIBUTES_LABEL)?)
+        });
+        self.await_listed(&group.state());
+        // The content of a missing small object may have nothing but a pin.
+        if self.awaited.borrow().is_log_unsearched {
+            self.replica.store.list_pins().await?;
+        }
+        let ((wanted, applied), kept, listed) = (self.unsettled(group), kept(), group.machine());
+        let is_listed = move |id| kept.contains(&id) || listed.borrow().entry(&id).is_some();
+        self.replica.store.settle_to(wanted, applied, is_listed).await.map(drop)
+    }
+
+    /// Creates the driver of the fetches.
+    pub(crate) fn create_driver(self: &Rc<Self>) {
+        let (options, stats) = (&self.options, &self.stats);
+        let fetcher = Fetcher::new(
+            self.replica.transport.clone(),
+            Rc::clone(&self.replica.store),
+            self.replica.id.group(),
+            Rc::clone(stats),
+        )
+        .with_helpers(options.helpers.clone())
+        .that_links(options.neighbours.take())
+        .with_pacer(options.pacer.clone());
+        let (addresses, this) = (Rc::clone(&self.replica.addresses), Rc::downgrade(self));
+        let peers = move |node| Some(Peer { node: Some(node), address: *addresses.borrow().get(&node)? });
+        let hook = move |id, done: Result<(), Failure>| {
+            let Some(this) = this.upgrade() else { return };
+            this.note_disk_space(done);
+            this.tell(ReplicationEvent::Fetched(id, done));
+            this.refill();
+        };
+        let driver = Driver::new(fetcher, Box::new(peers), Box::new(hook), Rc::clone(stats));
+        driver.spread(self.replica.node, options.spread);
+        options.resolver.iter().for_each(|resolver| driver.resolve_by(resolver.clone()));
+        assert!(self.driver.set(driver).is_ok(), "a shard is started once");
+    }
+
+    pub(crate) fn begin_tasks(self: &Rc<Self>) {
+        let driver = Rc::clone(self.driver().expect("the start has created it"));
+        self.replica.spawn(Priority::Urgent, Rc::clone(self).catch_up());
+        drop(Core::current().spawn(Priority::Bulk, driver.run()));
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).derive_forever());
+    }
+
+    /// Ends the fetches, and lets the tasks see that the replica has stopped. Staged files stay.
+    pub(crate) fn stop(&self) {
+        self.driver().into_iter().for_each(|driver| driver.stop());
+        self.replica.changed.notify();
+        self.inline_due.notify();
+        self.problems.clear();
+        self.removals.wake.notify();
+    }
+
+    /// Returns the segments that the start has to settle, and the index of the manifest.
+    fn unsettled(&self, group: &Group<State>) -> (Vec<SegmentWant>, LogIndex) {
+        let (state, store) = (group.state(), &self.replica.store);
+        let open =
+            store.unsettled_among(state.entries(None), |entry| (entry.id, entry.root, entry.path().as_str()));
+        // An object never takes the record of another version over, which may be that of an engine's file.
+        let is_taken = |entry: &Entry| {
+            let record = segment_want(entry).and_then(|want| store.record(store.id_at(&want.path)?));
+            record.is_some_and(|record| record.id != entry.id && record.root == entry.root)
+        };
+        // Nor does it count as landed by the pin that was saved for it before a snapshot. It lands from there.
+        let is_saved = |entry: &Entry| store.place_of_kept(entry.id, entry.root).is_some();
+        let open =
+            open.into_iter().filter(|entry| !(entry.is_object() && (is_taken(entry) || is_saved(entry))));
+        let wants = open.filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
+        // At its origin, a file without a record belongs to the storage engine. The shard pins this file and never
+        // sets it aside.
+        let ours = |(origin, want): &(NodeId, SegmentWant)| {
+            *origin != self.replica.node || store.id_at(&want.path).is_some()
+        };
+        (wants.filter(ours).map(|(_, want)| want).collect::<Vec<_>>(), state.applied())
+    }
+}

@@ -1,0 +1,136 @@
+//! Figures of replication: its watermarks, the segments that this node lacks, and what other nodes have announced.
+
+use std::rc::Rc;
+
+use super::state::Replication;
+use super::watermark::Watermarks;
+use crate::cluster::Level;
+use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
+use crate::stats::TransferStats;
+use crate::transfer::{Announced, Driver};
+use crate::types::status_counters::Transfers;
+use crate::uring::Core;
+use crate::wire::Announce;
+
+/// Bit of the load that tells a full disk. An earlier build takes such a node for a busy one.
+pub(crate) const LOAD_FULL: u32 = 1 << 31;
+
+/// Readiness target of a node, and what is missing below it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ShardBehind {
+    /// Every segment committed up to this index must be installed.
+    pub due: LogIndex,
+    /// Number of these segments that are not installed.
+    pub missing: u64,
+}
+
+impl Replication {
+    /// Returns the counters of the shard's transfers.
+    #[must_use]
+    pub fn stats(&self) -> &Rc<TransferStats> {
+        &self.stats
+    }
+
+    /// Returns whether any segment is being fetched.
+    #[must_use]
+    pub fn is_fetching(&self) -> bool {
+        self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.in_flight() > 0))
+    }
+
+    /// Returns the state of the shard's fetches. At most `shown` unavailable segments are listed.
+    #[must_use]
+    pub fn transfers(&self, shown: usize) -> Transfers {
+        let installed = self.installed();
+        let lag = installed.lag();
+        let mut transfers = Transfers {
+            missing: lag.segments,
+            missing_bytes: lag.bytes,
+            missing_since: lag.since,
+            damaged: installed.damaged().len() as u64,
+            ..Transfers::default()
+        };
+        if let Some(driver) = self.driver() {
+            driver.with_plan(|plan| {
+                transfers.in_flight = plan.in_flight() as u64;
+                transfers.in_flight_behind = plan.in_flight_behind() as u64;
+                transfers.queued = (plan.len() - plan.in_flight()) as u64;
+                transfers.unavailable = plan.unavailable().take(shown).collect();
+                transfers.unavailable_count = plan.unavailable().count() as u64;
+                transfers.unavailable_since = plan.unavailable().map(|lost| lost.since).min();
+                let by_walk = plan.unavailable().filter(|lost| installed.lacks_by_walk(lost.id));
+                transfers.catching_up = (lag.by_walk, by_walk.count() as u64);
+                transfers.paused = plan.paused_until().is_some();
+            });
+        }
+        transfers
+    }
+
+    /// Returns the index up to which a node has installed the shard, as far as the node has announced it.
+    #[must_use]
+    pub fn installed_at(&self, node: NodeId) -> Option<LogIndex> {
+        if node == self.replica.node {
+            return Some(self.installed().installed());
+        }
+        self.driver()?.with_sources(|sources| sources.announced(node).map(|told| told.installed))
+    }
+
+    /// Returns the index up to which a node has installed the shard in this incarnation, as far as the node has
+    /// announced it. `node` may be this node itself: a leader that has lost its vote gives itself another.
+    #[must_use]
+    pub fn installed_by(&self, node: NodeId, life: Incarnation) -> Option<LogIndex> {
+        if (node, life) == (self.replica.node, self.replica.incarnation) {
+            return Some(self.installed().installed());
+        }
+        let told = |told: &Announced| (told.incarnation == life).then_some(told.installed);
+        self.driver()?.with_sources(|sources| sources.announced(node).and_then(told))
+    }
+
+    /// Number of segments that a node serves from the shard's core, as far as the node has announced it.
+    #[must_use]
+    pub fn load_of(&self, node: NodeId) -> Option<u32> {
+        self.driver()?.with_sources(|sources| sources.announced(node).map(|told| told.load))
+    }
+
+    /// Returns the time for which a node is still excluded as a source, because its chunks arrived damaged.
+    #[must_use]
+    pub fn aside(&self, node: NodeId) -> Nanos {
+        let of =
+            |driver: &Rc<Driver>| driver.with_sources(|sources| sources.aside(node, Core::current().now()));
+        self.driver().map_or_else(Nanos::default, of)
+    }
+
+    /// Returns the current watermarks, whose order is asserted.
+    #[must_use]
+    pub fn watermarks(&self) -> Watermarks {
+        let Some(group) = self.replica.started_group() else { return Watermarks::default() };
+        let at = group.watermarks();
+        let installed = self.installed().installed();
+        let applied = at.applied.max(installed);
+        let committed = at.committed.max(applied);
+        let watermarks =
+            Watermarks { proposed: group.figures().last.index.max(committed), committed, applied, installed };
+        watermarks.check();
+        watermarks
+    }
+
+    /// Returns what this node tells the others about its files.
+    pub(crate) fn announcement(&self) -> Announce {
+        let installed = self.installed();
+        let stuck = &self.stuck.borrow().reasons;
+        let are_many = stuck.len() > ANNOUNCE_EXCEPTIONS_MAX / 2;
+        let (held_to, exceptions) = match are_many && self.replica.level() >= Level::ANNOUNCED_RANGE {
+            true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
+            false => installed.held(),
+        };
+        Announce {
+            incarnation: self.replica.incarnation,
+            shard: self.replica.id,
+            load: self.replica.serve_limiter.serving() | if self.takes_no_data() { LOAD_FULL } else { 0 },
+            installed: installed.installed(),
+            applied: self.watermarks().applied,
+            held_to,
+            exceptions,
+        }
+    }
+}
