@@ -177,20 +177,24 @@ mod repair;
 #[doc(hidden)]
 pub mod repair;
 
-// Row 6: one shard on its core.
+// Rows 5 to 7: the values of the API, this node's replica of a shard, and its growing files.
+mod growing;
+mod replica;
+mod types;
+
+// Row 8: one shard on its core.
 #[cfg(not(feature = "sim"))]
 mod shard;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub mod shard;
 
-// Rows 7 to 9: the values of the API, and work that needs no running node.
+// Rows 8 and 9: work that needs no running node.
 mod copy;
 mod host;
 mod offline;
 mod root;
 mod trash;
-mod types;
 
 // Rows 10 and 11: the running node, and its handles.
 mod handles;

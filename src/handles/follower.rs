@@ -1,8 +1,8 @@
 //! Reader of a growing file on any node.
 
 use super::shard::Shard;
+use crate::growing::FollowRequest;
 use crate::ids::Nanos;
-use crate::shard::FollowRequest;
 use crate::tail::TailPlace;
 use crate::types::reply::Reply;
 use crate::types::tail::{FollowError, TailBytes};

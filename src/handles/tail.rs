@@ -7,10 +7,10 @@ use futures_util::future::try_join;
 
 use super::admin::ShardAdmin;
 use super::shard::Shard;
+use crate::growing::{Advanced, OpenedTail};
 use crate::ids::Nanos;
 use crate::node::calls::tail::{may_write, seal};
 use crate::node::state::request::Need;
-use crate::shard::{Advanced, OpenedTail};
 use crate::tail::TailPlace;
 use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::reply::Reply;

@@ -20,9 +20,9 @@ use crate::offline::generation::query::{
 use crate::offline::generation::taken::{Extent, Taken};
 use crate::offline::growing::StoppedShard;
 use crate::raft::GroupRole;
+use crate::replica::Attempt;
 use crate::root::generation::{Phase, RootGeneration};
 use crate::root::other_founding;
-use crate::shard::Attempt;
 use crate::transport::{Peer, Stream, Transport};
 use crate::types::recovery::{LeftBehind, list};
 use crate::uring::{Core, sleep};

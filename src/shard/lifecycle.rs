@@ -15,20 +15,19 @@ use std::rc::{Rc, Weak};
 use super::options::{ShardOptions, StartError};
 use super::parts::{Parts, Shard};
 use crate::cluster::Level;
+use crate::growing::Tails;
 use crate::journal::Queue;
 use crate::manifest::State;
 use crate::raft::{Group, Hook};
+use crate::replica::{CONDITIONS_LEVEL, Proposals, Replica, Reserves};
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::{Events, open_events};
 use crate::shard::health::{Health, load_times};
 use crate::shard::objects::Objects;
-use crate::shard::proposals::{CONDITIONS_LEVEL, Proposals};
 use crate::shard::readers::{Readers, load_readable, restore_readable};
 use crate::shard::registrar::Registrar;
-use crate::shard::replica::{Replica, Reserves};
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
-use crate::shard::tail::Tails;
 use crate::uring::{Priority, Reserve};
 
 impl Shard {

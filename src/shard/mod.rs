@@ -27,13 +27,10 @@ mod lifecycle;
 mod objects;
 mod options;
 mod parts;
-mod proposals;
 mod reactions;
 mod readers;
 mod registrar;
-mod replica;
 mod replication;
-mod tail;
 
 pub use commits::Captured;
 pub(crate) use copies::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
@@ -41,13 +38,8 @@ pub use events::{EventsGone, decode_event, encode_event};
 pub use health::{HealthOptions, OwnDataHook};
 pub use options::ShardOptions;
 pub use parts::Shard;
-pub use proposals::Attempt;
-pub(crate) use proposals::Recognition;
 pub use readers::{
     ChunkCache, HeldVersion, ObjectVersion, Unread, VersionPage, decode_readable, encode_readable,
 };
-pub use replica::Addresses;
 pub(crate) use replication::land_logged_files;
 pub use replication::{LeftPins, Pin};
-pub(crate) use tail::sealed_history;
-pub use tail::{Advanced, CheckedLog, FollowRequest, LogUnchecked, MayWrite, OpenedTail};

@@ -6,23 +6,21 @@ use std::fmt;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use super::tail::TAIL_LABEL;
+use crate::growing::{TAIL_LABEL, Tails};
 use crate::ids::{LogIndex, SegmentId, ShardId};
 use crate::manifest::State;
 use crate::problems::Problem;
 use crate::raft::Group;
+use crate::replica::{Proposals, Replica};
 use crate::segment::Store;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::Events;
 use crate::shard::health::Health;
 use crate::shard::objects::Objects;
-use crate::shard::proposals::Proposals;
 use crate::shard::readers::Readers;
 use crate::shard::registrar::Registrar;
-use crate::shard::replica::Replica;
 use crate::shard::replication::{Replication, Watermarks};
-use crate::shard::tail::Tails;
 use crate::stats::TransferStats;
 use crate::uring::{Priority, WriteScheduler};
 

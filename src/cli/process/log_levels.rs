@@ -6,9 +6,9 @@
 use tracing_subscriber::filter::Targets;
 
 /// Top-level modules of the library and the program.
-const MODULES: &str = "admin auth backup broken capi cli cluster config copy cuts daemon digest engine handles heap \
-    host ids internal journal limits manifest node offline problems raft repair root segment shard stats status tail \
-    testing transfer transport trash types uring wire";
+const MODULES: &str = "admin auth backup broken capi cli cluster config copy cuts daemon digest engine growing handles \
+    heap host ids internal journal limits manifest node offline problems raft repair replica root segment shard \
+    stats status tail testing transfer transport trash types uring wire";
 /// Modules that log and have moved, as `former=present`. A filter with a former name still selects their events.
 const MOVED: &str = "
     engine::capabilities=host::capabilities  engine::cuts=cuts  engine::digesting=copy::digesting  engine::pull=copy
@@ -26,7 +26,8 @@ const MOVED: &str = "
     cli::open_files=cli::process::open_files  cli::output=cli::process::output  cli::stop=cli::process::stop
     cli::verify=cli::offline::verify  daemon::file=daemon::config  daemon::file_members=daemon::config::members
     daemon::elsewhere=daemon::admin::elsewhere  daemon::connection_table=daemon::http::connection_table
-    raft::serve_log=raft::serve";
+    raft::serve_log=raft::serve  shard::tail=growing  shard::proposals=replica::proposals
+    shard::fencing=replica::proposals::fencing";
 /// Other crates that log.
 const CRATES: [&str; 2] = ["openraft", "glommio"];
 const EXAMPLE: &str = "such as `info` or `warn,ringway::raft=debug`";

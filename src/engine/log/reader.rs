@@ -3,9 +3,10 @@
 use std::fmt;
 
 use super::files::{ANCHOR, Files, gave_up, left};
+use crate::growing::{FollowRequest, LogUnchecked};
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
-use crate::shard::{self, FollowRequest, LogUnchecked};
+use crate::shard::{self};
 use crate::tail::{LOG_HEADER_BYTES, Records, RecordsStop, TailPlace, first_log_record};
 use crate::types::log::{LogError, LogPosition, LogRecord};
 use crate::types::tail::FollowError;

@@ -11,11 +11,12 @@ use futures_util::future::{Either, select};
 
 use super::feed::{TICK, feed, feed_forever};
 use super::writer::Shared;
+use crate::growing::{CheckedLog, LogUnchecked};
 use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::{self, CheckedLog, LogUnchecked};
+use crate::shard::{self};
 use crate::tail::encode_log_end;
 use crate::types::change::{ChangeOptions, NewSegment};
 use crate::types::log::{LogError, LogPosition};

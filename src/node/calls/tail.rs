@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use super::change::{admit_change, spawn_change};
 use crate::cluster::{Capability, LeaseId, LeaseKind};
+use crate::growing::{Advanced, MayWrite};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
-use crate::shard::{Advanced, MayWrite, Shard};
+use crate::shard::Shard;
 use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::reply::reply;
 use crate::types::tail::TailError;

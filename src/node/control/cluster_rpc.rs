@@ -13,7 +13,7 @@ use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{log_bytes, raise};
 use crate::node::state::request::from_now;
 use crate::raft::{CommandBytes, Group, GroupRole};
-use crate::shard::{Addresses, Attempt};
+use crate::replica::{Addresses, Attempt};
 use crate::transport::{Peer, Stream, Transport};
 use crate::types::duties::DutyError;
 use crate::types::error::TransferLeaderError;

@@ -15,7 +15,7 @@ use crate::limits::PROPOSE_TIMEOUT;
 use crate::node::state::control::Control;
 use crate::node::state::duty_keeper::Verdict;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
-use crate::shard::Attempt;
+use crate::replica::Attempt;
 use crate::types::duties::{DutyError, GroupReport};
 use crate::uring::{Core, deadline, sleep};
 use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_value};

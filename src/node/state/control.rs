@@ -14,7 +14,7 @@ use super::placing_board::PlacingBoard;
 use crate::cluster::{ClusterState, NodeDirectory};
 use crate::ids::{Nanos, NodeId};
 use crate::raft::Group;
-use crate::shard::Addresses;
+use crate::replica::Addresses;
 use crate::transport::Transport;
 use crate::uring::Notify;
 

@@ -18,8 +18,9 @@ use crate::limits::{
 };
 use crate::problems::Problems;
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
+use crate::replica::Addresses;
 use crate::segment::TrashIndex;
-use crate::shard::{Addresses, OwnDataHook};
+use crate::shard::OwnDataHook;
 use crate::transfer::{Limits, Resolver};
 use crate::types::error::OpenError;
 use crate::types::presence::Presences;

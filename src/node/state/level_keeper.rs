@@ -13,8 +13,8 @@ use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::problems::{Problem, ProblemReporter};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole, Member, MemberLevel};
+use crate::replica::Attempt;
 use crate::root::identity::Identity;
-use crate::shard::Attempt;
 use crate::types::members::{ClusterLevel, LowMember};
 use crate::uring::{Core, Dir, Priority, Semaphore, sleep};
 

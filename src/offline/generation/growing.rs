@@ -6,11 +6,11 @@ use std::path::PathBuf;
 
 use super::taken::Extent;
 use crate::config::NodeConfig;
+use crate::growing::sealed_history;
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::manifest::State;
 use crate::offline::growing::{StoppedCopy, StoppedShard};
 use crate::offline::stopped_root::RootError;
-use crate::shard::sealed_history;
 use crate::tail::{Ballot, History, Listing, TailRecord};
 
 /// Reason for a copy in the quarantine.

@@ -7,7 +7,7 @@ use super::taken::Taken;
 use crate::auth::SecretSet;
 use crate::cluster::Standing;
 use crate::ids::{ClusterId, GroupId, Incarnation, Nanos};
-use crate::shard::Attempt;
+use crate::replica::Attempt;
 use crate::transport::{Peer, Transport, TransportOptions};
 use crate::uring::{Core, deadline};
 use crate::wire::{Body, Class, Propose, ProposeReply, Purpose};

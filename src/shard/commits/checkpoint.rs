@@ -7,7 +7,7 @@ use super::digest::FileSource;
 use super::pending::Pending;
 use super::state::Commits;
 use crate::journal::{Change, Facts, NewSegment};
-use crate::shard::proposals::Prepared;
+use crate::replica::Prepared;
 use crate::stats::CheckpointStats;
 use crate::types::change::{ChangeError, ChangeOptions, Committed};
 use crate::types::sync::SyncError;

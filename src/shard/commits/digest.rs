@@ -6,8 +6,8 @@ use super::state::Commits;
 use crate::ids::{Digest, NodeId};
 use crate::journal::{Change, NewSegment};
 use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
+use crate::replica::FileIdentity;
 use crate::segment::{DigestError, Digested, Identity, Keeping, RelativePath, SmallFile};
-use crate::shard::proposals::FileIdentity;
 use crate::types::change::ChangeError;
 use crate::uring::Core;
 

@@ -14,10 +14,10 @@ use crate::ids::{Nanos, SegmentId};
 use crate::journal::Change;
 use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
 use crate::manifest::{Operation, Refusal, is_hidden};
-use crate::segment::Keeping;
-use crate::shard::proposals::{
+use crate::replica::{
     CONDITIONS_LEVEL, Decision, FileIdentity, Performed, Prepared, Preparing, Recognition, Rules,
 };
+use crate::segment::Keeping;
 use crate::types::change::{ChangeError, ChangeOptions, Committed};
 use crate::uring::{Core, deadline};
 

@@ -3,8 +3,8 @@
 use super::digest::FileSource;
 use super::pending::Pending;
 use super::state::Commits;
-use crate::shard::proposals::{Prepared, Recognition, Rules};
-use crate::shard::tail::Sealing;
+use crate::growing::Sealing;
+use crate::replica::{Prepared, Recognition, Rules};
 use crate::types::change::{BatchRequest, ChangeError, ChangeOptions, Committed};
 
 impl Commits {

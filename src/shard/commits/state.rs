@@ -4,8 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
-use crate::shard::proposals::Proposals;
-use crate::shard::replica::Replica;
+use crate::replica::{Proposals, Replica};
 use crate::shard::replication::Replication;
 use crate::stats::CheckpointStats;
 

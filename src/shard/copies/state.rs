@@ -4,11 +4,11 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use crate::growing::Tails;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::replica::Replica;
 use crate::shard::health::Health;
-use crate::shard::replica::Replica;
 use crate::shard::replication::Replication;
-use crate::shard::tail::Tails;
 
 /// Owner of the state of the question.
 pub struct Copies {

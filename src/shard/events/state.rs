@@ -7,7 +7,7 @@ use super::codec::decode_event;
 use super::log::EventLog;
 use crate::ids::{LogIndex, Nanos};
 use crate::journal::EventFiles;
-use crate::shard::replica::Replica;
+use crate::replica::Replica;
 use crate::shard::replication::Replication;
 use crate::types::event::EventCursor;
 use crate::uring::{Core, Dir, Errno};

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
 
+use crate::growing::TAIL_LABEL;
 use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::manifest::{
@@ -12,7 +13,6 @@ use crate::manifest::{
 };
 use crate::segment::CUTS_FOLDER;
 use crate::shard::commits::{FileError, Pending, check_path, registration};
-use crate::shard::tail::TAIL_LABEL;
 use crate::tail::is_log_file;
 use crate::types::batch::{Batch, Step};
 use crate::types::change::ChangeError;

@@ -6,10 +6,9 @@ use std::rc::Rc;
 
 use crate::limits::PUT_BYTES_WAITING_MAX;
 use crate::manifest::hidden_path;
+use crate::replica::{Proposals, Replica, Turns};
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
-use crate::shard::proposals::Proposals;
-use crate::shard::replica::{Replica, Turns};
 use crate::shard::replication::Replication;
 use crate::uring::{Core, Notify};
 

@@ -11,7 +11,7 @@ use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{CommandV13, Entry};
-use crate::shard::proposals::Encoded;
+use crate::replica::Encoded;
 use crate::uring::{Core, Priority, timeout};
 
 /// Longest pause between two looks at the hidden segments.

@@ -9,7 +9,7 @@ use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
 use crate::manifest::{Entry, State};
-use crate::shard::replica::segment_want;
+use crate::replica::segment_want;
 use crate::uring::{Core, Priority};
 
 /// Interval at which dropped views are noticed while files are kept for them. Readers drop views on any thread, and

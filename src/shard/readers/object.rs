@@ -13,8 +13,8 @@ use crate::digest::{VerifiedChunks, chunk_offset};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::Entry;
+use crate::replica::segment_want;
 use crate::segment::{Identity, ReadError, VersionFile, Want};
-use crate::shard::replica::segment_want;
 use crate::uring::{Buffer, Core, deadline, yield_now};
 
 /// Time in which a peer has to serve a chunk before the next peer is asked. It doubles after each late answer.

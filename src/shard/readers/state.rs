@@ -9,9 +9,9 @@ use super::chunk_cache::ChunkCache;
 use super::versions::ReadableVersions;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::manifest::Entry;
+use crate::replica::{Replica, Turns};
 use crate::segment::Identity;
 use crate::shard::health::Health;
-use crate::shard::replica::{Replica, Turns};
 use crate::shard::replication::Replication;
 use crate::uring::Notify;
 

@@ -25,8 +25,8 @@ use crate::limits::{
     ENTRY_BYTES_MAX, PROPOSE_TIMEOUT, REGISTRAR_BACKOFF_FIRST, REGISTRAR_BATCH_BYTES_MAX, REGISTRAR_BATCH_MAX,
 };
 use crate::manifest::{Batch, Command, Operation, Outcome, Refusal};
+use crate::replica::{Answered, Encoded, ProposalId};
 use crate::shard::commits::Drafts;
-use crate::shard::proposals::{Answered, Encoded, ProposalId};
 use crate::types::change::ChangeError;
 use crate::uring::{Core, Priority, timeout};
 use crate::wire::ValueBytes;

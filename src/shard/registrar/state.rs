@@ -8,9 +8,8 @@ use super::problems::Failures;
 use crate::ids::{LogIndex, SessionId};
 use crate::journal::Queue;
 use crate::manifest::Operation;
+use crate::replica::{Proposals, Replica};
 use crate::shard::commits::{Commits, Drafts};
-use crate::shard::proposals::Proposals;
-use crate::shard::replica::Replica;
 use crate::shard::replication::Replication;
 use crate::types::registrar::RegistrarStatus;
 

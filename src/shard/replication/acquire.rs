@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use super::state::Replication;
 use crate::config::Work;
+use crate::growing::{Grown, GrownCopy, Landing};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
+use crate::replica::segment_want;
 use crate::segment::{DigestError, PinError, Want as SegmentWant};
-use crate::shard::replica::segment_want;
-use crate::shard::tail::{Grown, GrownCopy, Landing};
 use crate::uring::{Core, Priority, timeout};
 
 /// Pause between two attempts at an own file after which a node fetches the registered content from others.

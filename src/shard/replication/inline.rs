@@ -14,8 +14,8 @@ use crate::ids::{Digest, LogIndex, Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::{CommandV7, CommandV9, CommandV13, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
+use crate::replica::segment_want;
 use crate::segment::Want;
-use crate::shard::replica::segment_want;
 use crate::transfer::{Failure, Fetched};
 use crate::uring::{Buffer, Core, Permit, deadline, sleep, yield_now};
 

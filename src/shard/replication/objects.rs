@@ -10,8 +10,8 @@ use crate::config::Work;
 use crate::ids::{LogIndex, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_QUEUE_MAX};
 use crate::manifest::Entry;
+use crate::replica::segment_want;
 use crate::segment::Want;
-use crate::shard::replica::segment_want;
 use crate::transfer::{Driver, Failure, Fetched};
 use crate::uring::{Core, Priority, sleep, yield_now};
 

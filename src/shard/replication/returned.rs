@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use super::state::Replication;
 use crate::ids::SegmentId;
-use crate::shard::replica::segment_want;
+use crate::replica::segment_want;
 use crate::types::absence::Absence;
 use crate::uring::{Core, Priority};
 

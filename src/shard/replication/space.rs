@@ -7,7 +7,7 @@ use super::state::Replication;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::replica::FullDisks;
+use crate::replica::FullDisks;
 use crate::uring::{Core, Grant, Reach, Room};
 
 /// Time for which a file that did not fit makes the node count as full. The file is tried again before that.

@@ -11,7 +11,7 @@ use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::question::{MemberReport, commit_as, lease_command, report_of};
 use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
 use crate::node::state::placement::members_of;
-use crate::shard::Attempt;
+use crate::replica::Attempt;
 use crate::types::duties::ClusterEvent;
 use crate::uring::{Core, Priority};
 

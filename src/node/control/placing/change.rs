@@ -9,7 +9,7 @@ use crate::node::control::level::reach_level;
 use crate::node::control::question::{commit_as, commit_current};
 use crate::node::state::control::Control;
 use crate::raft::{CommandFormat, Group};
-use crate::shard::Attempt;
+use crate::replica::Attempt;
 use crate::types::duties::DutyError;
 use crate::types::placement::PlacementChange;
 use crate::uring::Core;

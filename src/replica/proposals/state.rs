@@ -10,7 +10,7 @@ use super::repetition::Winners;
 use super::session_numbers::{Session, StoredSession};
 use super::shared_entry::Sharing;
 use crate::ids::NodeId;
-use crate::shard::replica::Replica;
+use crate::replica::context::Replica;
 use crate::stats::{LogThrottle, ProposalStats};
 use crate::types::change::ChangeError;
 use crate::uring::Semaphore;

@@ -3,13 +3,20 @@
 //! - `context` has the group, the store and the tasks, and tells when something has changed.
 //! - `barrier` waits until the manifest is current.
 //! - `reserves` knows whether the disks take new data, and `turns` limits the open files of reads and uploads.
+//! - `proposals` is the way into the log.
 
 mod barrier;
 mod context;
+mod proposals;
 mod reserves;
 mod turns;
 
 pub(crate) use context::segment_want;
 pub use context::{Addresses, Replica};
+pub(crate) use proposals::{
+    Answered, CONDITIONS_LEVEL, Decision, Encoded, FOREIGN_SESSION, FileIdentity, Performed, Prepared,
+    Preparing, Recognition, Rules,
+};
+pub use proposals::{Attempt, ProposalId, Proposals};
 pub(crate) use reserves::{FullDisks, Reserves};
 pub(crate) use turns::Turns;

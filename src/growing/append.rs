@@ -15,7 +15,7 @@ use crate::ids::Nanos;
 use crate::limits::{
     LOG_ROOM_INTERVAL, TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX,
 };
-use crate::shard::replica::Replica;
+use crate::replica::Replica;
 use crate::types::tail::TailError;
 use crate::uring::{Core, Errno, Notify, Reach, Room, deadline, sleep, yield_now};
 

@@ -7,11 +7,11 @@ use std::rc::Rc;
 
 use super::state::{Tail, Tails, disk};
 use crate::broken::{self, Broken};
+use crate::growing::TAIL_LABEL;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind};
-use crate::shard::tail::TAIL_LABEL;
 use crate::tail::History;
 use crate::types::tail::TailError;
 use crate::uring::{Errno, Priority, sleep};
