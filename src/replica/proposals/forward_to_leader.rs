@@ -1,21 +1,24 @@
 //! Sends proposals to a leader on another node, and answers the proposals of other nodes. One open stream carries many
 //! outstanding proposals, and each answer has the id of its proposal.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::{Rc, Weak};
 
 use futures_util::future::{Either, select};
 
 use super::attempt::{Attempt, Encoded};
-use super::forwarder::Forwarder;
 use super::state::Proposals;
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
-use crate::transport::{Stream, StreamReceiver};
-use crate::uring::{Core, Priority, Semaphore};
-use crate::wire::{Body, Class, ProposeReply, Purpose};
+use crate::transport::{Stream, StreamError, StreamReceiver, StreamSender};
+use crate::uring::{Core, Notify, OneshotSender, Priority, Semaphore, oneshot};
+use crate::wire::{
+    Body, Class, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, Purpose,
+};
 
 impl Proposals {
     /// Makes one attempt at a proposal, at this node or at the leader.
@@ -139,6 +142,71 @@ impl Proposals {
             tracing::warn!(%peer, shard = %self.replica.id, "refused a proposal in the session of another node");
         }
         Attempt::Foreign
+    }
+}
+
+/// Open stream to one leader.
+#[derive(Debug)]
+pub(super) struct Forwarder {
+    leader: NodeId,
+    sender: StreamSender,
+    next: Cell<u64>,
+    waiting: RefCell<BTreeMap<u64, OneshotSender<Attempt>>>,
+    broken: Cell<bool>,
+    /// Notified when the stream is broken.
+    ended: Notify,
+}
+
+impl Forwarder {
+    /// Creates the forwarder of an open stream.
+    fn new(leader: NodeId, sender: StreamSender) -> Self {
+        Self {
+            leader,
+            sender,
+            next: Cell::new(1),
+            waiting: RefCell::default(),
+            broken: Cell::new(false),
+            ended: Notify::default(),
+        }
+    }
+
+    async fn propose(&self, command: Encoded<'_>) -> Attempt {
+        let id = self.next.get();
+        self.next.set(id + 1);
+        let (answer, waiting) = oneshot();
+        self.waiting.borrow_mut().insert(id, answer);
+        let broken = self.ended.until(|| self.broken.get().then_some(()));
+        match select(pin!(self.send(id, command)), pin!(broken)).await {
+            Either::Left((Ok(()), _)) => waiting.await.unwrap_or(Attempt::Unknown),
+            Either::Left((Err(_), _)) => {
+                self.waiting.borrow_mut().remove(&id);
+                self.give_up();
+                Attempt::NotTaken(None)
+            }
+            Either::Right(_) => Attempt::Unknown,
+        }
+    }
+
+    async fn send(&self, id: u64, Encoded { bytes, format }: Encoded<'_>) -> Result<(), StreamError> {
+        match format {
+            CommandFormat::V3 => self.sender.send(ProposeV3 { id, bytes }).await,
+            CommandFormat::V7 => self.sender.send(ProposeV7 { id, bytes }).await,
+            CommandFormat::V9 | CommandFormat::V9Inline => self.sender.send(ProposeV9 { id, bytes }).await,
+            CommandFormat::V10 => self.sender.send(ProposeV10 { id, bytes }).await,
+            CommandFormat::V13 | CommandFormat::V13Inline => self.sender.send(ProposeV13 { id, bytes }).await,
+            CommandFormat::V1
+            | CommandFormat::V2
+            | CommandFormat::V5
+            | CommandFormat::V6
+            | CommandFormat::V11 => self.sender.send(Propose { id, bytes }).await,
+        }
+    }
+
+    /// Gives the stream up. The outcome of its outstanding proposals is unknown.
+    fn give_up(&self) {
+        self.broken.set(true);
+        self.waiting.borrow_mut().clear();
+        self.ended.notify();
     }
 }
 

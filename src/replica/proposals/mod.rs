@@ -2,14 +2,13 @@
 //!
 //! - `prepared` is the batch that a caller hands in, and `propose` sends it until the manifest has decided it.
 //! - `shared_entry` lets small batches share an entry, and `repetition` recognises one that its caller repeats.
-//! - `attempt`, `forward_to_leader` and `forwarder` make one attempt, here or on the leader's node.
+//! - `attempt` and `forward_to_leader` make one attempt, here or on the leader's node.
 //! - `session` and `session_numbers` see to it that each proposal is applied at most once.
 //! - `fencing` refuses the changes of a node that has lost its lease.
 
 mod attempt;
 mod fencing;
 mod forward_to_leader;
-mod forwarder;
 mod prepared;
 mod propose;
 mod repetition;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::fencing::Fencing;
-use super::forwarder::Forwarder;
+use super::forward_to_leader::Forwarder;
 use super::repetition::Winners;
 use super::session_numbers::{Session, StoredSession};
 use super::shared_entry::Sharing;

@@ -8,7 +8,7 @@
 //! | `before_snapshot`, `stopped_log` | save those files before their log is dropped |
 //! | `awaited`, `donors`, `objects` | land objects from content that this node has under other names |
 //! | `delete_files`, `removals`, `trash_notes` | decide which files may go, and remove them |
-//! | `stuck`, `returned`, `damage` | segments that do not come, that somebody puts back, and that are damaged |
+//! | `stuck`, `damage` | segments that do not come, and those that are damaged |
 //! | `watermark`, `readiness`, `sync`, `status` | how far this node is |
 //! | `durability`, `space` | which nodes have a segment, and which take new ones |
 
@@ -28,7 +28,6 @@ mod objects;
 mod readiness;
 mod reconcile;
 mod removals;
-mod returned;
 mod space;
 mod start;
 mod state;

@@ -9,9 +9,10 @@ use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
 use crate::problems::{Problem, ProblemKind};
+use crate::replica::segment_want;
 use crate::transfer::{Announced, Driver, Sources, Trouble};
 use crate::types::absence::Absence;
-use crate::uring::Core;
+use crate::uring::{Core, Priority};
 
 /// Time for which attempts have to fail before a segment is stuck. An origin may be about to pin its file.
 const STUCK_AFTER: Nanos = Nanos::from_secs(2);
@@ -19,6 +20,8 @@ const STUCK_AFTER: Nanos = Nanos::from_secs(2);
 const PAUSE_EACH: Nanos = Nanos(50_000);
 /// Number of stuck segments from which on they leave a full fetch plan.
 const PLANNED_MAX: usize = FETCH_QUEUE_MAX / 4;
+/// Number of paths that one look checks. The next look continues after them.
+const PATHS_MAX: usize = 64;
 /// Number of files of one kind whose problems are built. One more problem counts the rest.
 const NAMED_MAX: usize = 100;
 
@@ -140,6 +143,59 @@ impl Replication {
                 self.fetch(entry, Work::CatchUp);
             }
         }
+    }
+
+    /// Starts a look at the next paths of stuck segments, unless one is in progress. Somebody may have put the file of
+    /// a segment that no node serves under its path.
+    fn look_for_returned(self: &Rc<Self>) {
+        let mut stuck = self.stuck.borrow_mut();
+        if stuck.is_looking {
+            return;
+        }
+        let from = stuck.look_from.take().unwrap_or_default();
+        let is_unserved =
+            |why: &Absence| matches!(why, Absence::Lost | Absence::Unavailable | Absence::Damaged);
+        let unserved = stuck.reasons.range(from..).filter(|(_, why)| is_unserved(why));
+        let mut ids: Vec<SegmentId> = unserved.map(|(id, _)| *id).take(PATHS_MAX + 1).collect();
+        if ids.is_empty() {
+            return;
+        }
+        stuck.look_from = ids.get(PATHS_MAX).copied();
+        ids.truncate(PATHS_MAX);
+        stuck.is_looking = true;
+        let this = Rc::clone(self);
+        drop(Core::current().spawn(Priority::Bulk, async move {
+            for id in ids {
+                Box::pin(this.take_returned(id)).await;
+            }
+            this.stuck.borrow_mut().is_looking = false;
+        }));
+    }
+
+    async fn take_returned(self: &Rc<Self>, id: SegmentId) {
+        let listed = || self.replica.manifest().entry(&id).and_then(|entry| segment_want(entry));
+        let Some(want) = listed().filter(|_| !self.replica.is_stopped()) else { return };
+        let found =
+            self.replica.store.unknown_file_at(&want.path).await.filter(|found| found.bytes == want.len);
+        let Some(found) = found.filter(|_| self.lacks(id)) else { return };
+        if self.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
+            return;
+        }
+        let is_taken = match self.replica.store.is_suspect(id) {
+            true => {
+                self.replica.store.recognise_suspect(id).await.unwrap_or(false)
+                    || self.replica.store.recognise_beside_pin(&want).await.unwrap_or(false)
+            }
+            false => self.replica.store.pin(&want).await.is_ok(),
+        };
+        if !is_taken {
+            return;
+        }
+        tracing::info!(shard = %self.replica.id, path = want.path.as_str(), "a file that no node served is back");
+        if let Some(driver) = self.driver() {
+            driver.forget(id);
+        }
+        if listed().is_some() { self.landed(id) } else { self.remove(id) }
     }
 
     fn file_problems(&self, driver: &Driver) -> Vec<Problem> {
