@@ -97,8 +97,8 @@ pub enum Broken {
     TailLearnerDropped,
     /// A start does not write the bytes to the copy of a growing file that only its record has.
     TailBytesForgotten,
-    /// A record empties the journal of a growing file before the file is flushed.
-    TailJournalDropped,
+    /// A record empties the redo log of a growing file before the file is flushed.
+    TailRedoLogDropped,
     /// The writer of a growing file tells its readers that a majority has all that it has itself.
     TailMajorityAssumed,
     /// The writer of a growing file acknowledges an append that only its own node has.

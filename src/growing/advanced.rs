@@ -41,7 +41,7 @@ impl Advanced {
         !self.is_told.swap(true, Ordering::SeqCst)
     }
 
-    /// Sets the length after the engine has cut the file.
+    /// Sets the length after the engine has truncated the file.
     pub fn set(&self, len: u64) {
         self.len.store(len, Ordering::SeqCst);
         self.found.store(0, Ordering::SeqCst);

@@ -109,7 +109,7 @@ impl Tails {
         if tail.state.borrow().is_writer {
             return Ok(());
         }
-        // A start writes the journal's bytes only to a private copy.
+        // A start writes the redo log's bytes only to a private copy.
         tail.flush().await.map_err(disk)?;
         self.count_own(tail, writing);
         let named = self.replica.store.give_growing(&tail.folder, &tail.data(), &tail.path).await;
@@ -195,8 +195,8 @@ impl Tail {
         writing.wanted.set(end);
         self.extend(writing, end);
         let term = writing.progress.borrow().term();
-        let (to, cuts) = (self.place(), self.state.borrow().cuts);
-        self.state.borrow_mut().arriving = Some(Arriving { from, to, bytes: Rc::clone(&bytes), cuts });
+        let (to, rewrites) = (self.place(), self.state.borrow().rewrites);
+        self.state.borrow_mut().arriving = Some(Arriving { from, to, bytes: Rc::clone(&bytes), rewrites });
         let mut written = self.write(from.offset, &bytes, Some(term)).await;
         // Another program has taken the reserve. The replicas may have the batch, so it keeps its place.
         while written.is_err_and(Errno::is_disk_full) && !writing.is_over() && !replica.is_stopped() {
@@ -210,8 +210,8 @@ impl Tail {
             Err(errno) => {
                 let mut state = self.state.borrow_mut();
                 state.copy.history = state.copy.history.prefix(from.offset);
-                state.is_cut(from.offset);
-                state.cuts += 1;
+                state.truncated_to(from.offset);
+                state.rewrites += 1;
                 return Err(errno);
             }
         }

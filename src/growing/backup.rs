@@ -2,7 +2,7 @@
 //!
 //! The backup must look like one moment of the shard, although its parts are read one after the other:
 //! - An end has every append that was acknowledged before the version was held.
-//! - A file must not have been cut since the barrier of the version. The engine may have moved the bytes into a segment
+//! - A file must not have been truncated since the barrier of the version. The engine may have moved the bytes into a segment
 //!   that the version lacks.
 //! - A log has records in a file only when the files that were opened before it are complete. So a first survey finds
 //!   each folder's last file with bytes, and later files count as empty. The other ends come from later surveys.
@@ -76,7 +76,7 @@ impl Tails {
         }
         if !is_stale {
             if self.replica.manifest().all_growing().next().is_some() {
-                // This node may have missed an earlier cut.
+                // This node may have missed an earlier truncation.
                 let survey = self.survey(&self.replica.group().voters().into_keys().collect()).await;
                 for path in survey.files.keys() {
                     let term = terms.entry(path.clone()).or_default();
@@ -222,7 +222,7 @@ impl Tails {
                 }
             }
         };
-        Some(match history.is_cut_after(before) {
+        Some(match history.is_truncated_after(before) {
             true => GrowingEnd::replaced(path),
             false => GrowingEnd {
                 path: path.clone(),

@@ -184,9 +184,9 @@ impl Tails {
         if claim.id.is_none() || !(has_all || is_accepted) {
             return Err(no_quorum(found, quorum(voters.len(), *copies)));
         }
-        // The engine of a sole voter may have cut or deleted its file without a word.
-        let is_cut = voters.len() == 1 && tail.state.borrow().is_writer;
-        if is_accepted || is_cut {
+        // The engine of a sole voter may have truncated or deleted its file without a word.
+        let is_truncated = voters.len() == 1 && tail.state.borrow().is_writer;
+        if is_accepted || is_truncated {
             return Ok(());
         }
         if best.is_empty() {

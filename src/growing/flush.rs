@@ -8,7 +8,7 @@ use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher};
 use crate::journal::replace;
 use crate::limits::{CHUNK_BYTES, TAIL_JOURNAL_IDLE, TAIL_SLOT_BYTES};
-use crate::tail::{History, JOURNAL_START, JournalEntry, TailRecord, Term, Unflushed};
+use crate::tail::{History, REDO_START, RedoEntry, TailRecord, Term, Unflushed};
 use crate::uring::{Buffer, Core, Errno, File, OpenOptions, yield_now};
 
 /// Ending of a first record that has not got its name yet.
@@ -30,7 +30,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Writes bytes to the copy's file. With `durable_in`, the copy ends after them in this term, and the journal
+    /// Writes bytes to the copy's file. With `durable_in`, the copy ends after them in this term, and the redo log
     /// gets an entry at the same time. Returns whether the copy is durable then. The caller has the turn.
     pub(super) async fn write(&self, at: u64, bytes: &[u8], durable_in: Option<Term>) -> Result<bool, Errno> {
         self.assert_turn();
@@ -52,7 +52,7 @@ impl Tail {
         if done.is_err() {
             let mut state = self.state.borrow_mut();
             state.unflushed = Unflushed::Unknown;
-            state.journal.close();
+            state.redo.close();
         }
         if done.is_err() || !bytes.is_empty() {
             self.note("written", &done);
@@ -82,21 +82,21 @@ impl Tail {
         (count.map(|count| if count == stored { bytes } else { count }), buffer)
     }
 
-    /// Returns whether a flush would free the journal's blocks or record news, and no append has come for a while.
+    /// Returns whether a flush would free the redo log's blocks or record news, and no append has come for a while.
     /// `is_over` tells that none will come.
     pub(super) fn may_rest(&self, is_over: bool) -> bool {
         let state = self.state.borrow();
-        let has_work = state.journal.has_blocks() || state.recorded_majority < state.majority();
+        let has_work = state.redo.has_blocks() || state.recorded_majority < state.majority();
         let is_idle = || is_over || Core::current().now().since(state.flushed_at) >= TAIL_JOURNAL_IDLE;
         has_work && !state.has_failed && !self.is_gone.get() && is_idle()
     }
 
-    /// Makes the copy and its record durable, and frees the journal's blocks. The caller has the turn.
+    /// Makes the copy and its record durable, and frees the redo log's blocks. The caller has the turn.
     pub(super) async fn flush(&self) -> Result<(), Errno> {
         self.flush_with(false).await
     }
 
-    /// Makes the copy durable by a new record. With `is_busy`, more appends follow: the journal keeps its blocks, and
+    /// Makes the copy durable by a new record. With `is_busy`, more appends follow: the redo log keeps its blocks, and
     /// the record of a file that is not listed may carry a few bytes. The caller has the turn.
     pub(super) async fn flush_with(&self, is_busy: bool) -> Result<(), Errno> {
         self.assert_turn();
@@ -111,7 +111,7 @@ impl Tail {
         flushed
     }
 
-    /// Adds the unflushed bytes up to `end` to the journal. Returns false if the journal cannot take them.
+    /// Adds the unflushed bytes up to `end` to the redo log. Returns false if the redo log cannot take them.
     async fn add_entry(&self, term: Term, end: u64) -> Result<bool, Errno> {
         let (range, place, buffer, majority) = {
             let state = self.state.borrow();
@@ -119,14 +119,14 @@ impl Tail {
                 return Ok(false);
             };
             let range = end - bytes.len() as u64..end;
-            let place = state.journal.place(state.copy.promised, term, &range);
+            let place = state.redo.place(state.copy.promised, term, &range);
             let Some(place) = place.filter(|_| !state.is_writer) else { return Ok(false) };
             let (majority, mut buffer) = (state.majority().min(range.start), Buffer::heap(place.len()));
             let (salt, number) = (listing.salt, state.number);
-            buffer.append(&JournalEntry { salt, number, at: range.start, majority, bytes }.encode());
+            buffer.append(&RedoEntry { salt, number, at: range.start, majority, bytes }.encode());
             (range, place, buffer, majority)
         };
-        let Some(file) = self.journal_file().await else { return Ok(false) };
+        let Some(file) = self.redo_file().await else { return Ok(false) };
         let written = file.write_durably(buffer, 0..place.len(), place.start as u64).await.0;
         let mut state = self.state.borrow_mut();
         match written {
@@ -136,7 +136,7 @@ impl Tail {
                 state.has_failed = true;
                 return Err(errno);
             }
-            Ok(()) => state.journal.add(&range, &place),
+            Ok(()) => state.redo.add(&range, &place),
         }
         (state.unflushed, state.recorded_majority) = (Unflushed::None, majority);
         state.flushed_at = Core::current().now();
@@ -144,9 +144,9 @@ impl Tail {
     }
 
     /// Returns the record's file. The first entry opens it for direct I/O, with which a durable write needs no worker.
-    async fn journal_file(&self) -> Option<File> {
+    async fn redo_file(&self) -> Option<File> {
         let file = self.state.borrow().record.clone()?;
-        if file.is_direct() || self.state.borrow().journal.has_blocks() {
+        if file.is_direct() || self.state.borrow().redo.has_blocks() {
             return Some(file);
         }
         let options = OpenOptions { write: true, direct: true, ..OpenOptions::default() };
@@ -158,7 +158,7 @@ impl Tail {
     /// Returns the next record, and its bytes if they carry the unflushed ones. No entry follows until it is durable.
     fn next_record(&self, may_carry: bool) -> (TailRecord, Option<Vec<u8>>) {
         let mut state = self.state.borrow_mut();
-        state.journal.close();
+        state.redo.close();
         let majority = state.majority();
         if let Some(listing) = &mut state.listing {
             listing.majority = majority;
@@ -186,7 +186,7 @@ impl Tail {
             errno
         };
         if let Some(file) = file.filter(|_| carrying.is_none()) {
-            if !(broken::is(Broken::TailJournalDropped) && self.state.borrow().journal.has_blocks()) {
+            if !(broken::is(Broken::TailRedoLogDropped) && self.state.borrow().redo.has_blocks()) {
                 file.sync_data().await.map_err(distrust)?;
             }
             self.state.borrow_mut().unflushed = Unflushed::None;
@@ -197,10 +197,10 @@ impl Tail {
             Some(file) => {
                 file.write_at(Buffer::from_bytes(&slot), 0..slot.len(), record.offset()).await.0?;
                 file.sync_data().await.map_err(distrust)?;
-                if !is_busy && self.state.borrow().journal.has_blocks() {
+                if !is_busy && self.state.borrow().redo.has_blocks() {
                     // Blocks that stay have entries of earlier records, which no start takes.
-                    let _harmless = file.truncate(JOURNAL_START as u64).await;
-                    self.state.borrow_mut().journal.release();
+                    let _harmless = file.truncate(REDO_START as u64).await;
+                    self.state.borrow_mut().redo.release();
                 }
             }
             None => self.create_record(&slot).await?,
@@ -208,7 +208,7 @@ impl Tail {
         let mut state = self.state.borrow_mut();
         // An entry cannot tell that a copy is whole again.
         if record.listing.is_some_and(|listing| !listing.is_partial) {
-            state.journal.begin(&record.copy);
+            state.redo.begin(&record.copy);
         }
         state.recorded_majority = record.listing.map_or(0, |listing| listing.majority);
         state.number = record.number;
@@ -231,7 +231,7 @@ impl Tail {
         Ok(())
     }
 
-    /// Gives up bytes that the engine has cut off its file without a word. Other replicas may still have them.
+    /// Gives up bytes that the engine has truncated from its file without a word. Other replicas may still have them.
     pub(super) async fn claim_only_what_is_there(&self) -> Result<(), Errno> {
         let file = Some(self.state.borrow().file.clone()).filter(|_| self.state.borrow().is_writer);
         let found = match file {
@@ -252,9 +252,9 @@ impl Tail {
         tracing::warn!(path = %self.path, found, known, "the copy of a growing file is shorter than its record says");
         state.copy.history = state.copy.history.prefix(found);
         state.durable = state.durable.min(found);
-        state.is_cut(found);
+        state.truncated_to(found);
         state.set_partial(true);
-        state.cuts += 1;
+        state.rewrites += 1;
     }
 
     /// Gives up the bytes after those of `kept`, durably. The caller may then overwrite them. After a crash, the record
@@ -262,15 +262,15 @@ impl Tail {
     pub(super) async fn give_up_after(&self, kept: History) -> Result<(), Errno> {
         {
             let mut state = self.state.borrow_mut();
-            state.is_cut(kept.len());
+            state.truncated_to(kept.len());
             state.durable = state.durable.min(kept.len());
             (state.copy.history, state.coming) = (kept, None);
-            state.cuts += 1;
+            state.rewrites += 1;
         }
         self.flush().await
     }
 
-    /// Hashes the first `len` bytes of the copy again, after bytes were cut off or after a restart.
+    /// Hashes the first `len` bytes of the copy again, after bytes were truncated or after a restart.
     pub(super) async fn hash_again(&self, kernel: Kernel, len: u64) -> Result<(), Errno> {
         let file = self.state.borrow().file.clone();
         let (mut hasher, mut buffer) = (TreeHasher::new(kernel), Buffer::heap(CHUNK_BYTES));
@@ -296,7 +296,7 @@ impl Tail {
         }
         self.folder.remove(&format!("{}{MARKER}", self.name)).await?;
         self.folder.remove(&self.data()).await?;
-        // Without a journal, the record could go first. A start would take the files that are left for a loss.
+        // On a file system without a journal, the record could go first. A start would take the files that are left for a loss.
         self.folder.sync().await?;
         self.folder.remove(&format!("{}.record", self.name)).await?;
         self.folder.sync().await

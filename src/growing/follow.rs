@@ -161,10 +161,10 @@ async fn read_tail(
     is_durable: bool,
 ) -> Result<Option<TailBytes>, FollowError> {
     loop {
-        let (file, len, cuts) = {
+        let (file, len, rewrites) = {
             let state = tail.state.borrow();
             let arriving = state.arriving.as_ref().filter(|next| next.bytes.len() <= TAIL_READ_BYTES_MAX);
-            let arriving = arriving.filter(|next| (next.from, next.cuts) == (place, state.cuts));
+            let arriving = arriving.filter(|next| (next.from, next.rewrites) == (place, state.rewrites));
             if let Some(arriving) = arriving.filter(|_| !is_durable) {
                 let (bytes, place) = (arriving.bytes.to_vec(), arriving.to);
                 return Ok(Some(TailBytes { bytes, place, ..TailBytes::default() }));
@@ -179,13 +179,13 @@ async fn read_tail(
                 Resumed::Behind | Resumed::Gap(_) => return Ok(None),
             }
             let len = if is_durable { state.majority() } else { history.len() };
-            (state.file.clone(), len.max(place.offset), state.cuts)
+            (state.file.clone(), len.max(place.offset), state.rewrites)
         };
         let bytes = usize::try_from(len - place.offset).unwrap_or(usize::MAX).min(TAIL_READ_BYTES_MAX);
         let Some(file) = file.filter(|_| bytes > 0) else { return Ok(None) };
         let (count, buffer) = tail.read_at(&file, Buffer::heap(bytes), bytes, place.offset).await;
         let state = tail.state.borrow();
-        if state.cuts != cuts {
+        if state.rewrites != rewrites {
             continue; // The bytes may have been replaced while they were read.
         }
         if count != Ok(bytes) {

@@ -10,7 +10,7 @@ use crate::ids::LogIndex;
 use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::{DiskError, RelativePath};
-use crate::tail::{History, JOURNAL_START, Journal, Listing, TailRecord};
+use crate::tail::{History, Listing, REDO_START, RedoLog, TailRecord};
 use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority};
 
 impl Tails {
@@ -97,7 +97,7 @@ impl Tails {
             file => file?,
         };
         let bytes = usize::try_from(file.stat().await?.bytes).unwrap_or(usize::MAX);
-        let bytes = bytes.min(JOURNAL_START + TAIL_JOURNAL_BYTES_MAX);
+        let bytes = bytes.min(REDO_START + TAIL_JOURNAL_BYTES_MAX);
         let (count, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, 0).await;
         let Some(record) = TailRecord::latest(&buffer.memory()[..count?]) else {
             return self.give_up_unrecorded(folder, name).await.map(|()| None);
@@ -111,7 +111,7 @@ impl Tails {
             (state.copy, state.is_writer, state.number) = (record.copy, record.is_writer, record.number);
             // After damage, the next record may get the number of a lost one. A new salt keeps their entries apart.
             state.listing = record.listing.map(|listing| Listing { salt: 0, ..listing });
-            (state.record, state.journal) = (Some(file), Journal::found(bytes));
+            (state.record, state.redo) = (Some(file), RedoLog::found(bytes));
             state.recorded_majority = state.majority();
         }
         if !record.is_writer {

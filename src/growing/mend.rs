@@ -71,7 +71,7 @@ impl Tails {
     }
 
     /// Verifies and repairs a copy if its file is one of a log. The task returns whether the copy is sound. It goes on
-    /// when its handle is dropped, because a write must not be cut short.
+    /// when its handle is dropped, because a write must not be interrupted.
     pub(super) fn spawn_check(self: &Rc<Self>, tail: &Rc<Tail>) -> Task<bool> {
         let (tails, tail) = (Rc::clone(self), Rc::clone(tail));
         let check = async move { !is_log_file(tail.path.as_str()) || tails.check_copy(&tail).await.is_ok() };

@@ -235,10 +235,10 @@ impl Tails {
         history.begin(if claim.is_completion { Term::completion(ballot.epoch) } else { first });
         {
             let mut state = tail.state.borrow_mut();
-            state.is_cut(history.len());
+            state.truncated_to(history.len());
             state.set_partial(false);
             (state.copy.history, state.hasher, state.coming) = (history, None, None);
-            state.cuts += 1;
+            state.rewrites += 1;
         }
         tail.flush().await.map_err(disk)?;
         let writing = Writing::new(*claim, tail.place(), may_write, survives_on);

@@ -39,7 +39,7 @@ struct Following {
     at: u64,
     /// Length of the writer's file when the stream began. A copy with as many bytes is no longer partial.
     whole_at: u64,
-    /// Value of `State::cuts` when the stream began. A later stream ends this one.
+    /// Value of `State::rewrites` when the stream began. A later stream ends this one.
     number: u64,
     /// Number of bytes that a majority has, as the writer has told.
     majority: Option<u64>,
@@ -185,7 +185,7 @@ impl Tails {
             true => self.promise(&tail, ballot).await,
             false => self.follow_writer(&tail, &claim, &writer).await,
         };
-        let (answer, number) = (done.ok()?, tail.state.borrow().cuts);
+        let (answer, number) = (done.ok()?, tail.state.borrow().rewrites);
         let (at, whole_at) = (answer.received, writer.len());
         drop(turn);
         Some((answer, Following { tail, ballot, writer, at, whole_at, number, majority: None }))
@@ -274,17 +274,17 @@ impl Tails {
         let (term, _) = writer.last();
         let coming = tail.state.borrow().coming.filter(|(from, of, _)| (*from, *of) == (ballot, term));
         let received = coming.map_or(common, |(_, _, at)| at.min(writer.len()).max(common));
-        let is_cut = before.history.len() > common;
+        let is_truncated = before.history.len() > common;
         {
             let mut state = tail.state.borrow_mut();
             state.copy = copy;
             state.durable = state.durable.min(common);
-            state.cuts += 1;
+            state.rewrites += 1;
             if common == writer.len() {
                 state.set_partial(false);
             }
-            if is_cut {
-                state.is_cut(common);
+            if is_truncated {
+                state.truncated_to(common);
             }
             state.heard = Some(Core::current().now());
         }
@@ -363,7 +363,7 @@ impl Following {
     /// Returns whether another stream or another writer has taken over.
     fn is_over(&self) -> bool {
         let state = self.tail.state.borrow();
-        state.copy.promised != self.ballot || state.cuts != self.number || self.tail.is_gone.get()
+        state.copy.promised != self.ballot || state.rewrites != self.number || self.tail.is_gone.get()
     }
 
     async fn append(&mut self, step: &Step<'_>, level: Level) -> Answer {
@@ -437,7 +437,7 @@ impl Following {
         let mut history = self.writer.clone();
         history.extend(history.len().max(step.mark));
         let (from, to) = (history.place(step.at), history.place(step.mark));
-        state.arriving = Some(Arriving { from, to, bytes: step.bytes.into(), cuts: self.number });
+        state.arriving = Some(Arriving { from, to, bytes: step.bytes.into(), rewrites: self.number });
         drop(state);
         self.tail.changed.notify();
     }

@@ -20,7 +20,7 @@ impl Tails {
         }
     }
 
-    /// Notes that the engine has cut its file, and begins a new generation.
+    /// Notes that the engine has truncated its file, and begins a new generation.
     ///
     /// # Errors
     /// This node no longer writes, or the disk refuses the record.
@@ -37,9 +37,9 @@ impl Tails {
             state.copy.history = state.copy.history.prefix(len);
             state.copy.history.begin(Term { epoch, generation: generation + 1 });
             let len = state.copy.history.len();
-            state.cuts += 1;
-            state.is_cut(len);
-            writing.is_cut(len);
+            state.rewrites += 1;
+            state.truncated_to(len);
+            writing.truncated_to(len);
             writing.wanted.set(writing.wanted.get().min(len));
             writing.progress.borrow_mut().begin(state.copy.history.last().0);
         }
@@ -98,11 +98,11 @@ impl Tails {
     /// The file is shorter, or this node no longer writes.
     pub async fn check_given(&self, path: &str, epoch: u64, len: u64) -> Result<(), TailError> {
         let (tail, writing) = self.written(path, epoch)?;
-        let (file, cuts) = (tail.state.borrow().file.clone(), tail.state.borrow().cuts);
+        let (file, rewrites) = (tail.state.borrow().file.clone(), tail.state.borrow().rewrites);
         let is_due = tail.state.borrow().is_writer && writing.advanced.found.load(Ordering::SeqCst) < len;
         let Some(file) = file.filter(|_| is_due) else { return Ok(()) };
         let found = file.stat().await.map_err(disk)?.bytes;
-        if tail.state.borrow().cuts == cuts {
+        if tail.state.borrow().rewrites == rewrites {
             writing.advanced.found.fetch_max(found, Ordering::SeqCst);
         }
         if found < len { Err(TailError::Short { expected: len, found }) } else { Ok(()) }

@@ -79,7 +79,7 @@ impl Tails {
     }
 }
 
-/// Sends a tail to a replica until the stream breaks, the engine cuts the file, or the writer ends.
+/// Sends a tail to a replica until the stream breaks, the engine truncates the file, or the writer ends.
 async fn send_all(
     tails: &Rc<Tails>,
     tail: &Rc<Tail>,
@@ -215,13 +215,14 @@ async fn send_pieces(
         let (count, back) = tail.read_at(file, buffer, piece.bytes, piece.at).await;
         buffer = back;
         let count = count.map_err(|errno| writing.end(disk(errno))).ok()?;
-        // The engine may have cut its file. Until it has told that, the bytes may be missing.
-        let is_cut = || tail.history(writing).is_none_or(|now| now.last().0 != sending.term).then_some(());
-        if count < piece.bytes && timeout(TAIL_SILENCE, tail.changed.until(is_cut)).await.is_err() {
+        // The engine may have truncated its file. Until it has told that, the bytes may be missing.
+        let is_truncated =
+            || tail.history(writing).is_none_or(|now| now.last().0 != sending.term).then_some(());
+        if count < piece.bytes && timeout(TAIL_SILENCE, tail.changed.until(is_truncated)).await.is_err() {
             let (expected, found) = (history.len(), piece.at + count as u64);
             writing.end(TailError::Short { expected, found });
         }
-        if count < piece.bytes || is_cut().is_some() {
+        if count < piece.bytes || is_truncated().is_some() {
             return None;
         }
         let age = now.since(writing.appended_at(piece.at + piece.bytes as u64));

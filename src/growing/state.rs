@@ -17,7 +17,7 @@ use crate::manifest::{Entry, SafePath};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::replica::{Proposals, Replica};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Copy, History, Journal, Listing, TailPlace, Term, Unflushed};
+use crate::tail::{Ballot, Copy, History, Listing, RedoLog, TailPlace, Term, Unflushed};
 use crate::transfer::Pacer;
 use crate::types::tail::{TailError, TailReader};
 use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
@@ -111,7 +111,7 @@ pub(super) struct State {
     pub(super) record: Option<File>,
     /// Whether the record is known to have its marker.
     pub(super) is_marked: bool,
-    pub(super) journal: Journal,
+    pub(super) redo: RedoLog,
     /// Value of `majority` that a start would find.
     pub(super) recorded_majority: u64,
     /// Latest term to which a majority is known to have come.
@@ -124,7 +124,7 @@ pub(super) struct State {
     /// Hasher of the bytes that have come, while it has seen all of them.
     pub(super) hasher: Option<TreeHasher>,
     /// Number of times that bytes may have been replaced. It also numbers the writer's streams.
-    pub(super) cuts: u64,
+    pub(super) rewrites: u64,
     /// Whether a flush has failed. The copy then answers no step until the next start.
     pub(super) has_failed: bool,
     /// Length of the writer's file.
@@ -141,8 +141,8 @@ pub(super) struct Arriving {
     pub(super) from: TailPlace,
     pub(super) to: TailPlace,
     pub(super) bytes: Rc<[u8]>,
-    /// Value of `State::cuts` when the append came.
-    pub(super) cuts: u64,
+    /// Value of `State::rewrites` when the append came.
+    pub(super) rewrites: u64,
 }
 
 impl State {
@@ -189,7 +189,7 @@ impl State {
     }
 
     /// Notes that the bytes after this length are gone.
-    pub(super) fn is_cut(&mut self, len: u64) {
+    pub(super) fn truncated_to(&mut self, len: u64) {
         self.marks.retain(|(mark, _)| *mark <= len);
         self.end = len;
         self.listing.iter_mut().for_each(|listing| listing.majority = listing.majority.min(len));

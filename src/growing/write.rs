@@ -115,8 +115,8 @@ impl Writing {
         self.ended.borrow().is_some()
     }
 
-    /// Notes that the engine has cut its file.
-    pub(super) fn is_cut(&self, len: u64) {
+    /// Notes that the engine has truncated its file.
+    pub(super) fn truncated_to(&self, len: u64) {
         self.advanced.set(len);
         self.appended.borrow_mut().retain(|(given, _)| *given <= len);
         if let Some(future) = self.placing.borrow_mut().as_mut().and_then(|placing| placing.future.as_mut()) {
@@ -188,7 +188,7 @@ impl Tails {
     /// Replicates a tail until its writer ends.
     pub(super) async fn write_tail(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
         let core = Core::current();
-        // This task ends by itself: a flush must not be cut short, or its record could overwrite a later one.
+        // This task ends by itself: a flush must not be interrupted, or its record could overwrite a later one.
         drop(core.spawn(Priority::Urgent, Rc::clone(&self).sync_own(Rc::clone(&tail), Rc::clone(&writing))));
         drop(
             core.spawn(

@@ -42,11 +42,11 @@ pub const TAIL_READERS_MAX: usize = 64;
 pub const TAIL_MARKS_MAX: usize = 1024;
 /// Bytes of a slot in the record of a tail.
 pub const TAIL_SLOT_BYTES: usize = 8192;
-/// Bytes of the journal after the slots. It takes 1024 small entries, so that few appends wait for a new record.
+/// Bytes of the redo log after the slots. It takes 1024 small entries, so that few appends wait for a new record.
 pub const TAIL_JOURNAL_BYTES_MAX: usize = 4 * CHUNK_BYTES;
-/// Bytes of a tail in one entry of its journal. More bytes are not worth writing twice.
+/// Bytes of a tail in one entry of its redo log. More bytes are not worth writing twice.
 pub const TAIL_ENTRY_BYTES_MAX: usize = 2 * TAIL_PIECE_BYTES;
-/// Time without a durable append after which a journal gives its blocks back.
+/// Time without a durable append after which a redo log gives its blocks back.
 pub const TAIL_JOURNAL_IDLE: Nanos = Nanos::from_secs(5);
 /// Time for which a writer waits for its next append, to tell a replica with it how much a majority has.
 pub const TAIL_MAJORITY_DELAY: Nanos = Nanos::from_millis(2);

@@ -11,7 +11,7 @@ use crate::wire::{CodecError, Reader, Writer};
 pub struct Term {
     /// Number of the writer's opening. It grows with each opening of the tail, on any node.
     pub epoch: u64,
-    /// Number of times that the writer has cut the file since.
+    /// Number of times that the writer has truncated the file since.
     pub generation: u64,
 }
 
@@ -22,7 +22,7 @@ pub struct Term {
 pub struct TailPlace {
     /// Epoch of the writer.
     pub epoch: u64,
-    /// Number of times that this writer had cut the file.
+    /// Number of times that this writer had truncated the file.
     pub generation: u64,
     /// Number of bytes before the place.
     pub offset: u64,
@@ -64,7 +64,7 @@ pub enum HistoryError {
 }
 
 impl Term {
-    /// Generation of a writer without an engine, which neither appends nor cuts.
+    /// Generation of a writer without an engine, which neither appends nor truncates.
     const COMPLETION: u64 = u32::MAX as u64;
 
     /// Returns the term of a writer that only completes the copies.
@@ -175,9 +175,9 @@ impl History {
         theirs == own || (theirs < own && self.common(other) == other.len)
     }
 
-    /// Returns whether an engine has cut the file in a later term than this one.
+    /// Returns whether an engine has truncated the file in a later term than this one.
     #[must_use]
-    pub fn is_cut_after(&self, term: Term) -> bool {
+    pub fn is_truncated_after(&self, term: Term) -> bool {
         self.spans.iter().any(|(later, _)| *later > term && (1..Term::COMPLETION).contains(&later.generation))
     }
 

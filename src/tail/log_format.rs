@@ -164,10 +164,10 @@ mod tests {
             for (content, start) in contents.iter().zip(&starts) {
                 assert_eq!(first_log_record(&bytes[*start..]), content, "seed {seed}");
             }
-            for cut in 0..bytes.len() {
-                let Records { len, stop } = Records::of(&bytes[..cut]);
-                assert_eq!(len, start_of(&starts, cut), "seed {seed}");
-                let is_more = |needed| (cut + 1..=bytes.len()).contains(&(len + needed));
+            for end in 0..bytes.len() {
+                let Records { len, stop } = Records::of(&bytes[..end]);
+                assert_eq!(len, start_of(&starts, end), "seed {seed}");
+                let is_more = |needed| (end + 1..=bytes.len()).contains(&(len + needed));
                 assert!(matches!(stop, RecordsStop::Short(needed) if is_more(needed)), "seed {seed}");
             }
         }

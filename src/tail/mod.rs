@@ -1,7 +1,7 @@
 //! State of a growing file that is replicated while an engine appends to it: its places, and who has which of its
 //! bytes.
 //!
-//! A writer begins an *epoch* when it opens the tail, and a *generation* each time that its engine cuts the file. Both
+//! A writer begins an *epoch* when it opens the tail, and a *generation* each time that its engine truncates the file. Both
 //! together are a [`Term`]. Only one writer ever appends in a term, so two replicas with the same term at a byte have
 //! the same bytes up to there. [`History`] builds on that: it compares two copies without reading them.
 //!
@@ -10,7 +10,7 @@
 //! - [`Progress`] is the writer's view of its replicas. It tells what is durable, and on how many.
 //! - [`Records`] verifies the records in a file of a log.
 //! - [`Spread`] tells whether the copies are safe after a change of the voters.
-//! - [`TailRecord`] is what a replica stores beside its copy. Its [`Journal`] takes the [`Unflushed`] bytes.
+//! - [`TailRecord`] is what a replica stores beside its copy. Its [`RedoLog`] takes the [`Unflushed`] bytes.
 //!
 //! The rules are those of Raft's log, with bytes for entries: an append that a quorum has made durable is in the tail
 //! of every later writer.
@@ -18,14 +18,14 @@
 mod copy;
 mod election;
 mod history;
-mod journal;
-#[cfg(test)]
-mod journal_tests;
 mod log_format;
 #[cfg(test)]
 mod move_tests;
 mod progress;
 mod record;
+mod redo;
+#[cfg(test)]
+mod redo_tests;
 mod spread;
 #[cfg(test)]
 mod tests;
@@ -34,12 +34,12 @@ mod unflushed;
 pub use copy::{Ballot, Copy};
 pub use election::{Election, fewest_copies, listed_quorum, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
-pub use journal::{JOURNAL_START, Journal, JournalEntry};
 pub use log_format::{
     LOG_HEADER_BYTES, Records, RecordsStop, encode_log_end, encode_log_record, first_log_record, is_log_file,
     log_path, log_prefix, parse_log_path,
 };
 pub use progress::{Progress, VoterSet};
 pub use record::{Listing, TailRecord};
+pub use redo::{REDO_START, RedoEntry, RedoLog};
 pub use spread::{Reach, Spread};
 pub use unflushed::Unflushed;

@@ -143,7 +143,7 @@ fn an_engine_keeps_its_file_through_completions_and_not_through_another_engine()
     assert!(own.is_continued_by(&after(&own, 100, Term::completion(2), 100)));
     assert!(own.is_continued_by(&after(&longer, 200, Term::completion(2), 200)));
     assert!(!own.is_continued_by(&after(&own, 150, Term { epoch: 2, generation: 0 }, 150)));
-    // The engine has cut its file, and the other copies still have the bytes from before.
+    // The engine has truncated its file, and the other copies still have the bytes from before.
     let cut = after(&own, 50, Term { epoch: 1, generation: 1 }, 50);
     assert!(!cut.is_continued_by(&after(&own, 100, Term::completion(2), 100)));
     assert!(cut.is_continued_by(&after(&own, 40, Term::completion(2), 40)));

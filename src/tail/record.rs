@@ -7,7 +7,7 @@ use crate::wire::{Reader, Writer};
 
 use super::copy::{Ballot, Copy};
 use super::history::History;
-use super::journal::JOURNAL_START;
+use super::redo::REDO_START;
 
 const MAGIC: [u8; 8] = *b"RWYTAIL\0";
 const VERSION: u32 = 1;
@@ -27,7 +27,7 @@ pub struct Listing {
     pub is_owned: bool,
     /// Number of the copy's bytes that a majority is known to have durably.
     pub majority: u64,
-    /// Random number that the entries of the record's journal repeat, or 0 if there are none.
+    /// Random number that the entries of the record's redo log repeat, or 0 if there are none.
     pub salt: u64,
 }
 
@@ -42,7 +42,7 @@ pub struct TailRecord {
     pub is_writer: bool,
     /// Path of the file in the shard's directory.
     pub path: String,
-    /// Last bytes of the copy, which its file may lack. A listed file has them in its journal, and not in a slot.
+    /// Last bytes of the copy, which its file may lack. A listed file has them in its redo log, and not in a slot.
     pub last_bytes: Vec<u8>,
     /// Entry of the file in the manifest. `None` for a file from before level 10.
     pub listing: Option<Listing>,
@@ -128,12 +128,12 @@ impl TailRecord {
         (self.number % 2) * TAIL_SLOT_BYTES as u64
     }
 
-    /// Returns the latest record in a file of two slots, with the entries of the journal after them.
+    /// Returns the latest record in a file of two slots, with the entries of the redo log after them.
     #[must_use]
     pub fn latest(file: &[u8]) -> Option<Self> {
         let slots = file.chunks(TAIL_SLOT_BYTES).take(2);
         let mut record = slots.filter_map(Self::decode).max_by_key(|record| record.number)?;
-        record.replay(file.get(JOURNAL_START..).unwrap_or_default());
+        record.replay(file.get(REDO_START..).unwrap_or_default());
         Some(record)
     }
 }

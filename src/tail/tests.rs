@@ -290,7 +290,7 @@ fn the_label_of_a_sealed_file_tells_its_terms() {
     assert_eq!(read.resume(old), Resumed::Gap(TailPlace { epoch: 7, generation: 0, offset: 50 }));
     let cut = history(&[(7, 0, 0), (7, 1, 50)], 50);
     assert_eq!(cut.to_label(), "7.0@0,7.1@50");
-    assert!(!history(&[(7, 0, 0)], 80).exceeds(&cut), "the writer has cut these bytes off");
+    assert!(!history(&[(7, 0, 0)], 80).exceeds(&cut), "the writer has truncated these bytes off");
     assert!(!history(&[(7, 0, 0), (7, 1, 50), (8, 0, 50)], 50).exceeds(&cut), "nothing was appended");
     assert!(history(&[(7, 0, 0), (7, 1, 50), (8, 0, 50)], 51).exceeds(&cut));
     for wrong in ["7.0@5", "7.0@0,6.0@9", "7.0@0,9.0@90", "x"] {
@@ -350,8 +350,8 @@ fn the_flushed_file_and_the_unflushed_bytes_are_the_whole_copy() {
         let mut chance = Chance(seed);
         let (mut file, mut flushed, mut unflushed) = (Vec::new(), Vec::new(), Unflushed::None);
         for _ in 0..60 {
-            let is_cut = chance.below(20) == 0;
-            let at = if is_cut { chance.below(file.len() as u64 + 1) } else { file.len() as u64 };
+            let is_truncated = chance.below(20) == 0;
+            let at = if is_truncated { chance.below(file.len() as u64 + 1) } else { file.len() as u64 };
             let most = [2, 300, 9000][chance.below(3) as usize];
             let more: Vec<u8> = (0..=chance.below(most)).map(|_| chance.below(256) as u8).collect();
             file.truncate(at as usize);

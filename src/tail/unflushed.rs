@@ -1,9 +1,9 @@
-//! Last bytes of a copy, which are not durable yet. If they are few, the record or its journal stores them. One flush
+//! Last bytes of a copy, which are not durable yet. If they are few, the record or its redo log stores them. One flush
 //! then makes an append durable.
 
 use crate::limits::TAIL_ENTRY_BYTES_MAX;
 
-/// Bytes that were written to a copy's file since the file's last flush, or since the journal's last entry.
+/// Bytes that were written to a copy's file since the file's last flush, or since the redo log's last entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Unflushed {
     /// The bytes are too many for a record, or they are not known.

@@ -177,7 +177,7 @@ impl Transport {
         let had_tls = self.0.secrets.replace(secrets).tls().is_some();
         self.0.end_plain();
         if has_tls && !had_tls {
-            self.cut_unless(|connection| connection.is_encrypted || !connection.peer.dialled);
+            self.disconnect_unless(|connection| connection.is_encrypted || !connection.peer.dialled);
         }
     }
 
@@ -208,7 +208,7 @@ impl Transport {
 
     /// Ends all connections for which `keep` returns false, such as those with a removed node, another incarnation or
     /// an old secret.
-    pub fn cut_unless(&self, keep: impl Fn(&ConnectionInfo) -> bool) {
+    pub fn disconnect_unless(&self, keep: impl Fn(&ConnectionInfo) -> bool) {
         let gone: Vec<_> =
             self.0.connections.borrow().values().filter(|c| !keep(&c.info())).cloned().collect();
         for connection in gone {

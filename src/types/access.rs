@@ -104,5 +104,5 @@ pub(crate) fn replace_secrets(transport: &Transport, secrets: &SecretSet) {
     let is_distrusted =
         both.is_some_and(|(before, now)| now.certificates.distrusts_any_of(&before.certificates));
     transport.set_secrets(secrets.clone());
-    transport.cut_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
+    transport.disconnect_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
 }

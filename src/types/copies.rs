@@ -66,7 +66,7 @@ impl CopyReport {
     }
 }
 
-/// Text with the reasons for which the node's copies are needed, one in each line. Long lists are cut.
+/// Text with the reasons for which the node's copies are needed, one in each line. Long lists are shortened.
 impl fmt::Display for CopyReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_safe() {
@@ -78,8 +78,9 @@ impl fmt::Display for CopyReport {
         }
         self.waits.iter().take(SHOWN_MAX).try_for_each(|wait| write!(f, "\n  {wait}"))?;
         self.at_risk.iter().take(SHOWN_MAX).try_for_each(|file| write!(f, "\n  {file}"))?;
-        let cut = self.waits.len().saturating_sub(SHOWN_MAX) + self.at_risk.len().saturating_sub(SHOWN_MAX);
-        match self.more_at_risk.saturating_add(cut as u64) {
+        let hidden =
+            self.waits.len().saturating_sub(SHOWN_MAX) + self.at_risk.len().saturating_sub(SHOWN_MAX);
+        match self.more_at_risk.saturating_add(hidden as u64) {
             0 => {}
             more => write!(f, "\n  and {more} more")?,
         }

@@ -349,7 +349,7 @@ fn strangers_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
     with_user(patient(2), |core, user| async move {
         let staying = strangers(&core, lenient_address).await;
         for _ in 0..10 {
-            user.cut_unless(|_| false);
+            user.disconnect_unless(|_| false);
             call(&user, scenes::peer(1, lenient_address), GROUP, 3).await.expect("honest");
             sleep(Nanos::from_millis(20)).await;
         }

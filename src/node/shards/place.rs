@@ -43,15 +43,17 @@ impl CoreNode {
         });
         tell_refill(self);
         let is_known = |node, life| self.admission.knows(node, life).is_ok();
-        self.transport
-            .cut_unless(|info| info.peer.node.is_none_or(|node| is_known(node, info.peer.incarnation)));
+        self.transport.disconnect_unless(|info| {
+            info.peer.node.is_none_or(|node| is_known(node, info.peer.incarnation))
+        });
         if placement.level >= Level::SHARDS {
             self.transport.use_call_backs();
             // A call-back that stands in for a former address would keep dialling that address.
             let addresses = self.addresses.borrow().clone();
             let address_of = |node: Option<NodeId>| addresses.get(&node?).copied();
-            self.transport
-                .cut_unless(|info| !info.is_called_back || address_of(info.peer.node) == Some(info.address));
+            self.transport.disconnect_unless(|info| {
+                !info.is_called_back || address_of(info.peer.node) == Some(info.address)
+            });
         }
         self.shards.values().for_each(|shard| self.found_group(placement, shard));
     }

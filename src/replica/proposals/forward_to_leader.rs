@@ -210,7 +210,7 @@ impl Forwarder {
     }
 }
 
-/// Gives the stream up when another node leads. The old leader may be frozen or cut off, and stay silent for
+/// Gives the stream up when another node leads. The old leader may be frozen or unreachable, and stay silent for
 /// long.
 async fn succession(forwarder: Weak<Forwarder>, group: Group<State>) {
     let is_over = || {

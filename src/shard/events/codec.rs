@@ -126,7 +126,7 @@ mod tests {
             let event = Event { cursor, applied: LogIndex(9), segment, what };
             let bytes = encode_event(&event);
             assert_eq!(decode_event(&bytes, cursor), Ok(event));
-            (0..bytes.len()).for_each(|cut| assert!(decode_event(&bytes[..cut], cursor).is_err(), "{cut}"));
+            (0..bytes.len()).for_each(|end| assert!(decode_event(&bytes[..end], cursor).is_err(), "{end}"));
             let [mut kind, mut role] = [bytes.clone(), bytes];
             kind[0] = ROLE + 1;
             assert_eq!(decode_event(&kind, cursor), Err(CodecError::Unknown { of: "event", found: 9 }));

@@ -34,7 +34,7 @@ impl Readers {
             let removed =
                 listing.by_path.range::<str, _>((Included(from), Unbounded)).map(|(_, entry)| entry);
             let mut found = Vec::from_iter(removed.take(count).chain(listed.take(count)));
-            // The sort is stable. So the end of a page never cuts the listing's own version of a path off.
+            // The sort is stable. So the end of a page never drops the listing's own version of a path.
             found.sort_by(|one, other| one.path().as_str().cmp(other.path().as_str()));
             found.into_iter().take(count).cloned().collect()
         })

@@ -147,7 +147,7 @@ mod tests {
             let mut bad = bytes.clone();
             bad[at] ^= 1;
             assert_eq!(decode_readable(&bad), None, "{at}");
-            assert_eq!(decode_readable(&bytes[..at]), None, "cut to {at}");
+            assert_eq!(decode_readable(&bytes[..at]), None, "truncated to {at}");
         }
     }
 }

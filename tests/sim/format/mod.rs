@@ -19,7 +19,7 @@ use ringway::raft::GroupRole;
 use ringway::repair::VerifiedTimes;
 use ringway::segment::{Identity, Ownership, records_in};
 use ringway::shard::{decode_event, decode_readable, encode_event, encode_readable};
-use ringway::tail::{Ballot, Copy, History, JournalEntry, Listing, TailRecord, Term};
+use ringway::tail::{Ballot, Copy, History, Listing, RedoEntry, TailRecord, Term};
 use ringway::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, open_archive, seal_archive};
 use ringway::wire::{Class, HEADER_BYTES, Header, Kind, Purpose, Refusal, Role, TailAnswer, TailStep};
 
@@ -349,7 +349,7 @@ fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
     let record = TailRecord { last_bytes: Vec::new(), listing: Some(listing), ..record };
     assert_eq!(record.encode(), listed.bytes());
     assert_eq!(TailRecord::decode(&listed.bytes()), Some(record));
-    let entry = JournalEntry { salt, number: 5, at: 4102, majority: 4102, bytes: b"record" };
+    let entry = RedoEntry { salt, number: 5, at: 4102, majority: 4102, bytes: b"record" };
     assert_eq!(entry.encode(), entries[0].bytes());
-    assert_eq!(JournalEntry::decode(&entries[0].bytes(), salt), Some(entry));
+    assert_eq!(RedoEntry::decode(&entries[0].bytes(), salt), Some(entry));
 }

@@ -155,7 +155,7 @@ fn slow_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() 
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
         let transport = team.transport.clone();
-        rig.sim.block_on(&team.core, async move { transport.cut_unless(|_| false) });
+        rig.sim.block_on(&team.core, async move { transport.disconnect_unless(|_| false) });
         rig.finish(&team.target);
         let stats = &team.target.stats;
         assert_eq!((stats.failed.get(), stats.landed.get()), (0, 1), "the fetch went on");

@@ -105,16 +105,16 @@ fn secrets_change_without_a_stop() {
     pair.run(async move {
         call(&user, peer, GROUP, 1).await.expect("the old secret");
         server.set_secrets(both(2, 1));
-        user.cut_unless(|_| false);
+        user.disconnect_unless(|_| false);
         call(&user, peer, GROUP, 1).await.expect("the old secret is still accepted");
         user.set_secrets(both(2, 1));
-        user.cut_unless(|_| false);
+        user.disconnect_unless(|_| false);
         call(&user, peer, GROUP, 1).await.expect("both hold both");
         assert_eq!(user.connections()[0].key, secrets(2).ids().current, "the newest that both hold");
         server.set_secrets(secrets(2));
         user.set_secrets(secrets(2));
         call(&user, peer, GROUP, 1).await.expect("what stands is not touched");
-        user.cut_unless(|_| false);
+        user.disconnect_unless(|_| false);
         call(&user, peer, GROUP, 1).await.expect("the new one alone");
     });
 }
@@ -164,7 +164,7 @@ fn a_thousand_silent_connections_are_dropped_in_time_and_an_honest_peer_works() 
         for _ in 0..20 {
             let (theirs, started) = (user.clone(), pair.sim.now());
             pair.run(async move {
-                theirs.cut_unless(|_| false);
+                theirs.disconnect_unless(|_| false);
                 call(&theirs, peer, GROUP, 2).await.expect("honest");
             });
             let took = pair.sim.now().since(started);

@@ -1,4 +1,4 @@
-//! A growing file that Ringway owns. Its appends are durable in journals, while nodes lose their power at any instant.
+//! A growing file that Ringway owns. Its appends are durable in redo logs, while nodes lose their power at any instant.
 //! Durable readers on every node get each acknowledged record, and never a byte that is taken back.
 
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use super::{Reader, Tails, found, record, whole};
 
 /// Path of the file. The name of a log's file would have its bytes verified as records of a log.
 const PATH: &str = "wal/owned";
-/// Size of a record's file without a journal.
+/// Size of a record's file without a redo log.
 const SLOTS_BYTES: usize = 16_384;
 
 struct Writer {
@@ -181,7 +181,7 @@ impl Owned {
     fn work(&mut self, rounds: u64) -> Result<(), Found> {
         for _ in 0..rounds {
             let draw = self.cluster.sim.draw(150);
-            // The largest batches pass the journal.
+            // The largest batches pass the redo log.
             self.append(if draw == 0 { 400 } else { draw % 4 });
             self.step(Nanos(self.cluster.sim.draw(1_500_000)))?;
         }
@@ -212,7 +212,7 @@ impl Owned {
             1 => nodes.into_iter().for_each(|node| self.cut_power(node, None)),
             2 => nodes.into_iter().for_each(|node| self.cut_power(node, Some(Loss::All))),
             3 => {
-                // The power fails while another writer's promises empty the journals.
+                // The power fails while another writer's promises empty the redo logs.
                 self.open(any);
                 self.work(self.cluster.sim.draw(12))?;
                 nodes.into_iter().for_each(|node| self.cut_power(node, Some(Loss::All)));
@@ -304,8 +304,8 @@ fn scene(seed: u64) -> Result<(), Found> {
     Ok(())
 }
 
-/// Lets the end of the writer empty the journals, and cuts the power of all nodes before any reader has read.
-fn journals_are_emptied(seed: u64) -> Result<(), Found> {
+/// Lets the end of the writer empty the redo logs, and cuts the power of all nodes before any reader has read.
+fn redo_logs_are_emptied(seed: u64) -> Result<(), Found> {
     let mut owned = Owned::begin(seed)?;
     owned.readers.clear();
     owned.commit(1)?;
@@ -326,9 +326,9 @@ fn slow_acknowledged_appends_to_an_owned_file_outlive_power_cuts() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_checker_finds_a_journal_that_is_emptied_before_its_file_is_flushed() {
-    journals_are_emptied(1).expect("the product loses nothing");
-    found_by("acknowledged_records", Broken::TailJournalDropped, 1, journals_are_emptied);
+fn slow_the_checker_finds_a_redo_log_that_is_emptied_before_its_file_is_flushed() {
+    redo_logs_are_emptied(1).expect("the product loses nothing");
+    found_by("acknowledged_records", Broken::TailRedoLogDropped, 1, redo_logs_are_emptied);
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn slow_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_
             }
         }
         assert!(owned.record_bytes(NodeId(2)) > SLOTS_BYTES);
-        // A full journal begins again.
+        // A full redo log begins again.
         for _ in 0..12 {
             owned.commit(160)?;
         }
@@ -375,7 +375,7 @@ fn slow_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_appends_go_on_while_the_disk_has_no_space_for_a_journal() {
+fn slow_appends_go_on_while_the_disk_has_no_space_for_a_redo_log() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut owned = Owned::begin(seed)?;
         owned.commit(1)?;

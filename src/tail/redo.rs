@@ -1,5 +1,5 @@
-//! Journal after the two slots of a listed file's record. Each entry has the next bytes of the copy, so one durable
-//! write makes an append durable. The entries continue one record, and the next record empties the journal.
+//! RedoLog after the two slots of a listed file's record. Each entry has the next bytes of the copy, so one durable
+//! write makes an append durable. The entries continue one record, and the next record empties the redo log.
 
 use std::ops::Range;
 
@@ -10,16 +10,16 @@ use super::copy::{Ballot, Copy};
 use super::history::Term;
 use super::record::TailRecord;
 
-/// Offset of the journal in the record's file.
-pub const JOURNAL_START: usize = 2 * TAIL_SLOT_BYTES;
+/// Offset of the redo log in the record's file.
+pub const REDO_START: usize = 2 * TAIL_SLOT_BYTES;
 /// Bytes of an entry beside those of the copy.
 const FRAME_BYTES: usize = 40;
 /// Most zeros that one write adds ahead of the entries.
 const AHEAD_BYTES_MAX: usize = TAIL_JOURNAL_BYTES_MAX / 4;
 
-/// Entry of a journal (docs/formats.md). It begins at a block, so that no write touches an earlier entry.
+/// Entry of a redo log (docs/formats.md). It begins at a block, so that no write touches an earlier entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct JournalEntry<'a> {
+pub struct RedoEntry<'a> {
     /// Random number of the record. An engine cannot know it, so its bytes never pass for an entry.
     pub salt: u64,
     /// Number of the record that the entry continues.
@@ -32,9 +32,9 @@ pub struct JournalEntry<'a> {
     pub bytes: &'a [u8],
 }
 
-/// Use of a journal's space.
+/// Use of a redo log's space.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Journal {
+pub struct RedoLog {
     /// Promise, last term and length that the record and the entries have. `None` while no entry may follow.
     stored: Option<(Ballot, Term, u64)>,
     /// Bytes that the entries take.
@@ -43,17 +43,17 @@ pub struct Journal {
     written: usize,
 }
 
-impl<'a> JournalEntry<'a> {
+impl<'a> RedoEntry<'a> {
     /// Returns the bytes of the entry, without the zeros that fill its last block.
     ///
     /// # Panics
-    /// Panics if the entry has more bytes than `Journal::place` accepts.
+    /// Panics if the entry has more bytes than `RedoLog::place` accepts.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(FRAME_BYTES + self.bytes.len());
         let mut writer = Writer::new(&mut out);
         [self.salt, self.number, self.at, self.majority].into_iter().for_each(|field| writer.u64(field));
-        writer.bytes(self.bytes, TAIL_ENTRY_BYTES_MAX).expect("the journal has a place for the entry");
+        writer.bytes(self.bytes, TAIL_ENTRY_BYTES_MAX).expect("the redo log has a place for the entry");
         let checksum = crc32fast::hash(&out);
         out.extend_from_slice(&checksum.to_le_bytes());
         out
@@ -71,11 +71,11 @@ impl<'a> JournalEntry<'a> {
     }
 }
 
-impl Journal {
-    /// Returns the journal of a record's file of this size after a start. No entry follows before the next record.
+impl RedoLog {
+    /// Returns the redo log of a record's file of this size after a start. No entry follows before the next record.
     #[must_use]
     pub fn found(file_bytes: usize) -> Self {
-        Self { written: file_bytes.saturating_sub(JOURNAL_START), ..Self::default() }
+        Self { written: file_bytes.saturating_sub(REDO_START), ..Self::default() }
     }
 
     /// Allows no entry until `begin`.
@@ -83,7 +83,7 @@ impl Journal {
         self.stored = None;
     }
 
-    /// Empties the journal, because a record with this copy is durable.
+    /// Empties the redo log, because a record with this copy is durable.
     pub fn begin(&mut self, copy: &Copy) {
         (self.stored, self.used) = (Some((copy.promised, copy.history.last().0, copy.history.len())), 0);
     }
@@ -92,7 +92,7 @@ impl Journal {
     pub fn add(&mut self, bytes: &Range<u64>, place: &Range<usize>) {
         self.stored.iter_mut().for_each(|(_, _, len)| *len = bytes.end);
         self.used += blocks_of(usize::try_from(bytes.end - bytes.start).unwrap_or(TAIL_ENTRY_BYTES_MAX));
-        self.written = self.written.max(place.end - JOURNAL_START);
+        self.written = self.written.max(place.end - REDO_START);
     }
 
     /// Notes that the record's file ends after its slots again.
@@ -100,7 +100,7 @@ impl Journal {
         self.written = 0;
     }
 
-    /// Returns whether the journal takes space on the disk.
+    /// Returns whether the redo log takes space on the disk.
     #[must_use]
     pub fn has_blocks(&self) -> bool {
         self.written > 0
@@ -116,27 +116,27 @@ impl Journal {
         }
         let end = Some(self.used + blocks_of(count)).filter(|end| *end <= TAIL_JOURNAL_BYTES_MAX)?;
         let ahead = if end > self.written { (3 * end).min(AHEAD_BYTES_MAX) } else { 0 };
-        Some(JOURNAL_START + self.used..JOURNAL_START + (end + ahead).min(TAIL_JOURNAL_BYTES_MAX))
+        Some(REDO_START + self.used..REDO_START + (end + ahead).min(TAIL_JOURNAL_BYTES_MAX))
     }
 }
 
 impl TailRecord {
-    /// Adds the entries of the journal to the record, as its last bytes. A later entry than these shows damage to an
+    /// Adds the entries of the redo log to the record, as its last bytes. A later entry than these shows damage to an
     /// entry or a slot that had been durable. The copy is then partial.
-    pub(super) fn replay(&mut self, mut journal: &[u8]) {
+    pub(super) fn replay(&mut self, mut redo: &[u8]) {
         let Some(listing) = self.listing.as_mut().filter(|listing| listing.salt != 0) else { return };
         let history = &mut self.copy.history;
-        while let Some(entry) = JournalEntry::decode(journal, listing.salt) {
+        while let Some(entry) = RedoEntry::decode(redo, listing.salt) {
             let follows =
                 (entry.number, entry.at) == (self.number, history.len()) && history.last().0.epoch > 0;
             let Some(end) = entry.at.checked_add(entry.bytes.len() as u64).filter(|_| follows) else { break };
             history.extend(end);
             self.last_bytes.extend_from_slice(entry.bytes);
             listing.majority = entry.majority;
-            journal = journal.get(blocks_of(entry.bytes.len())..).unwrap_or_default();
+            redo = redo.get(blocks_of(entry.bytes.len())..).unwrap_or_default();
         }
-        let blocks = (0..journal.len()).step_by(IO_ALIGNMENT);
-        let mut others = blocks.filter_map(|at| JournalEntry::decode(&journal[at..], listing.salt));
+        let blocks = (0..redo.len()).step_by(IO_ALIGNMENT);
+        let mut others = blocks.filter_map(|at| RedoEntry::decode(&redo[at..], listing.salt));
         listing.is_partial |= others.any(|entry| entry.number >= self.number);
     }
 }

@@ -4,7 +4,7 @@ use crate::ids::{LogIndex, NodeId};
 use crate::limits::{TAIL_ENTRY_BYTES_MAX, TAIL_JOURNAL_BYTES_MAX, TAIL_SLOT_BYTES};
 
 use super::tests::Chance;
-use super::{Ballot, Copy, History, JOURNAL_START, Journal, JournalEntry, Listing, TailRecord, Term};
+use super::{Ballot, Copy, History, Listing, REDO_START, RedoEntry, RedoLog, TailRecord, Term};
 
 const SALT: u64 = 0x5a17;
 const TERM: Term = Term { epoch: 7, generation: 0 };
@@ -12,7 +12,7 @@ const TERM: Term = Term { epoch: 7, generation: 0 };
 /// File of a record, and the state that a start has to find in it.
 struct Stored {
     file: Vec<u8>,
-    journal: Journal,
+    redo: RedoLog,
     expected: TailRecord,
     /// Offsets of the present record's entries.
     entries: Vec<usize>,
@@ -26,8 +26,8 @@ impl Stored {
         let listing = Some(Listing { id: LogIndex(3), salt: SALT, ..Listing::default() });
         let (path, last_bytes) = ("log".to_owned(), Vec::new());
         let expected = TailRecord { number: 0, copy, is_writer: false, path, last_bytes, listing };
-        let (file, journal) = (vec![0; JOURNAL_START], Journal::default());
-        let mut stored = Self { file, journal, expected, entries: Vec::new() };
+        let (file, redo) = (vec![0; REDO_START], RedoLog::default());
+        let mut stored = Self { file, redo, expected, entries: Vec::new() };
         stored.record();
         stored
     }
@@ -42,25 +42,25 @@ impl Stored {
         self.expected.number += 1;
         self.expected.last_bytes.clear();
         self.write(self.expected.offset() as usize, self.expected.encode(), TAIL_SLOT_BYTES);
-        self.journal.begin(&self.expected.copy);
+        self.redo.begin(&self.expected.copy);
         self.entries.clear();
     }
 
-    /// Returns whether the journal has taken the bytes.
+    /// Returns whether the redo log has taken the bytes.
     fn append(&mut self, bytes: &[u8]) -> bool {
         let (at, number) = (self.expected.copy.history.len(), self.expected.number);
         let range = at..at + bytes.len() as u64;
         self.expected.copy.history.extend(range.end);
-        let Some(place) = self.journal.place(self.expected.copy.promised, TERM, &range) else {
+        let Some(place) = self.redo.place(self.expected.copy.promised, TERM, &range) else {
             self.record();
             return false;
         };
         self.write(
             place.start,
-            JournalEntry { salt: SALT, number, at, majority: at, bytes }.encode(),
+            RedoEntry { salt: SALT, number, at, majority: at, bytes }.encode(),
             place.len(),
         );
-        self.journal.add(&range, &place);
+        self.redo.add(&range, &place);
         self.entries.push(place.start);
         self.expected.last_bytes.extend_from_slice(bytes);
         self.expected.listing.iter_mut().for_each(|listing| listing.majority = at);
@@ -100,19 +100,19 @@ fn a_start_finds_every_entry_of_the_last_record_and_tells_a_torn_entry_from_dama
 }
 
 #[test]
-fn a_journal_stays_within_its_limit_and_seldom_grows() {
+fn a_redo_log_stays_within_its_limit_and_seldom_grows() {
     let (mut stored, mut sizes) = (Stored::new(), Vec::new());
     while stored.append(b"record") {
         sizes.push(stored.file.len());
     }
-    assert_eq!((sizes.len(), stored.file.len()), (1024, JOURNAL_START + TAIL_JOURNAL_BYTES_MAX));
+    assert_eq!((sizes.len(), stored.file.len()), (1024, REDO_START + TAIL_JOURNAL_BYTES_MAX));
     sizes.dedup();
     assert!(sizes.len() <= 8, "{sizes:?}");
     assert!(
         stored.append(&vec![1; TAIL_ENTRY_BYTES_MAX]) && !stored.append(&vec![1; TAIL_ENTRY_BYTES_MAX + 1])
     );
     let (ballot, at) = (stored.expected.copy.promised, stored.expected.copy.history.len());
-    assert_eq!(stored.journal.place(ballot, Term { generation: 1, ..TERM }, &(at..at + 1)), None);
-    assert_eq!(stored.journal.place(Ballot { epoch: 8, ..ballot }, TERM, &(at..at + 1)), None);
-    assert_eq!(stored.journal.place(ballot, TERM, &(at + 1..at + 2)), None);
+    assert_eq!(stored.redo.place(ballot, Term { generation: 1, ..TERM }, &(at..at + 1)), None);
+    assert_eq!(stored.redo.place(Ballot { epoch: 8, ..ballot }, TERM, &(at..at + 1)), None);
+    assert_eq!(stored.redo.place(ballot, TERM, &(at + 1..at + 2)), None);
 }
