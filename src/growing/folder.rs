@@ -11,11 +11,11 @@ use std::cell::Cell;
 use super::state::{Tail, Tails, disk};
 use crate::broken::{self, Broken};
 use crate::ids::Nanos;
-use crate::journal::replace;
+use crate::journal::{open_existing, read_start, replace};
 use crate::problems::{Problem, ProblemKind};
 use crate::tail::Ballot;
 use crate::types::tail::TailError;
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
+use crate::uring::{Core, Dir, Errno, File, OpenOptions};
 
 /// Name of the id, in the folder of the copies and in the shard's folder of the data root.
 const NAME: &str = "tails-id";
@@ -152,12 +152,8 @@ impl Tail {
 }
 
 async fn read_id(dir: &Dir) -> Result<Option<Vec<u8>>, Errno> {
-    let file = match dir.open(NAME, OpenOptions::default()).await {
-        Err(Errno::NOT_FOUND) => return Ok(None),
-        file => file?,
-    };
-    let (count, buffer) = file.read_at(Buffer::heap(16), 0..16, 0).await;
-    Ok(Some(buffer.memory()[..count?].to_vec()))
+    let Some(file) = open_existing(dir, NAME).await? else { return Ok(None) };
+    Ok(Some(read_start(&file, 16).await?.filled().to_vec()))
 }
 
 async fn write_id(dir: &Dir, id: [u8; 16]) -> Result<(), Errno> {

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use super::state::Health;
 use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
-use crate::journal::replace;
+use crate::journal::{read_start, replace};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::repair::{ScrubSchedule, VERIFIED, VerifiedTimes};
 use crate::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
-use crate::uring::{Buffer, Core, Dir, OpenOptions, sleep, timeout, yield_now};
+use crate::uring::{Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
 /// Level of the cluster from which on the times are written. Older builds do not read them.
 const RECORD_LEVEL: Level = Level(4);
@@ -29,9 +29,7 @@ pub(crate) async fn load_times(journal: &Dir) -> VerifiedTimes {
     let read = async {
         let file = journal.open(VERIFIED, OpenOptions::default()).await.ok()?;
         let bytes = file.stat().await.ok()?.bytes.min(RECORD_BYTES_MAX);
-        let bytes = usize::try_from(bytes).ok()?;
-        let (count, buffer) = file.read_at(Buffer::heap(bytes.max(1)), 0..bytes, 0).await;
-        buffer.memory().get(..count.ok()?).and_then(VerifiedTimes::decode)
+        VerifiedTimes::decode(read_start(&file, usize::try_from(bytes.max(1)).ok()?).await.ok()?.filled())
     };
     read.await.unwrap_or_default()
 }

@@ -10,17 +10,17 @@ use super::state::Readers;
 use super::versions::ReadableVersions;
 use crate::cluster::Level;
 use crate::ids::SegmentId;
-use crate::journal::replace;
+use crate::journal::{read_start, replace};
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::manifest::{Entry, ReadableVersion};
 use crate::segment::Store;
-use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
-use crate::wire::field_at;
+use crate::uring::{Core, Dir, Errno, OpenOptions};
+use crate::wire::{RecordFormat, RecordLayout};
 
 /// Name of the file in a shard's folder.
 const NAME: &str = "readable";
-const MAGIC: [u8; 8] = *b"RWYREADV";
-const VERSION: u32 = 1;
+const FORMAT: RecordFormat =
+    RecordFormat { magic: *b"RWYREADV", version: 1, layout: RecordLayout::ChecksumOfFields };
 /// Bytes before the record: magic, version, and crc32 of the record.
 const HEAD_BYTES: usize = 16;
 /// Level of the cluster from which on the record is written. Older builds do not read it.
@@ -31,8 +31,7 @@ pub(crate) async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
     let file = journal.open(NAME, OpenOptions::default()).await.ok()?;
     let most = HEAD_BYTES + ENTRY_BYTES_MAX;
     let bytes = usize::try_from(file.stat().await.ok()?.bytes).ok().filter(|bytes| *bytes <= most)?;
-    let (count, buffer) = file.read_at(Buffer::heap(bytes.max(1)), 0..bytes, 0).await;
-    let found = buffer.memory().get(..count.ok()?).and_then(decode_readable);
+    let found = decode_readable(read_start(&file, bytes.max(1)).await.ok()?.filled());
     if found.is_none() {
         tracing::warn!(
             "the record of the readable version is damaged; readers wait until this node has caught up"
@@ -45,18 +44,13 @@ pub(crate) async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
 #[must_use]
 pub fn encode_readable(version: &ReadableVersion) -> Vec<u8> {
     let record = version.encode();
-    let sum = crc32fast::hash(&record);
-    [&MAGIC[..], &VERSION.to_le_bytes(), &sum.to_le_bytes(), &record].concat()
+    FORMAT.encode_with_capacity(HEAD_BYTES + record.len(), |writer| writer.put(&record))
 }
 
 /// Decodes the file. Returns `None` if the bytes are damaged.
 #[must_use]
 pub fn decode_readable(bytes: &[u8]) -> Option<ReadableVersion> {
-    let (head, record) = bytes.split_first_chunk::<HEAD_BYTES>()?;
-    let is_sound = head[..8] == MAGIC
-        && u32::from_le_bytes(field_at(head, 8)) == VERSION
-        && u32::from_le_bytes(field_at(head, 12)) == crc32fast::hash(record);
-    is_sound.then(|| ReadableVersion::decode(record).ok()).flatten()
+    ReadableVersion::decode(FORMAT.decode(bytes, |fields| fields.take(fields.left())).ok()?).ok()
 }
 
 /// Continues with the readable version of a record, as far as its removed segments are here. The manifest may be older
