@@ -93,7 +93,9 @@ impl Session {
         }
         let number = self.next;
         self.next += 1;
-        self.outstanding.insert(number);
+        let is_new = self.outstanding.insert(number);
+        // A second proposal under one number would be answered with the outcome of the first.
+        assert!(is_new && low_water <= number, "number {number} is given out twice");
         Ok(ProposalId { session: self.id, number, low_water })
     }
 

@@ -407,6 +407,7 @@ impl EventLog {
 
     /// Notes that the events up to this number are in the files.
     pub fn wrote(&mut self, to: u64) {
+        debug_assert!(to <= self.last, "event {to} was written before it existed");
         self.written = self.written.max(to);
         self.refused = false;
         self.trim();

@@ -75,6 +75,7 @@ impl Items {
         self.uses += 1;
         self.by_use.insert(self.uses, key);
         self.by_key.insert(key, (item, self.uses));
+        debug_assert_eq!(self.by_key.len(), self.by_use.len(), "each item has one last use");
     }
 
     fn get(&mut self, key: Key) -> Option<Item> {

@@ -255,6 +255,7 @@ impl ReadableVersions {
         self.by_end.insert((until, entry.id));
         self.by_path.insert((entry.path().as_str().into(), entry.id));
         self.bytes += if is_absent { 0 } else { entry.bytes };
+        debug_assert_eq!((self.by_end.len(), self.by_path.len()), (self.retired.len(), self.retired.len()));
     }
 
     fn forget(&mut self, id: SegmentId) -> Option<Retired> {
@@ -433,6 +434,7 @@ impl ReadableVersions {
             self.gaps.remove(&from);
             (start, end) = (start.min(from), end.max(to));
         }
+        debug_assert!(self.gaps.range(start..=end).next().is_none(), "no two gaps touch");
         self.gaps.insert(start, end);
     }
 }

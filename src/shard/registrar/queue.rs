@@ -171,6 +171,7 @@ impl Registrar {
             let mut prepared = stream::iter(preparing).buffered(REGISTRAR_DIGESTS_MAX);
             while let Some(item) = prepared.next().await {
                 let Some(item) = item else { return };
+                debug_assert!(self.ready.borrow().back().is_none_or(|last| last.number < item.number));
                 self.ready.borrow_mut().push_back(item);
                 self.queue.moved().notify();
             }

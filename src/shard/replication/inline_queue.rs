@@ -95,6 +95,7 @@ impl InlineQueue {
         self.remove(id);
         self.failed.insert(id, (failures, until));
         self.by_time.insert((until, id));
+        debug_assert_eq!(self.by_time.len(), self.failed.len(), "a failed segment has one next attempt");
     }
 }
 

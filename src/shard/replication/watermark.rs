@@ -96,6 +96,7 @@ impl Installed {
         self.lag.segments += 1;
         self.lag.by_walk += u64::from(lack.by_walk);
         self.lag.bytes = self.lag.bytes.saturating_add(lack.bytes);
+        debug_assert_eq!(self.lag.segments, self.missing.len() as u64);
     }
 
     /// Notes that a segment is no longer missing.
@@ -109,6 +110,8 @@ impl Installed {
         if *count == 0 {
             self.since.remove(&lack.since);
         }
+        debug_assert_eq!(self.since.is_empty(), self.missing.is_empty());
+        debug_assert!(self.lag.by_walk <= self.lag.segments);
     }
 
     /// Notes that a snapshot has replaced the manifest. Until the missing segments are derived from it, the watermark
