@@ -11,6 +11,7 @@ mod can_fail;
 mod circles;
 mod coverage;
 mod openings;
+mod owners;
 mod public_api;
 mod released_api;
 mod results;
