@@ -12,7 +12,7 @@ use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::State;
 use crate::raft::{CommandBytes, LogPosition, commands_after};
 use crate::replica::segment_want;
-use crate::segment::{Store, Want};
+use crate::segment::{Store, Want, folders_above};
 use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
 use crate::uring::{Buffer, Dir};
@@ -98,14 +98,12 @@ async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) 
     for (want, _) in files {
         store.clear_way(want).await.map_err(|error| error.to_string())?;
     }
-    let folders =
-        |path: &str| path.match_indices('/').map(|(at, _)| path[..at].to_owned()).collect::<Vec<_>>();
     let names: BTreeSet<&str> = files.iter().map(|(want, _)| want.path.as_str()).collect();
-    let above: BTreeSet<String> = names.iter().flat_map(|name| folders(name)).collect();
+    let above: BTreeSet<&str> = names.iter().flat_map(|name| folders_above(name)).collect();
     let deleted = store.held_after(None).filter(|held| !names.is_empty() && state.entry(&held.id).is_none());
     for record in deleted.filter_map(|held| store.record(held.id)).collect::<Vec<_>>() {
         let path = record.path.as_str();
-        if above.contains(path) || folders(path).iter().any(|folder| names.contains(folder.as_str())) {
+        if above.contains(path) || folders_above(path).any(|folder| names.contains(folder)) {
             store.remove(record.id).await.map_err(|error| error.to_string())?;
         }
     }
