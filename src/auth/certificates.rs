@@ -19,7 +19,9 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
-use crate::ids::NodeId;
+use crate::ids::{Nanos, NodeId};
+use crate::limits::CERTIFICATE_WARNING;
+use crate::problems::{Problem, ProblemKind, Severity};
 
 use super::chain::{Chain, Link, Path};
 use super::pem;
@@ -146,6 +148,33 @@ impl Certificates {
                 .map_err(|why| refused("certificate", why))?;
         }
         Ok(())
+    }
+
+    /// Returns a problem if peers would refuse the certificate at the time `now`, in seconds since 1970. The end of
+    /// the certificate or of one of its issuers within 30 days is a problem too.
+    #[must_use]
+    pub fn problem(&self, role: CertificateRole, now: u64) -> Option<Problem> {
+        let first = self.first_to_end();
+        let renew = "renew it with `ringway certs DIR`, or with the tool that made it";
+        if let Err(error) = self.check(role, now) {
+            let what = format!("peers refuse new connections: {}", error.why);
+            return Some(match first.is_some_and(|first| first.ends_at < now) {
+                true => Problem::new(ProblemKind::CertificateEnds, what, renew),
+                false => Problem::new(ProblemKind::CertificateRefused, what, "replace the certificate"),
+            });
+        }
+        let first = first?;
+        let what = match first.ends_at.checked_sub(now) {
+            None => format!("{} has ended", first.title),
+            Some(left) if left < CERTIFICATE_WARNING.0 / Nanos::SECOND.0 => {
+                format!("{} ends in {} days", first.title, left / (24 * 3600))
+            }
+            Some(_) => return None,
+        };
+        let is_own = first.ends_at == self.own().ends_at;
+        let remedy = if is_own { renew } else { "replace it, and the certificates that it has signed" };
+        // Peers accept the certificate still. They ignore the end of an authority.
+        Some(Problem::new(ProblemKind::CertificateEnds, what, remedy).with_severity(Severity::Notice))
     }
 
     /// Returns the certificates of a PEM text in DER. The program reads all its files as `from_pem` does.

@@ -20,7 +20,7 @@ use crate::ids::Nanos;
 use crate::stats::TransferStats;
 use crate::transfer::{self, Directory, Holdings, Pacer, ServeLimiter};
 use crate::transport::Transport;
-use crate::types::access::{Access, replace_secrets};
+use crate::types::access::Access;
 use crate::uring::{Core, Errno, MailReceiver, Priority, sleep};
 use crate::wire::Purpose;
 
@@ -118,7 +118,7 @@ pub(crate) async fn run(
 async fn renew(transport: Transport, renewals: Receiver<Access>) {
     loop {
         match renewals.try_recv() {
-            Ok(access) => replace_secrets(&transport, &access.secrets_without_numbers()),
+            Ok(access) => transport.replace_secrets(&access.secrets_without_numbers()),
             Err(TryRecvError::Empty) => sleep(RENEWAL_INTERVAL).await,
             Err(TryRecvError::Disconnected) => return,
         }

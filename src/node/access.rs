@@ -9,13 +9,13 @@ use crate::node::state::core_node::CoreNode;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::root::tls_peers;
 use crate::transport::Transport;
-use crate::types::access::{AccessStatus, PlainConnection, replace_secrets};
+use crate::types::access::{AccessStatus, PlainConnection};
 use crate::uring::{Core, Dir, Priority};
 
 /// Replaces the secrets and certificates of a core.
 pub(crate) fn set_secrets(node: &CoreNode, secrets: &SecretSet) {
     let before = node.transport.tls();
-    replace_secrets(&node.transport, secrets);
+    node.transport.replace_secrets(secrets);
     if before.is_none() && node.control.is_some() {
         let (root, transport) = (node.generation.root.clone(), node.transport.clone());
         let remember = async move { remember_tls_peers(&root, &transport).await };

@@ -181,6 +181,15 @@ impl Transport {
         }
     }
 
+    /// Sets new secrets and certificates, and ends the connections that rely on a removed secret or authority.
+    pub(crate) fn replace_secrets(&self, secrets: &SecretSet) {
+        let both = self.tls().zip(secrets.tls());
+        let is_distrusted =
+            both.is_some_and(|(before, now)| now.certificates.distrusts_any_of(&before.certificates));
+        self.set_secrets(secrets.clone());
+        self.disconnect_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
+    }
+
     /// Returns the secrets and certificates in force.
     #[must_use]
     pub fn secrets(&self) -> SecretSet {

@@ -2,12 +2,8 @@
 //! connections. All of them can change while the node runs.
 
 use super::error::OpenError;
-use crate::auth::{CertificateRole, Certificates, Secret, SecretSet, Tls};
+use crate::auth::{Certificates, Secret, SecretSet, Tls};
 use crate::config::TlsMode;
-use crate::ids::Nanos;
-use crate::limits::CERTIFICATE_WARNING;
-use crate::problems::{Problem, ProblemKind, Severity};
-use crate::transport::Transport;
 
 /// Secrets and certificates with which a node, or an end of `serve` and `pull`, proves itself.
 #[derive(Clone, Debug)]
@@ -67,42 +63,4 @@ impl Access {
         let tls = self.0.tls().cloned().map(Tls::without_numbers);
         self.0.with_tls(tls)
     }
-}
-
-impl Certificates {
-    /// Returns a problem if peers would refuse the certificate at the time `now`, in seconds since 1970. The end of
-    /// the certificate or of one of its issuers within 30 days is a problem too.
-    #[must_use]
-    pub fn problem(&self, role: CertificateRole, now: u64) -> Option<Problem> {
-        let first = self.first_to_end();
-        let renew = "renew it with `ringway certs DIR`, or with the tool that made it";
-        if let Err(error) = self.check(role, now) {
-            let what = format!("peers refuse new connections: {}", error.why);
-            return Some(match first.is_some_and(|first| first.ends_at < now) {
-                true => Problem::new(ProblemKind::CertificateEnds, what, renew),
-                false => Problem::new(ProblemKind::CertificateRefused, what, "replace the certificate"),
-            });
-        }
-        let first = first?;
-        let what = match first.ends_at.checked_sub(now) {
-            None => format!("{} has ended", first.title),
-            Some(left) if left < CERTIFICATE_WARNING.0 / Nanos::SECOND.0 => {
-                format!("{} ends in {} days", first.title, left / (24 * 3600))
-            }
-            Some(_) => return None,
-        };
-        let is_own = first.ends_at == self.own().ends_at;
-        let remedy = if is_own { renew } else { "replace it, and the certificates that it has signed" };
-        // Peers accept the certificate still. They ignore the end of an authority.
-        Some(Problem::new(ProblemKind::CertificateEnds, what, remedy).with_severity(Severity::Notice))
-    }
-}
-
-/// Gives a transport new secrets and certificates, and ends the connections that rely on a removed secret or authority.
-pub(crate) fn replace_secrets(transport: &Transport, secrets: &SecretSet) {
-    let both = transport.tls().zip(secrets.tls());
-    let is_distrusted =
-        both.is_some_and(|(before, now)| now.certificates.distrusts_any_of(&before.certificates));
-    transport.set_secrets(secrets.clone());
-    transport.disconnect_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
 }
