@@ -144,16 +144,6 @@ impl SourceFile {
     }
 }
 
-impl View {
-    /// Returns the reason why a file of the version is not on this node, if that is so.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn absent_reason(&self, path: &str) -> Option<String> {
-        let at = self.absent().binary_search_by(|file| file.path.as_str().cmp(path)).ok()?;
-        Some(self.absent()[at].why.to_string())
-    }
-}
-
 pub(super) fn unreachable(error: impl ToString) -> NodeError {
     NodeError::Unreachable(error.to_string())
 }

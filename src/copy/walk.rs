@@ -2,9 +2,8 @@
 //! reason.
 
 use std::fs::{File, Metadata, OpenOptions};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, io};
 
 use super::left_out::{LeftOutReason, Omitted};
@@ -113,24 +112,6 @@ impl Found {
     }
 }
 
-impl Facts {
-    /// Converts the file system's metadata.
-    #[must_use]
-    pub fn of(facts: &Metadata) -> Self {
-        let modified = i128::from(facts.mtime()) * 1_000_000_000 + i128::from(facts.mtime_nsec());
-        Self { bytes: facts.size(), inode: facts.ino(), modified }
-    }
-
-    /// Returns the time of the last change of the content, or the epoch if `SystemTime` cannot represent it.
-    #[must_use]
-    pub fn modified_at(&self) -> SystemTime {
-        let nanos = u64::try_from(self.modified.unsigned_abs()).map(Duration::from_nanos).unwrap_or_default();
-        let at =
-            if self.modified < 0 { UNIX_EPOCH.checked_sub(nanos) } else { UNIX_EPOCH.checked_add(nanos) };
-        at.unwrap_or(UNIX_EPOCH)
-    }
-}
-
 impl fmt::Display for SkipReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -147,6 +128,7 @@ mod tests {
     use std::fs;
     use std::os::unix::ffi::OsStrExt;
     use std::os::unix::fs::symlink;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
 

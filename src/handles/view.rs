@@ -104,6 +104,14 @@ impl View {
         self.version.absent()
     }
 
+    /// Returns the reason why a file of the version is not on this node, if that is so.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn absent_reason(&self, path: &str) -> Option<String> {
+        let at = self.absent().binary_search_by(|file| file.path.as_str().cmp(path)).ok()?;
+        Some(self.absent()[at].why.to_string())
+    }
+
     /// Returns the sorted paths of the growing files that the manifest had when the view was made. Their bytes are not
     /// in the view: read them with [`Shard::follow_tail`]. A file that was sealed after the view's version counts too.
     #[must_use]

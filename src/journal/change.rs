@@ -1,6 +1,10 @@
 //! Changes of the manifest as the engine requests them, before any file is read, and their bytes in a queue. The
 //! embedding API has the same types.
 
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX, PATH_BYTES_MAX, QUEUE_CHANGE_BYTES_MAX, REASON_BYTES_MAX};
 use crate::uring::unix_nanos;
@@ -105,6 +109,22 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Converts the file system's metadata.
+    #[must_use]
+    pub fn of(facts: &Metadata) -> Self {
+        let modified = i128::from(facts.mtime()) * 1_000_000_000 + i128::from(facts.mtime_nsec());
+        Self { bytes: facts.size(), inode: facts.ino(), modified }
+    }
+
+    /// Returns the time of the last change of the content, or the epoch if `SystemTime` cannot represent it.
+    #[must_use]
+    pub fn modified_at(&self) -> SystemTime {
+        let nanos = u64::try_from(self.modified.unsigned_abs()).map(Duration::from_nanos).unwrap_or_default();
+        let at =
+            if self.modified < 0 { UNIX_EPOCH.checked_sub(nanos) } else { UNIX_EPOCH.checked_add(nanos) };
+        at.unwrap_or(UNIX_EPOCH)
+    }
+
     /// Returns whether the metadata is that of a file as a core sees it. A core has no times before 1970 or after 2554.
     pub(crate) fn describes(self, bytes: u64, inode: u64, modified: UnixNanos) -> bool {
         const SECOND: i128 = 1_000_000_000;
