@@ -35,6 +35,7 @@ mod healing;
 mod holes;
 mod hooks;
 mod inventory;
+mod landed;
 mod landing;
 mod locks;
 mod modes;
@@ -64,8 +65,7 @@ pub use healing::scrub::Scrubbed;
 pub use hooks::{Edge, Sabotage, Verdict};
 pub use inventory::file::{INVENTORY, records_in};
 pub use inventory::record::{InventoryDamage, Ownership, Record};
-pub use landing::error::LandError;
-pub use landing::land::Landed;
+pub use landed::{LandError, Landed};
 pub use path::{
     CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, folders_above, is_cut_file,
     is_inside_link, is_put_file, parent_folder,

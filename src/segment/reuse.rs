@@ -20,7 +20,7 @@ use super::file::hash::identity_of;
 use super::file::reader::{ReadError, open_past_cache};
 use super::file::stat::Folders;
 use super::inventory::record::{Change, Ownership, Record};
-use super::landing::land::Landed;
+use super::landed::Landed;
 use super::path::{RelativePath, is_cut_file};
 use super::private_names::SegmentVersion;
 use super::staging::error::{BeginError, WriteError};

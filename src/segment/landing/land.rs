@@ -9,7 +9,6 @@ use std::rc::Rc;
 use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
 
-use crate::ids::{Digest, SegmentId};
 use crate::limits::STORE_OPERATIONS_MAX;
 use crate::uring::{Core, Dir, Priority, join_in_groups};
 
@@ -21,38 +20,13 @@ use crate::segment::healing::engine_file::EngineFile;
 use crate::segment::hooks::{Edge, Sabotage};
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::inventory::table::RecordState;
-use crate::segment::landing::error::LandError;
+use crate::segment::landed::{LandError, Landed};
 use crate::segment::modes::Access;
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::staging::handle::Landing;
 use crate::segment::staging::staging_file::Staging;
 use crate::segment::step::Step;
 use crate::segment::store::{Inner, Store, open_folders_max};
-
-/// Segment that has landed: it is verified and durable under its final name.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Landed {
-    /// Id of the segment.
-    pub id: SegmentId,
-    /// Root of the content.
-    pub root: Digest,
-    /// Length in bytes.
-    pub len: u64,
-    /// Version that had the name before.
-    pub replaced: Option<SegmentId>,
-}
-
-impl Landing {
-    /// Lands the segment. The landing continues to its end even if the caller drops the future.
-    ///
-    /// # Errors
-    /// Chunks are missing, a newer version has landed, or a disk operation fails. Staged data is kept unless an fsync
-    /// failed.
-    pub async fn land(self) -> Result<Landed, LandError> {
-        let store = Store(Rc::clone(&self.0.store));
-        store.land_all(vec![self]).await.pop().expect("one answer for one landing")
-    }
-}
 
 impl Store {
     /// Lands many segments together: all fdatasyncs run at once, followed by one fsync for each folder and one write of

@@ -2,7 +2,6 @@
 //! give the file its name.
 
 pub(super) mod empty_directory;
-pub(super) mod error;
 pub(super) mod exchange;
 pub(super) mod land;
 pub(super) mod rename;

@@ -130,7 +130,7 @@ impl Store {
     /// Gives the draft of a small file its second name.
     async fn keep_small(&self, path: &RelativePath, mut draft: UnregisteredFile) {
         let kept = async {
-            let not_found = |errno| DiskError::from_open(path, errno);
+            let not_found = |errno| failed(Doing::Open, path)(errno);
             let folder = self.0.folder_of(path).await.map_err(not_found)?;
             draft.name = self.link_draft(&folder, path, &draft.identity).await.map_err(not_found)?;
             // A file without a second name cannot be opened again for a later flush.

@@ -198,7 +198,7 @@ impl Store {
     /// A digest of the engine is compared with what the disk has, so `from_disk` passes the page cache by.
     async fn keep(&self, path: &RelativePath, from_disk: bool) -> Result<PinnedFile, DigestError> {
         self.0.has_engine.set(true);
-        let not_found = |errno| DiskError::from_open(path, errno);
+        let not_found = |errno| failed(Doing::Open, path)(errno);
         let folder = self.0.folder_of(path).await.map_err(not_found)?;
         let stat = folder.stat_name(path.name()).await.map_err(not_found)?;
         if stat.kind != FileKind::Regular {
@@ -415,12 +415,6 @@ impl Inner {
             self.inventory.append_unsynced(record, draft.file, self.folders.pins());
         }
         Ok(())
-    }
-}
-
-impl DiskError {
-    pub(super) fn from_open(path: &RelativePath, errno: Errno) -> Self {
-        failed(Doing::Open, path)(errno)
     }
 }
 

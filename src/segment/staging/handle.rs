@@ -16,6 +16,7 @@ use crate::ids::Digest;
 use crate::uring::{Buffer, Core, Errno, Priority, join_in_groups};
 
 use crate::segment::disk_error::{Doing, failed};
+use crate::segment::landed::{LandError, Landed};
 use crate::segment::staging::error::{CheckpointError, WriteError};
 use crate::segment::staging::staging_file::{Staging, Write};
 use crate::segment::store::{Store, Want};
@@ -70,6 +71,16 @@ impl VerifiedChunk {
 pub type WithBuffer<E> = (Result<(), E>, Buffer);
 
 impl Landing {
+    /// Lands the segment. The landing continues to its end even if the caller drops the future.
+    ///
+    /// # Errors
+    /// Chunks are missing, a newer version has landed, or a disk operation fails. Staged data is kept unless an fsync
+    /// failed.
+    pub async fn land(self) -> Result<Landed, LandError> {
+        let store = Store(Rc::clone(&self.0.store));
+        store.land_all(vec![self]).await.pop().expect("one answer for one landing")
+    }
+
     /// Returns the chunks that are neither written nor being written.
     pub fn missing(&self) -> impl Iterator<Item = Range<u32>> + use<> {
         let state = self.0.state.borrow();

@@ -1,8 +1,21 @@
-//! Errors of landing a staged segment.
+//! Results of a landing: the segment that has landed, or the reason why it has not.
 
-use crate::ids::SegmentId;
+use crate::ids::{Digest, SegmentId};
 
 use crate::segment::disk_error::{DiskError, Doing};
+
+/// Segment that has landed: it is verified and durable under its final name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Landed {
+    /// Id of the segment.
+    pub id: SegmentId,
+    /// Root of the content.
+    pub root: Digest,
+    /// Length in bytes.
+    pub len: u64,
+    /// Version that had the name before.
+    pub replaced: Option<SegmentId>,
+}
 
 /// Reasons why a segment has not landed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
