@@ -23,7 +23,7 @@ use crate::uring::{Core, Priority, Semaphore};
 use crate::wire::{Body, CodecError, RaftResponse};
 
 use super::call::Call;
-use super::group::{Answer, OnAddress, PromiseLevel, Sleep, TellFacts, Unled, leader_barrier};
+use super::group::{NodeCalls, Sleep, Unled, leader_barrier};
 use super::installing::Installing;
 use super::log::Log;
 use super::machine::Machine;
@@ -56,14 +56,7 @@ pub(super) struct Inner<M: Machine> {
     /// Snapshot that is being installed.
     installing: Installing,
     stall: Stall,
-    /// Answers `Call::Level`, in the cluster group.
-    pub(super) promise_level: RefCell<Option<PromiseLevel>>,
-    /// Takes the address of a `Call::Address`.
-    pub(super) on_address: RefCell<Option<OnAddress>>,
-    /// Answers `Call::Facts`.
-    pub(super) tell_facts: RefCell<Option<TellFacts>>,
-    /// Answers `Call::Query`.
-    pub(super) answer: RefCell<Option<Answer>>,
+    pub(super) node_calls: NodeCalls,
     pub(super) before_replacing_log: RefCell<Option<BeforeReplacingLog<M>>>,
     /// Answers `Call::Sign`, in the cluster group.
     pub(super) signs: RefCell<Option<Arc<NodeSigns>>>,
@@ -114,10 +107,7 @@ impl<M: Machine> Server<M> {
             led: Cell::default(),
             installing: Installing::default(),
             stall: Stall::default(),
-            promise_level: RefCell::default(),
-            on_address: RefCell::default(),
-            tell_facts: RefCell::default(),
-            answer: RefCell::default(),
+            node_calls: NodeCalls::default(),
             before_replacing_log: RefCell::default(),
             signs: RefCell::default(),
             sleep,
@@ -245,10 +235,10 @@ impl<M: Machine> Server<M> {
         argument: &[u8],
     ) -> Result<Vec<u8>, String> {
         match call {
-            Call::Address => self.take_address(peer, argument).map(|()| Vec::new()),
-            Call::Level => self.answer_level(argument).await,
-            Call::Facts => self.answer_facts().await,
-            Call::Query => self.answer_question(peer, argument.to_vec()).await,
+            Call::Address => self.0.node_calls.take_address(peer, argument).map(|()| Vec::new()),
+            Call::Level => self.0.node_calls.answer_level(argument).await,
+            Call::Facts => self.0.node_calls.answer_facts().await,
+            Call::Query => self.0.node_calls.answer_question(peer, argument.to_vec()).await,
             Call::Sign => {
                 let signs = self.0.signs.borrow().clone().ok_or("this node gives no signs")?;
                 signs.answer(peer, argument)

@@ -35,6 +35,7 @@ pub use stored::StoredGroup;
 pub use watch::{GroupFigures, GroupRole, Watermarks};
 
 pub(super) use barrier::leader_barrier;
+pub(super) use node_calls::NodeCalls;
 pub(super) use sleep::Sleep;
 pub(super) use unled::Unled;
 pub(super) use watch::MetricsReceiver;

@@ -5,6 +5,7 @@
 //! - A member asks something about the cluster. This module does not interpret the question. The call exists from level
 //!   5 on; older builds refuse it.
 
+use std::cell::RefCell;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -15,7 +16,7 @@ use crate::ids::{Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
 use crate::raft::network::{CallError, ChannelUse};
-use crate::raft::serve::{Server, text};
+use crate::raft::serve::text;
 use crate::raft::types::{Member, RaftId};
 use crate::wire::{CodecError, Reader, Writer};
 
@@ -62,7 +63,7 @@ pub type Answer = Rc<dyn Fn(NodeId, Vec<u8>) -> Pin<Box<dyn Future<Output = Resu
 impl<M: Machine> Group<M> {
     /// Passes the addresses that other members tell to `on_address`.
     pub fn serve_address(&self, on_address: OnAddress) {
-        self.server().0.on_address.replace(Some(on_address));
+        self.server().0.node_calls.on_address.replace(Some(on_address));
     }
 
     /// Tells a member this node's address.
@@ -83,7 +84,7 @@ impl<M: Machine> Group<M> {
 
     /// Serves `Group::level_of` from now on. Without this, the node answers as a build of level 1.
     pub fn serve_level(&self, promise: PromiseLevel) {
-        self.server().0.promise_level.replace(Some(promise));
+        self.server().0.node_calls.promise_level.replace(Some(promise));
     }
 
     /// Returns the level of a node, and makes it promise `promise` first.
@@ -98,7 +99,8 @@ impl<M: Machine> Group<M> {
         within: Nanos,
     ) -> Result<MemberLevel, CallError> {
         if node == self.node() {
-            return self.server().promise_level(promise).await.map_err(|text| CallError::Refused { text });
+            let promised = self.server().0.node_calls.promise_level(promise).await;
+            return promised.map_err(|text| CallError::Refused { text });
         }
         match self.call_member(node, member, Call::Level, write_level(promise), within).await {
             Ok(answer) => read_member_level(&answer).map_err(CallError::Answer),
@@ -111,7 +113,7 @@ impl<M: Machine> Group<M> {
 
     /// Answers the other members by `tell` from now on. Without this, the node refuses the question as older builds do.
     pub fn serve_facts(&self, tell: TellFacts) {
-        self.server().0.tell_facts.replace(Some(tell));
+        self.server().0.node_calls.tell_facts.replace(Some(tell));
     }
 
     /// Returns the facts of a node. An older build does not know the call and refuses it.
@@ -130,7 +132,7 @@ impl<M: Machine> Group<M> {
 
     /// Answers the questions of the other members from now on. Without this, the node refuses them as older builds do.
     pub fn serve_questions(&self, answer: Answer) {
-        self.server().0.answer.replace(Some(answer));
+        self.server().0.node_calls.answer.replace(Some(answer));
     }
 
     /// Asks a member, and returns its answer.
@@ -171,12 +173,25 @@ impl<M: Machine> Group<M> {
     }
 }
 
-impl<M: Machine> Server<M> {
+/// Callbacks by which this node answers the calls.
+#[derive(Default)]
+pub(in crate::raft) struct NodeCalls {
+    /// Answers `Call::Level`, in the cluster group.
+    promise_level: RefCell<Option<PromiseLevel>>,
+    /// Takes the address of a `Call::Address`.
+    on_address: RefCell<Option<OnAddress>>,
+    /// Answers `Call::Facts`.
+    tell_facts: RefCell<Option<TellFacts>>,
+    /// Answers `Call::Query`.
+    answer: RefCell<Option<Answer>>,
+}
+
+impl NodeCalls {
     /// Takes the address that a peer tells. A peer speaks for itself only.
     pub(in crate::raft) fn take_address(&self, peer: Option<NodeId>, bytes: &[u8]) -> Result<(), String> {
         let peer = peer.ok_or("only a node has an address")?;
         let address: SocketAddr = std::str::from_utf8(bytes).map_err(text)?.parse().map_err(text)?;
-        if let Some(on_address) = &*self.0.on_address.borrow() {
+        if let Some(on_address) = &*self.on_address.borrow() {
             on_address(peer, address);
         }
         Ok(())
@@ -190,14 +205,14 @@ impl<M: Machine> Server<M> {
 
     /// Makes this node promise a level.
     async fn promise_level(&self, level: Level) -> Result<MemberLevel, String> {
-        let promise = self.0.promise_level.borrow().clone();
+        let promise = self.promise_level.borrow().clone();
         let promise = promise.ok_or_else(|| format!("{UNKNOWN_CALL}{}", Call::Level.number()))?;
         promise(level).await
     }
 
     /// Answers a `Call::Facts`.
     pub(in crate::raft) async fn answer_facts(&self) -> Result<Vec<u8>, String> {
-        let tell = self.0.tell_facts.borrow().clone().ok_or("this node tells nothing of itself")?;
+        let tell = self.tell_facts.borrow().clone().ok_or("this node tells nothing of itself")?;
         write_facts(&tell().await?).map_err(text)
     }
 
@@ -207,7 +222,7 @@ impl<M: Machine> Server<M> {
         peer: Option<NodeId>,
         question: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
-        let answer = self.0.answer.borrow().clone().ok_or("this node answers no questions")?;
+        let answer = self.answer.borrow().clone().ok_or("this node answers no questions")?;
         answer(peer.ok_or("only nodes may ask")?, question).await
     }
 }
