@@ -204,7 +204,7 @@ fn the_only_complete_replica_gets_even_a_manual_lease_at_once() {
     for answering in [&[NodeId(1)][..], &[]] {
         let mut state = model.0.clone();
         state.pass(model.next());
-        state.recovered_in_placement(model.next(), ShardId(1), NodeId(4), answering);
+        rules::placement::shard_recovered(&mut state, model.next(), ShardId(1), NodeId(4), answering);
         assert_eq!(due(&state, of(1), ANSWERS), Some(Step::Elect { by_silence: false }));
         let candidates =
             [1, 3, 4].map(|node| Candidate { node: NodeId(node), installed: 0, is_avoided: false });

@@ -5,7 +5,8 @@
 //! 1. The records are plain values: `node_record`, `level`, `duty`, `lease`, `duties`, `replicas`, `assignments` and
 //!    `shard_generation`. `command` and `outcome` define the log entries and their results.
 //! 2. `state` holds the records, and reads them. `grants` answers the questions about leases. Read `state` first.
-//! 3. `rules` applies the commands. `snapshot` stores the state, and `restore` checks the parts of a stored one.
+//! 3. `apply` decodes the commands, and `rules` performs them. `snapshot` stores the state, and `restore` checks the
+//!    parts of a stored one.
 //! 4. The plans follow from the state and from the present `conditions`. `targets` chooses the nodes of the shards by
 //!    `spread` or `placement`, and `moves` plans the way there. `failover` chooses the holders of leases, and
 //!    `cut_writer` the writers of the shards that replicate cuts of a directory.
@@ -13,6 +14,7 @@
 //! Three files need no state. `health` judges the members, `generation` describes recoveries after the loss of a
 //! majority, and `last_copy` says which files need a copy that is to go.
 
+mod apply;
 mod assignments;
 mod command;
 mod conditions;
@@ -78,6 +80,7 @@ pub use outcome::{Change, Effect, Outcome, Refusal};
 pub use replicas::{
     MoveReason, PlacementRules, Placements, Replica, ReplicaChange, ReplicaState, ShardReplicas,
 };
+pub use rules::generations::next_start;
 pub use shard_generation::{GenerationCommand, ShardGeneration, ShardGenerations, TakenLog};
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotError};
 pub use state::{Admission, ClusterState};

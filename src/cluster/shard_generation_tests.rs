@@ -58,7 +58,7 @@ fn no_recovery_uses_an_index_or_a_term_again_and_every_state_reads_back() {
             let end = *ends.iter().nth(draw(&mut seed, ends.len() as u64) as usize).expect("one of them");
             let node = NodeId(1 + draw(&mut seed, 5));
             let start = if draw(&mut seed, 4) == 0 {
-                let start = model.state.next_start(SHARD.group(), end, recoveries);
+                let start = next_start(&model.state, SHARD.group(), end, recoveries);
                 model.state.begin_anew(model.next(), node, Incarnation([100 + round; 16]));
                 recoveries += 1;
                 assert_eq!(model.state.generation_of(SHARD), LogIndex(0));

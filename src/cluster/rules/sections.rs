@@ -6,6 +6,7 @@
 //! From level 15 on, some shards hold the buckets of S3. The hash of a bucket's name chooses among them, so the first
 //! list stays for good.
 
+use super::leases;
 use crate::broken::{self, Broken};
 use crate::cluster::duties::CutShard;
 use crate::cluster::duty::Unfit;
@@ -18,87 +19,88 @@ use crate::ids::{NodeId, ShardId};
 /// Largest number of sections of all nodes. They have to fit into one snapshot.
 const SECTIONS_MAX: usize = 16 * 1024;
 
-impl ClusterState {
-    /// Replaces the sections of a node.
-    pub(super) fn set_sections(
-        &mut self,
-        node: NodeId,
-        shards: &[ShardId],
-    ) -> Result<Option<Change>, Refusal> {
-        if self.level < Level::CUTS {
-            return Err(Refusal::Undecodable);
-        }
-        self.node(node).ok_or(Refusal::Unfit { node, reason: Unfit::Unknown })?;
-        shards.iter().try_for_each(|shard| self.check_shard(*shard))?;
-        if shards.iter().any(|shard| self.bucket_shards.binary_search(shard).is_ok()) {
-            return Err(Refusal::EngineInBuckets);
-        }
-        let others = self.cuts.values().flat_map(|cut| &cut.nodes).filter(|other| **other != node);
-        if others.count() + shards.len() > SECTIONS_MAX {
-            return Err(Refusal::AssignmentsFull);
-        }
-        let before = self.cuts.clone();
-        self.remove_sections(node, shards);
-        shards.iter().for_each(|shard| self.add_section(node, *shard));
-        Ok((self.cuts != before).then_some(Change::Duties))
+/// Replaces the sections of a node.
+pub fn set_sections(
+    state: &mut ClusterState,
+    node: NodeId,
+    shards: &[ShardId],
+) -> Result<Option<Change>, Refusal> {
+    if state.level < Level::CUTS {
+        return Err(Refusal::Undecodable);
     }
+    state.node(node).ok_or(Refusal::Unfit { node, reason: Unfit::Unknown })?;
+    shards.iter().try_for_each(|shard| state.check_shard(*shard))?;
+    if shards.iter().any(|shard| state.bucket_shards.binary_search(shard).is_ok()) {
+        return Err(Refusal::EngineInBuckets);
+    }
+    let others = state.cuts.values().flat_map(|cut| &cut.nodes).filter(|other| **other != node);
+    if others.count() + shards.len() > SECTIONS_MAX {
+        return Err(Refusal::AssignmentsFull);
+    }
+    let before = state.cuts.clone();
+    remove_sections(state, node, shards);
+    shards.iter().for_each(|shard| add_section(state, node, *shard));
+    Ok((state.cuts != before).then_some(Change::Duties))
+}
 
-    /// Removes the sections of a node, except those of the shards in `kept`.
-    pub(super) fn remove_sections(&mut self, node: NodeId, kept: &[ShardId]) {
-        let ends = |shard: &ShardId| self.sections(*shard).contains(&node) && !kept.contains(shard);
-        for shard in self.cut_shards().filter(ends).collect::<Vec<_>>() {
-            let (id, Some(mut cut)) = (LeaseId::writer(shard), self.cuts.remove(&shard)) else { continue };
-            cut.nodes.retain(|other| *other != node);
-            if !cut.nodes.is_empty() {
-                self.cuts.insert(shard, cut);
-                if self.holder(id) == Some(node) {
-                    self.vacate_lease(id);
-                }
-            } else if !cut.has_set_rule {
-                let _is_valid = self.set_shard_rule(id, LeaseRule::default());
+/// Removes the sections of a node, except those of the shards in `kept`.
+pub fn remove_sections(state: &mut ClusterState, node: NodeId, kept: &[ShardId]) {
+    let ends = |shard: &ShardId| state.sections(*shard).contains(&node) && !kept.contains(shard);
+    for shard in state.cut_shards().filter(ends).collect::<Vec<_>>() {
+        let (id, Some(mut cut)) = (LeaseId::writer(shard), state.cuts.remove(&shard)) else { continue };
+        cut.nodes.retain(|other| *other != node);
+        if !cut.nodes.is_empty() {
+            state.cuts.insert(shard, cut);
+            if state.holder(id) == Some(node) {
+                leases::vacate_lease(state, id);
             }
+        } else if !cut.has_set_rule {
+            let _is_valid = leases::set_shard_rule(state, id, LeaseRule::default());
         }
     }
+}
 
-    /// Fixes the shards for buckets, unless they are fixed. An empty list means all without an engine's directory.
-    pub(super) fn fix_bucket_shards(&mut self, mut shards: Vec<ShardId>) -> Result<Option<Change>, Refusal> {
-        if self.level < Level::BUCKETS {
-            return Err(Refusal::Undecodable);
-        } else if !self.bucket_shards.is_empty() && !broken::is(Broken::BucketShardsReplaced) {
-            return Ok(None);
-        }
-        shards.iter().try_for_each(|shard| self.check_shard(*shard))?;
-        let is_free = |shard: &ShardId| {
-            self.sections(*shard).is_empty()
-                && self.assignments_of(*shard).iter().all(|assignment| !assignment.is_requested)
-        };
-        if shards.is_empty() {
-            shards.extend(self.shards().filter(is_free));
-        }
-        if shards.is_empty() || !shards.iter().all(is_free) {
-            return Err(Refusal::EngineInBuckets);
-        }
-        shards.sort_unstable();
-        shards.dedup();
-        self.bucket_shards = shards;
-        Ok(Some(Change::Duties))
+/// Fixes the shards for buckets, unless they are fixed. An empty list means all without an engine's directory.
+pub fn fix_bucket_shards(
+    state: &mut ClusterState,
+    mut shards: Vec<ShardId>,
+) -> Result<Option<Change>, Refusal> {
+    if state.level < Level::BUCKETS {
+        return Err(Refusal::Undecodable);
+    } else if !state.bucket_shards.is_empty() && !broken::is(Broken::BucketShardsReplaced) {
+        return Ok(None);
     }
+    shards.iter().try_for_each(|shard| state.check_shard(*shard))?;
+    let is_free = |shard: &ShardId| {
+        state.sections(*shard).is_empty()
+            && state.assignments_of(*shard).iter().all(|assignment| !assignment.is_requested)
+    };
+    if shards.is_empty() {
+        shards.extend(state.shards().filter(is_free));
+    }
+    if shards.is_empty() || !shards.iter().all(is_free) {
+        return Err(Refusal::EngineInBuckets);
+    }
+    shards.sort_unstable();
+    shards.dedup();
+    state.bucket_shards = shards;
+    Ok(Some(Change::Duties))
+}
 
-    /// Adds a section. The first one ends the tenure of a holder, which was chosen without a look at the directories.
-    fn add_section(&mut self, node: NodeId, shard: ShardId) {
-        if let Some(cut) = self.cuts.get_mut(&shard) {
-            if let Err(at) = cut.nodes.binary_search(&node) {
-                cut.nodes.insert(at, node);
-            }
-            return;
+/// Adds a section. The first one ends the tenure of a holder, which was chosen without a look at the directories.
+fn add_section(state: &mut ClusterState, node: NodeId, shard: ShardId) {
+    if let Some(cut) = state.cuts.get_mut(&shard) {
+        if let Err(at) = cut.nodes.binary_search(&node) {
+            cut.nodes.insert(at, node);
         }
-        let id = LeaseId::writer(shard);
-        let has_set_rule = self.has_own_rule(id);
-        self.cuts.insert(shard, CutShard { nodes: vec![node], has_set_rule });
-        if !has_set_rule {
-            let _is_valid = self.set_shard_rule(id, LeaseRule::default());
-        }
-        self.vacate_lease(id);
-        debug_assert!(self.has_own_rule(id), "a shard with a section has a writer lease of its own");
+        return;
     }
+    let id = LeaseId::writer(shard);
+    let has_set_rule = state.has_own_rule(id);
+    state.cuts.insert(shard, CutShard { nodes: vec![node], has_set_rule });
+    if !has_set_rule {
+        let _is_valid = leases::set_shard_rule(state, id, LeaseRule::default());
+    }
+    leases::vacate_lease(state, id);
+    debug_assert!(state.has_own_rule(id), "a shard with a section has a writer lease of its own");
 }

@@ -17,7 +17,7 @@ use super::rewrite::{
 };
 use super::taken::{Extent, Taken};
 use crate::auth::SecretSet;
-use crate::cluster::{ClusterState, Generation, Level, Lineage, ReplicaState, Standing};
+use crate::cluster::{ClusterState, Generation, Level, Lineage, ReplicaState, Standing, next_start};
 use crate::config::NodeConfig;
 use crate::ids::{ClusterId, GroupId, Incarnation, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::journal::LogMark;
@@ -471,7 +471,7 @@ async fn take_over(
     for found in groups {
         let end = end_of(&begun, found)?;
         let (term, index) =
-            cluster.next_start(found.group, (end.term, end.index), begun.lineage.number() - 1);
+            next_start(&cluster, found.group, (end.term, end.index), begun.lineage.number() - 1);
         let at = LogPosition { term, index };
         if let Some(shard) = found.group.shard() {
             let mut state = read_again::<State>(found).await?;

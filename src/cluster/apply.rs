@@ -1,10 +1,11 @@
 //! Applies the entries of the cluster group's log: decodes each command, and passes it to its rule.
 
-use crate::cluster::command::{Command, CommandV2, CommandV5, CommandV6, CommandV9, CommandV11};
-use crate::cluster::level::Level;
-use crate::cluster::outcome::{Change, Effect, Refusal};
-use crate::cluster::state::ClusterState;
-use crate::ids::LogIndex;
+use super::command::{Command, CommandV2, CommandV5, CommandV6, CommandV9, CommandV11};
+use super::level::Level;
+use super::outcome::{Change, Effect, Refusal};
+use super::rules::{generations, leases, nodes, placement, sections};
+use super::state::ClusterState;
+use crate::ids::{Incarnation, LogIndex, NodeId};
 
 impl ClusterState {
     /// Applies the command that the log carries at `index`. If the bytes are not a command, only the index advances.
@@ -15,11 +16,11 @@ impl ClusterState {
         self.pass(index);
         let change = match Command::decode(command) {
             Err(_) => Err(Refusal::Undecodable),
-            Ok(Command::Bootstrap(bootstrap)) => self.bootstrap(index, bootstrap),
+            Ok(Command::Bootstrap(bootstrap)) => nodes::bootstrap(self, index, bootstrap),
             Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
-            Ok(Command::SetNode { record, seen }) => self.set_node(index, record, seen),
-            Ok(Command::RemoveNode { node, seen }) => self.remove_node(index, node, seen),
-            Ok(Command::SetLimit { limit, value }) => self.set_limit(limit, value),
+            Ok(Command::SetNode { record, seen }) => nodes::set_node(self, index, record, seen),
+            Ok(Command::RemoveNode { node, seen }) => nodes::remove_node(self, index, node, seen),
+            Ok(Command::SetLimit { limit, value }) => nodes::set_limit(self, limit, value),
         };
         Effect::of(change)
     }
@@ -33,7 +34,7 @@ impl ClusterState {
         Effect::of(match CommandV2::decode(command) {
             Err(_) => Err(Refusal::Undecodable),
             Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
-            Ok(CommandV2::RaiseLevel { level, seen }) => self.raise_level(index, Level(level), seen),
+            Ok(CommandV2::RaiseLevel { level, seen }) => nodes::raise_level(self, index, Level(level), seen),
         })
     }
 
@@ -46,12 +47,14 @@ impl ClusterState {
         let changed = match CommandV5::decode(command) {
             Err(_) => Err(Refusal::Undecodable),
             Ok(_) if self.cluster().is_none() => Err(Refusal::NotBootstrapped),
-            Ok(CommandV5::SetPlan { node, plan, seen }) => self.set_plan(index, node, plan, seen),
-            Ok(CommandV5::SetLease { lease, rule }) => self.set_lease(lease, rule),
+            Ok(CommandV5::SetPlan { node, plan, seen }) => leases::set_plan(self, index, node, plan, seen),
+            Ok(CommandV5::SetLease { lease, rule }) => leases::set_lease(self, lease, rule),
             Ok(CommandV5::Grant { lease, to, seen, by_silence }) => {
-                self.grant(lease.into(), to, seen, self.last_epoch(lease) + 1, by_silence)
+                leases::grant(self, lease.into(), to, seen, self.last_epoch(lease) + 1, by_silence)
             }
-            Ok(CommandV5::HandOver { lease, to, seen }) => self.hand_over(lease.into(), to, seen, false),
+            Ok(CommandV5::HandOver { lease, to, seen }) => {
+                leases::hand_over(self, lease.into(), to, seen, false)
+            }
         };
         Effect::of(changed.map(|changed| changed.then_some(Change::Duties)))
     }
@@ -65,12 +68,14 @@ impl ClusterState {
         let changed = match CommandV6::decode(command) {
             Err(_) => Err(Refusal::Undecodable),
             Ok(_) if self.cluster().is_none() => Err(Refusal::NotBootstrapped),
-            Ok(CommandV6::SetRules { rules, seen }) => self.set_rules(index, rules, seen),
-            Ok(CommandV6::Change { changes }) => {
-                Ok(changes.into_iter().filter(|change| self.change_replica(index, *change)).count() > 0)
-            }
+            Ok(CommandV6::SetRules { rules, seen }) => placement::set_rules(self, index, rules, seen),
+            Ok(CommandV6::Change { changes }) => Ok(changes
+                .into_iter()
+                .filter(|change| placement::change_replica(self, index, *change))
+                .count()
+                > 0),
         };
-        self.forget_complete_placement();
+        placement::forget_complete_placement(self);
         debug_assert!(
             !self.placements.is_in_use() || self.placements.shards.len() == self.shards().count(),
             "either every shard has replicas, or none has"
@@ -104,12 +109,19 @@ impl ClusterState {
         Effect::of(match CommandV11::decode(command) {
             Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
             Ok(_) if self.level < Level::SHARDS => Err(Refusal::Undecodable),
-            Ok(CommandV11::Leases(command)) => self.change_leases(command),
-            Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
-            Ok(CommandV11::Assignments(command)) => self.change_assignments(command),
-            Ok(CommandV11::Sections { node, shards }) => self.set_sections(node, &shards),
-            Ok(CommandV11::BucketShards(shards)) => self.fix_bucket_shards(shards),
+            Ok(CommandV11::Leases(command)) => leases::change_leases(self, command),
+            Ok(CommandV11::Generation(command)) => generations::change_generation(self, index, command),
+            Ok(CommandV11::Assignments(command)) => placement::change_assignments(self, command),
+            Ok(CommandV11::Sections { node, shards }) => sections::set_sections(self, node, &shards),
+            Ok(CommandV11::BucketShards(shards)) => sections::fix_bucket_shards(self, shards),
             Err(_) => Err(Refusal::Undecodable),
         })
+    }
+
+    /// Continues the cluster from `node` alone, as a voter with a new incarnation. The other nodes return with new
+    /// incarnations too. They do not vote until they have caught up.
+    pub fn begin_anew(&mut self, index: LogIndex, node: NodeId, incarnation: Incarnation) {
+        self.pass(index);
+        nodes::begin_anew(self, index, node, incarnation);
     }
 }
