@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::accept::accept_forever;
 use super::access::remember_tls_peers;
 use super::control::cluster_rpc;
 use super::generation::watch;
@@ -24,7 +25,7 @@ use crate::node::control::placing::assignments::request_assignments;
 use crate::node::control::placing::oversee::oversee_placement;
 use crate::node::shards::follow::follow_placement;
 use crate::node::shards::open::{Shared, open_shards, release_after_large_start};
-use crate::node::shards::place::confirm_placement;
+use crate::node::shards::place::{confirm_placement, place};
 use crate::node::state::admission::PeerAdmission;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::{CoreNode, Stopping};
@@ -78,7 +79,7 @@ pub(crate) async fn run_watched(
     opened.answer(Ok(Opened { identity: node.identity, address }));
     let node = Rc::new(node);
     hooks.opened(&node);
-    drop(Core::current().spawn(Priority::Urgent, Rc::clone(&node).accept_forever()));
+    drop(Core::current().spawn(Priority::Urgent, accept_forever(Rc::clone(&node))));
     node.spawn_control(Priority::Urgent, async |control| cluster_rpc::ask_forever(control).await);
     node.spawn_control(Priority::Urgent, async |control| follow_moves(control).await);
     drop(Core::current().spawn(Priority::Urgent, observe(Rc::clone(&node))));
@@ -104,7 +105,7 @@ pub(crate) async fn run_watched(
             Request::HandOver(hand_over) => node.transport.adopt(hand_over),
             Request::Lend(loan) => node.help(*loan),
             Request::Inquire(inquiry) => node.tell(*inquiry),
-            Request::Placement(placement) => node.place(&placement),
+            Request::Placement(placement) => place(&node, &placement),
             Request::Stop(replier) => {
                 node.stop().await;
                 return replier.answer(Ok(()));

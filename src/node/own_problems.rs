@@ -8,6 +8,7 @@ use super::one_way::undialled;
 use super::status_report::other_shards;
 use crate::cluster::{LeaseId, Role};
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::node::control::duties::vacancy::vacancies;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::problems::{Problem, ProblemKind};
@@ -169,7 +170,7 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
             "it votes when it has caught up; the problems of the leaders tell what else they wait for";
         problems.push(Problem::new(ProblemKind::NotVoting, what, remedy));
     }
-    problems.extend(control.duties.vacancies());
+    problems.extend(vacancies(&control.duties));
 }
 
 fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {

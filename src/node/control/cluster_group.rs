@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::duties::keeper::begin_keeper;
 use super::serve::serve_questions;
 use crate::broken::{self, Broken};
 use crate::cluster::{Bootstrap, ClusterState, Command, NodeRecord, Outcome, Replicas, Role};
@@ -17,7 +18,6 @@ use crate::node::control::placing::lead::lead_placement;
 use crate::node::state::control::{Control, HeardDirectory};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::resolver;
-use crate::node::state::duty_keeper::DutyKeeper;
 use crate::node::state::facts::FactsHeard;
 use crate::node::state::level_keeper::LevelKeeper;
 use crate::node::state::placement::Placement;
@@ -71,8 +71,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     let levels = LevelKeeper::new(root.clone(), *identity, hooks.supported_level(), hooks.raises_new_level());
     levels.begin(&group, admission, parts.problems.reporter());
     let facts = FactsHeard::begin(&group, root.clone(), parts.is_simulated());
-    let duties =
-        DutyKeeper::begin(parts, Rc::clone(&placing), group.clone(), root.clone(), identity.incarnation);
+    let duties = begin_keeper(parts, Rc::clone(&placing), group.clone(), root.clone(), identity.incarnation);
     serve_questions(&duties);
     Ok(Control {
         parts: Rc::clone(parts),

@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use super::duties::member_report::own_report;
+use super::duties::offers::own_offers;
 use super::duties::problems;
 use super::question::{CAPABILITIES, Question, commit_as};
 use crate::cluster::{Capability, Level};
@@ -53,8 +55,8 @@ async fn answer(keeper: &DutyKeeper, peer: NodeId, bytes: &[u8]) -> Result<Vec<u
         Question::Copies(bytes) => answer_about_copy(&keeper.parts, &bytes).await,
         Question::ShardLog(shard) => answer_survey(&keeper.parts, shard).await,
         Question::Placing(bytes) => answer_placing(&keeper.parts.cores[0], &bytes).await,
-        Question::Offers => Ok(encode_value(&keeper.own_offers()).to_vec()),
-        Question::Report => Ok(keeper.report().await.encode()),
+        Question::Offers => Ok(encode_value(&own_offers(keeper)).to_vec()),
+        Question::Report => Ok(own_report(keeper).await.encode()),
         Question::Problems => Ok(problems::encode(keeper.parts.problems.list())),
         Question::Request { work, bytes } => {
             let work = CAPABILITIES.get(usize::from(work)).ok_or("this build does not know the work")?;

@@ -5,6 +5,7 @@
 
 use std::pin::Pin;
 
+use super::store::delete_stored;
 use crate::ids::ShardId;
 use crate::journal::LogMark;
 use crate::node::state::core_node::CoreNode;
@@ -58,7 +59,7 @@ pub(crate) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     let dir = mark_elsewhere(&node.root, id).await.map_err(errno)?;
     match shard {
         Some(shard) => shard.replication.delete_segments().await.map_err(|error| error.to_string())?,
-        None => node.delete_stored(id).await?,
+        None => delete_stored(node, id).await?,
     }
     // The log is lost on purpose. If the shard returns, nobody may take its new log for this one.
     if let Ok(Some(mark)) = LogMark::load(&node.root, id.group()).await

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 
 use super::delete::{delete, may_have_segments};
+use super::open::open_placed;
 use super::switch::switch;
 use crate::broken::{self, Broken};
 use crate::cluster::{Level, MoveReason, Replica, ReplicaChange, ReplicaState};
@@ -250,7 +251,7 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         && (leftover.was_pinned || node.shards.is_unopened(id) || may_have_segments(&node.root, id).await)
     {
         // Only an open shard can ask the holders about its files.
-        if !node.open_placed(id).await {
+        if !open_placed(node, id).await {
             let why = "the shard cannot be opened to ask the holders about its files";
             leftover.reporter(node, id).keeps(why, "see the problem `shard_unopened`");
         }
@@ -268,7 +269,7 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
 
 /// Opens a shard that is placed on this node. Returns whether it is open now.
 async fn open(node: &CoreNode, id: ShardId) -> bool {
-    let is_open = node.open_placed(id).await;
+    let is_open = open_placed(node, id).await;
     if is_open {
         tracing::info!(shard = %id, "this node holds the shard from now on");
     }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use futures_util::future::join;
 
 use super::delete::{is_elsewhere, is_here};
-use super::place::obey;
+use super::place::{found_group, obey};
+use super::store::lock_store;
 use crate::broken::{self, Broken};
 use crate::config::{Direction, Work};
 use crate::ids::ShardId;
@@ -29,7 +30,7 @@ use crate::raft::{Group, GroupOptions, StoredGroup};
 use crate::replica::Addresses;
 use crate::root::identity::Identity;
 use crate::root::layout::{beside, folder, group_place, text};
-use crate::segment::{LockedStore, OpenError as StoreError, Ownership, StoreOptions, Trash};
+use crate::segment::Trash;
 use crate::shard::{HealthOptions, Shard, ShardOptions};
 use crate::transfer::ServeLimiter;
 use crate::transport::Transport;
@@ -108,100 +109,59 @@ pub(crate) fn release_after_large_start(shards: &OpenShards) {
     }
 }
 
-impl CoreNode {
-    /// Opens a shard while the node runs, unless the pause after a failed attempt still lasts. Returns whether the
-    /// shard is open. A failure is recorded and reported.
-    pub(crate) async fn open_placed(&self, id: ShardId) -> bool {
-        if self.shards.rests(id) {
+/// Opens a shard while the node runs, unless the pause after a failed attempt still lasts. Returns whether the
+/// shard is open. A failure is recorded and reported.
+pub(crate) async fn open_placed(node: &CoreNode, id: ShardId) -> bool {
+    if node.shards.rests(id) {
+        return false;
+    }
+    let begun = Core::current().now();
+    let shard = match Box::pin(try_open(node, id)).await {
+        Ok(shard) => shard,
+        Err(failure) => {
+            node.shards.fail(&node.parts, id, &failure, begun);
             return false;
         }
-        let begun = Core::current().now();
-        let shard = match Box::pin(self.try_open(id)).await {
-            Ok(shard) => shard,
-            Err(failure) => {
-                self.shards.fail(&self.parts, id, &failure, begun);
-                return false;
-            }
-        };
-        if self.is_stopping() {
-            shard.stop().await;
-            return false;
-        }
-        begin_shard(&self.parts, &self.admission, &shard);
-        let placement = self.admission.placement();
-        self.shards.guard.admit(&shard, placement.as_ref().map(|now| &now.generations));
-        if let Some(placement) = placement {
-            obey(&shard, &placement);
-            if self.shards.is_unopened(id) {
-                self.found_group(&placement, shard.clone());
-            }
-        }
-        self.hooks.opened_shard(&shard);
-        self.shards.insert(&self.parts, shard);
-        true
+    };
+    if node.is_stopping() {
+        shard.stop().await;
+        return false;
     }
-
-    async fn try_open(&self, id: ShardId) -> Result<Shard, ShardOpenError> {
-        let (config, path) = (&self.parts.config, self.parts.config.shard_dir(id));
-        is_here(&self.root, id).await.map_err(OpenError::disk(&path))?;
-        // Only a start creates a directory of `[segments]`. Its disk may be unmounted for a repair now.
-        if !config.segments.contains_key(&id) {
-            let dir = folder(&self.root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
-            folder(&dir, "segments").await.map_err(OpenError::disk(&config.segments_dir(id)))?;
+    begin_shard(&node.parts, &node.admission, &shard);
+    let placement = node.admission.placement();
+    node.shards.guard.admit(&shard, placement.as_ref().map(|now| &now.generations));
+    if let Some(placement) = placement {
+        obey(&shard, &placement);
+        if node.shards.is_unopened(id) {
+            found_group(node, &placement, shard.clone());
         }
-        if let Some(trash) = self.trash.as_ref().filter(|_| self.shards.is_unopened(id)) {
-            let above = text(beside(&config.segments_dir(id)))?;
-            trash.load_late(id, &above).await;
-        }
-        let shared = Shared {
-            transport: &self.transport,
-            addresses: &self.addresses,
-            serve_limiter: &self.serve_limiter,
-            trash: self.trash.as_ref(),
-            shards: &self.shards,
-        };
-        self.hooks.opens_shard(id);
-        open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await
     }
-
-    /// Returns the options of the store with a shard's segments.
-    pub(crate) fn store_options(&self, id: ShardId) -> Result<StoreOptions, OpenError> {
-        store_options(&self.parts, id, &self.hooks)
-    }
-
-    /// Deletes the segments of a shard that is not open.
-    pub(crate) async fn delete_stored(&self, id: ShardId) -> Result<(), String> {
-        let options = self.store_options(id);
-        let locked = self.hooks.lock_store(options.map_err(|error| error.to_string())?).await;
-        let opened =
-            locked.map_err(|error| error.to_string())?.with_trash(self.trash.as_ref(), id).open().await;
-        let (store, _) = opened.map_err(|error| error.to_string())?;
-        store.expect_all_in_trash().await;
-        while let Some(segment) = store.next_held(None) {
-            store.remove(segment).await.map_err(|error| error.to_string())?;
-        }
-        store.remove_kept().await.map_err(|error| error.to_string())
-    }
+    node.hooks.opened_shard(&shard);
+    node.shards.insert(&node.parts, shard);
+    true
 }
 
-/// Returns the options of the store with a shard's segments.
-fn store_options(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<StoreOptions, OpenError> {
-    let segments = &parts.config.segments_dir(id);
-    Ok(StoreOptions {
-        private: text(beside(segments))?,
-        segments_root: text(segments)?,
-        ownership: Ownership::Ours,
-        direct: parts.config.transfer.direct,
-        kernel: parts.kernel,
-        boot: parts.boot,
-        scheduler: parts.scheduler.clone(),
-        removes_engine_files: parts.removes_deleted || parts.formerly_watched.contains(&id),
-        is_owned: |path| crate::tail::is_log_file(path) || crate::segment::is_cut_file(path),
-        looks_first: hooks.looks_first(),
-        may_have_engine: parts.may_have_engine,
-        keeps_replaced: true,
-        whole_files: None,
-    })
+async fn try_open(node: &CoreNode, id: ShardId) -> Result<Shard, ShardOpenError> {
+    let (config, path) = (&node.parts.config, node.parts.config.shard_dir(id));
+    is_here(&node.root, id).await.map_err(OpenError::disk(&path))?;
+    // Only a start creates a directory of `[segments]`. Its disk may be unmounted for a repair now.
+    if !config.segments.contains_key(&id) {
+        let dir = folder(&node.root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
+        folder(&dir, "segments").await.map_err(OpenError::disk(&config.segments_dir(id)))?;
+    }
+    if let Some(trash) = node.trash.as_ref().filter(|_| node.shards.is_unopened(id)) {
+        let above = text(beside(&config.segments_dir(id)))?;
+        trash.load_late(id, &above).await;
+    }
+    let shared = Shared {
+        transport: &node.transport,
+        addresses: &node.addresses,
+        serve_limiter: &node.serve_limiter,
+        trash: node.trash.as_ref(),
+        shards: &node.shards,
+    };
+    node.hooks.opens_shard(id);
+    open_shard(&node.parts, &node.root, id, &node.identity, shared, &node.hooks).await
 }
 
 /// Connects an open shard with the leases and with the members of the cluster.
@@ -283,19 +243,6 @@ async fn open_shard(
     let stored = stored.map_err(OpenError::group(&path))?;
     start_shard(&shard, options, stored, &path).await?;
     Ok(shard)
-}
-
-async fn lock_store(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<LockedStore, ShardOpenError> {
-    let options = store_options(parts, id, hooks)?;
-    hooks.lock_store(options).await.map_err(|why| {
-        let error = OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why);
-        match why {
-            StoreError::Locked { .. } | StoreError::TwoFileSystems { .. } => {
-                ShardOpenError { error, concerns_node: true }
-            }
-            StoreError::Disk(_) => error.into(),
-        }
-    })
 }
 
 /// Opens a shard's group and starts the shard. After a failure, both are stopped.

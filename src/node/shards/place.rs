@@ -23,55 +23,52 @@ const RETRY: Nanos = Nanos::from_millis(25);
 /// Longest interval between two comparisons of the root's marker with the placement.
 const LOOK_INTERVAL: Nanos = Nanos::from_secs(5);
 
-impl CoreNode {
-    /// Applies a new placement: updates addresses, closes connections of peers that are no longer admitted, and founds
-    /// the shards' groups if this node is the founder.
-    pub(crate) fn place(&self, placement: &Arc<Placement>) {
-        {
-            let mut addresses = self.addresses.borrow_mut();
-            addresses.retain(|node, _| placement.admits_some(*node));
-            addresses.extend(placement.nodes.iter().map(|(node, placed)| (*node, placed.address)));
-            let mut moved = self.moved.borrow_mut();
-            moved.retain(|node, moved| addresses.get(node) == Some(&moved.agreed));
-            addresses.extend(moved.iter().map(|(node, moved)| (*node, moved.found)));
-        }
-        self.admission.place(Arc::clone(placement));
-        self.placed.notify();
-        self.shards.values().for_each(|shard| {
-            self.shards.guard.admit(&shard, Some(&placement.generations));
-            obey(&shard, placement);
-        });
-        tell_refill(self);
-        let is_known = |node, life| self.admission.knows(node, life).is_ok();
-        self.transport.disconnect_unless(|info| {
-            info.peer.node.is_none_or(|node| is_known(node, info.peer.incarnation))
-        });
-        if placement.level >= Level::SHARDS {
-            self.transport.use_call_backs();
-            // A call-back that stands in for a former address would keep dialling that address.
-            let addresses = self.addresses.borrow().clone();
-            let address_of = |node: Option<NodeId>| addresses.get(&node?).copied();
-            self.transport.disconnect_unless(|info| {
-                !info.is_called_back || address_of(info.peer.node) == Some(info.address)
-            });
-        }
-        self.shards.values().for_each(|shard| self.found_group(placement, shard));
+/// Applies a new placement: updates addresses, closes connections of peers that are no longer admitted, and founds
+/// the shards' groups if this node is the founder.
+pub(crate) fn place(node: &CoreNode, placement: &Arc<Placement>) {
+    {
+        let mut addresses = node.addresses.borrow_mut();
+        addresses.retain(|id, _| placement.admits_some(*id));
+        addresses.extend(placement.nodes.iter().map(|(id, placed)| (*id, placed.address)));
+        let mut moved = node.moved.borrow_mut();
+        moved.retain(|id, moved| addresses.get(id) == Some(&moved.agreed));
+        addresses.extend(moved.iter().map(|(id, moved)| (*id, moved.found)));
     }
+    node.admission.place(Arc::clone(placement));
+    node.placed.notify();
+    node.shards.values().for_each(|shard| {
+        node.shards.guard.admit(&shard, Some(&placement.generations));
+        obey(&shard, placement);
+    });
+    tell_refill(node);
+    let is_known = |id, life| node.admission.knows(id, life).is_ok();
+    node.transport
+        .disconnect_unless(|info| info.peer.node.is_none_or(|id| is_known(id, info.peer.incarnation)));
+    if placement.level >= Level::SHARDS {
+        node.transport.use_call_backs();
+        // A call-back that stands in for a former address would keep dialling that address.
+        let addresses = node.addresses.borrow().clone();
+        let address_of = |id: Option<NodeId>| addresses.get(&id?).copied();
+        node.transport.disconnect_unless(|info| {
+            !info.is_called_back || address_of(info.peer.node) == Some(info.address)
+        });
+    }
+    node.shards.values().for_each(|shard| found_group(node, placement, shard));
+}
 
-    /// Founds a shard's group if this node is the founder.
-    pub(crate) fn found_group(&self, placement: &Placement, shard: Shard) {
-        if placement.founder != Some((self.parts.config.node, self.identity.incarnation)) {
-            return;
-        }
-        let members = placement.nodes.iter().map(|(node, placed)| (*node, placed.member()));
-        let members: BTreeMap<NodeId, Member> = members.collect();
-        let founding = async move {
-            if let Err(error) = shard.group().bootstrap(members).await {
-                tracing::debug!(%error, shard = %shard.id(), "the shard's group was founded before");
-            }
-        };
-        drop(Core::current().spawn(Priority::Urgent, founding));
+/// Founds a shard's group if this node is the founder.
+pub(crate) fn found_group(node: &CoreNode, placement: &Placement, shard: Shard) {
+    if placement.founder != Some((node.parts.config.node, node.identity.incarnation)) {
+        return;
     }
+    let members = placement.nodes.iter().map(|(id, placed)| (*id, placed.member()));
+    let members: BTreeMap<NodeId, Member> = members.collect();
+    let founding = async move {
+        if let Err(error) = shard.group().bootstrap(members).await {
+            tracing::debug!(%error, shard = %shard.id(), "the shard's group was founded before");
+        }
+    };
+    drop(Core::current().spawn(Priority::Urgent, founding));
 }
 
 /// Gives a shard the rules of a placement. Every holder needs them before it is elected, because a leader takes

@@ -6,6 +6,8 @@ use std::fmt::Display;
 use std::rc::Rc;
 
 use super::delete::{is_elsewhere, may_have_segments};
+use super::open::open_placed;
+use super::store::store_options;
 use crate::cluster::{MoveReason, ReplicaChange, ReplicaState, ShardGeneration, TakenLog};
 use crate::ids::{LogIndex, Nanos, ShardId, Term};
 use crate::journal::LogMark;
@@ -86,7 +88,7 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
             let _reported_by_the_opening = close(node, id).await;
         }
         if node.shards.get(&id).is_none() {
-            node.open_placed(id).await;
+            open_placed(node, id).await;
         }
     }
     // A node that starts goes through earlier states of the cluster.
@@ -110,7 +112,7 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
         tracing::info!(shard = %id, generation = %latest.id, "this node follows the recovery of the shard");
         // Only an open shard asks the holders before its files are deleted.
         if has_files && !founds {
-            node.open_placed(id).await;
+            open_placed(node, id).await;
         }
     }
     if founds {
@@ -149,7 +151,7 @@ async fn close(node: &CoreNode, id: ShardId) -> Result<(), String> {
 
 async fn open_closed(node: &CoreNode, id: ShardId) -> Result<Rc<Store>, String> {
     close(node, id).await?;
-    let options = node.store_options(id).map_err(text)?;
+    let options = store_options(&node.parts, id, &node.hooks).map_err(text)?;
     open_store(&node.parts.config, &node.root, id, options, node.trash.as_ref()).await.map_err(text)
 }
 

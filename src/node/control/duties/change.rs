@@ -1,5 +1,8 @@
 //! Changes of duties and leases by an operator or an engine.
 
+use super::lead::best_successors;
+use super::member_report::reports;
+use super::offers::{choice, gather_offers};
 use super::send::check_member;
 use crate::cluster::{
     CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Unfit, Way,
@@ -94,7 +97,7 @@ async fn hand_over(
     }
     let to = match to {
         Some(to) => to,
-        None => match control.duties.best_successors(&[lease], false).await.pop() {
+        None => match best_successors(&control.duties, &[lease], false).await.pop() {
             Some(change) => change.to,
             None if lease.shard.is_some() && machine.borrow().follows_cluster(lease) => {
                 return Err(DutyError::Refused { why: Unfit::NotPrimary.to_string() });
@@ -108,7 +111,7 @@ async fn hand_over(
     }
     let is_fit = machine.borrow().unfit(to, lease).is_none();
     if let Some(shard) = lease.shard.filter(|_| is_fit) {
-        let report = control.duties.reports(|node| node == to).await.remove(&to);
+        let report = reports(&control.duties, |node| node == to).await.remove(&to);
         if report.is_some_and(|report| report.groups.iter().all(|one| one.group != shard.group().0)) {
             return Err(DutyError::Refused { why: format!("node {to} has not opened shard {shard}") });
         }
@@ -136,8 +139,8 @@ async fn choose_writer(
     let to = match to {
         Some(to) => to,
         None => {
-            let offers = control.duties.gather_offers(|_| true).await;
-            let best = control.duties.choice(&machine.borrow(), shard, &offers).best();
+            let offers = gather_offers(&control.duties, |_| true).await;
+            let best = choice(&control.duties, &machine.borrow(), shard, &offers).best();
             best.map_err(|why| refused(format!("{why}; {}", why.remedy(shard))))?
         }
     };
@@ -204,9 +207,9 @@ pub(crate) async fn fix_bucket_shards(
 /// Names a standby as the next writer of a shard with sections, unless one is named. Waits until that has the lease.
 async fn give_way(control: &Control, shard: ShardId, until: Nanos) -> Result<(), DutyError> {
     let (group, machine, lease) = (&control.group, control.group.machine(), LeaseId::writer(shard));
-    let offers = control.duties.gather_offers(|_| true).await;
+    let offers = gather_offers(&control.duties, |_| true).await;
     let (seen, holder) = (machine.borrow().lease(lease).epoch, machine.borrow().holder(lease));
-    let standby = control.duties.choice(&machine.borrow(), shard, &offers).standby();
+    let standby = choice(&control.duties, &machine.borrow(), shard, &offers).standby();
     let is_named = machine.borrow().successor(lease).is_some();
     match standby {
         _ if holder != Some(group.node()) => return Ok(()),

@@ -13,7 +13,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::lead::Leading;
+use super::hold::{hold_leases, next_lease_look};
+use super::lead::{Leading, lead};
+use super::sections::tell_sections;
 use crate::cluster::{ClusterState, Level, MoveReason, Replica, ReplicaState, ShardReplicas};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::node::state::core_parts::CoreParts;
@@ -26,132 +28,122 @@ use crate::uring::{Core, Dir, Notify, Priority, deadline};
 
 /// Interval between two looks while no lease is on.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
-/// Longest interval between two looks while a lease is on.
-const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
 
-/// Returns the time of the next look at the leases. All tasks share it, so that an idle core wakes once for them.
-pub(super) fn next_lease_look() -> Nanos {
-    Nanos((Core::current().now().0 + 1).next_multiple_of(LEASE_INTERVAL.0))
+/// Begins to keep the leases, until the group stops.
+pub(crate) fn begin_keeper(
+    parts: &Rc<CoreParts>,
+    placing: Rc<PlacingBoard>,
+    group: Group<ClusterState>,
+    root: Dir,
+    incarnation: Incarnation,
+) -> Rc<DutyKeeper> {
+    let keeper = Rc::new(DutyKeeper {
+        group,
+        root,
+        incarnation,
+        board: Arc::clone(&parts.duties),
+        parts: Rc::clone(parts),
+        placing,
+        started: Core::current().wall(),
+        verdicts: RefCell::default(),
+        offers: RefCell::default(),
+        tells_sections: Cell::default(),
+        requests: RequestQueue::default(),
+        reads: RequestQueue::default(),
+        events: RefCell::default(),
+        events_gone: Cell::default(),
+        has_events: Notify::default(),
+        known: RefCell::default(),
+        placement: RefCell::default(),
+        holding: Holding::default(),
+    });
+    drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&keeper))));
+    drop(Core::current().spawn(Priority::Urgent, hold_leases(Rc::clone(&keeper))));
+    keeper
 }
 
-impl DutyKeeper {
-    /// Begins to keep the leases, until the group stops.
-    pub(crate) fn begin(
-        parts: &Rc<CoreParts>,
-        placing: Rc<PlacingBoard>,
-        group: Group<ClusterState>,
-        root: Dir,
-        incarnation: Incarnation,
-    ) -> Rc<Self> {
-        let keeper = Rc::new(Self {
-            group,
-            root,
-            incarnation,
-            board: Arc::clone(&parts.duties),
-            parts: Rc::clone(parts),
-            placing,
-            started: Core::current().wall(),
-            verdicts: RefCell::default(),
-            offers: RefCell::default(),
-            tells_sections: Cell::default(),
-            requests: RequestQueue::default(),
-            reads: RequestQueue::default(),
-            events: RefCell::default(),
-            events_gone: Cell::default(),
-            has_events: Notify::default(),
-            known: RefCell::default(),
-            placement: RefCell::default(),
-            holding: Holding::default(),
-        });
-        drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).watch()));
-        drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).hold_leases()));
-        keeper
-    }
-
-    async fn watch(self: Rc<Self>) {
-        let mut leading: Option<Leading> = None;
-        loop {
-            let changed = self.group.changed().notified();
-            let role = self.group.watermarks().role;
-            if role == GroupRole::Stopped {
-                return;
-            }
-            let (level, has_leases) = {
-                let machine = self.group.machine();
-                let state = machine.borrow();
-                (state.level(), state.duties().has_leases())
-            };
-            if level < Level::DUTIES {
-                changed.await;
-                continue;
-            }
-            self.note_members();
-            self.note_placement();
-            self.tell_sections();
-            if role == GroupRole::Leader {
-                let (now, rules) = (Core::current().now(), self.parts.health_rules);
-                Box::pin(self.lead(leading.get_or_insert_with(|| Leading::new(rules, now)))).await;
-            } else {
-                leading = None;
-                self.verdicts.take();
-                self.placing.set_leavers(Vec::new());
-            }
-            let rest = if has_leases { next_lease_look() } else { Core::current().now().plus(LOOK_INTERVAL) };
-            let _either = deadline(rest, changed).await;
-        }
-    }
-
-    /// Reports the nodes that have joined or left, and notes the duty of this node.
-    fn note_members(&self) {
-        let now: BTreeSet<NodeId> = {
-            let machine = self.group.machine();
-            let state = machine.borrow();
-            self.board.has_duty(state.duties().plan(self.group.node()).0.duty);
-            state.nodes().map(|node| node.record.id).collect()
-        };
-        let before = self.known.replace(now.clone());
-        if before.is_empty() {
+async fn watch(keeper: Rc<DutyKeeper>) {
+    let mut leading: Option<Leading> = None;
+    loop {
+        let changed = keeper.group.changed().notified();
+        let role = keeper.group.watermarks().role;
+        if role == GroupRole::Stopped {
             return;
         }
-        now.difference(&before).for_each(|node| self.tell(ClusterEvent::Joined(*node)));
-        before.difference(&now).for_each(|node| self.tell(ClusterEvent::Left(*node)));
+        let (level, has_leases) = {
+            let machine = keeper.group.machine();
+            let state = machine.borrow();
+            (state.level(), state.duties().has_leases())
+        };
+        if level < Level::DUTIES {
+            changed.await;
+            continue;
+        }
+        note_members(&keeper);
+        note_placement(&keeper);
+        tell_sections(&keeper);
+        if role == GroupRole::Leader {
+            let (now, rules) = (Core::current().now(), keeper.parts.health_rules);
+            Box::pin(lead(&keeper, leading.get_or_insert_with(|| Leading::new(rules, now)))).await;
+        } else {
+            leading = None;
+            keeper.verdicts.take();
+            keeper.placing.set_leavers(Vec::new());
+        }
+        let rest = if has_leases { next_lease_look() } else { Core::current().now().plus(LOOK_INTERVAL) };
+        let _either = deadline(rest, changed).await;
     }
+}
 
-    /// Reports the replicas that have changed since the last call, and the begin and the end of moves.
-    fn note_placement(&self) {
-        let now = Arc::clone(self.group.machine().borrow().placements().shards());
-        let before = self.placement.borrow_mut().replicas.replace(Arc::clone(&now));
-        let Some(before) = before.filter(|before| *before != now) else { return };
-        let present = |replicas: &ShardReplicas| {
-            let is_present = |replica: &Replica| replica.state == ReplicaState::Present;
-            Holders::new(replicas.iter().filter(|(_, one)| is_present(one)).map(|(node, _)| *node))
-        };
-        let empty = ShardReplicas::new();
-        let moves = |replicas: &ShardReplicas| {
-            let is_moved = |state| {
-                matches!(state, ReplicaState::Copying | ReplicaState::Leaving | ReplicaState::Deleting)
-            };
-            replicas.values().any(|one| is_moved(one.state) && one.reason != MoveReason::Rules)
-        };
-        let moving = now.values().filter(|replicas| moves(replicas)).count();
-        let since = self.placement.borrow().moving_since;
-        if let (true, None) = (moving > 0, since) {
-            self.placement.borrow_mut().moving_since = Some(Core::current().now());
-            let shards = u32::try_from(moving).unwrap_or(u32::MAX);
-            self.tell(ClusterEvent::RebalanceStarted { shards });
+/// Reports the nodes that have joined or left, and notes the duty of this node.
+fn note_members(keeper: &DutyKeeper) {
+    let now: BTreeSet<NodeId> = {
+        let machine = keeper.group.machine();
+        let state = machine.borrow();
+        keeper.board.has_duty(state.duties().plan(keeper.group.node()).0.duty);
+        state.nodes().map(|node| node.record.id).collect()
+    };
+    let before = keeper.known.replace(now.clone());
+    if before.is_empty() {
+        return;
+    }
+    now.difference(&before).for_each(|node| keeper.tell(ClusterEvent::Joined(*node)));
+    before.difference(&now).for_each(|node| keeper.tell(ClusterEvent::Left(*node)));
+}
+
+/// Reports the replicas that have changed since the last call, and the begin and the end of moves.
+fn note_placement(keeper: &DutyKeeper) {
+    let now = Arc::clone(keeper.group.machine().borrow().placements().shards());
+    let before = keeper.placement.borrow_mut().replicas.replace(Arc::clone(&now));
+    let Some(before) = before.filter(|before| *before != now) else { return };
+    let present = |replicas: &ShardReplicas| {
+        let is_present = |replica: &Replica| replica.state == ReplicaState::Present;
+        Holders::new(replicas.iter().filter(|(_, one)| is_present(one)).map(|(node, _)| *node))
+    };
+    let empty = ShardReplicas::new();
+    let moves = |replicas: &ShardReplicas| {
+        let is_moved =
+            |state| matches!(state, ReplicaState::Copying | ReplicaState::Leaving | ReplicaState::Deleting);
+        replicas.values().any(|one| is_moved(one.state) && one.reason != MoveReason::Rules)
+    };
+    let moving = now.values().filter(|replicas| moves(replicas)).count();
+    let since = keeper.placement.borrow().moving_since;
+    if let (true, None) = (moving > 0, since) {
+        keeper.placement.borrow_mut().moving_since = Some(Core::current().now());
+        let shards = u32::try_from(moving).unwrap_or(u32::MAX);
+        keeper.tell(ClusterEvent::RebalanceStarted { shards });
+    }
+    for (shard, replicas) in now.iter() {
+        let known = before.get(shard).unwrap_or(&empty);
+        for (node, replica) in replicas.iter().filter(|(node, one)| known.get(*node) != Some(*one)) {
+            let (shard, node, state, reason) = (*shard, *node, replica.state, replica.reason);
+            let sources = present(replicas);
+            keeper.tell(ClusterEvent::ReplicaChanged { shard, node, state, sources, reason });
         }
-        for (shard, replicas) in now.iter() {
-            let known = before.get(shard).unwrap_or(&empty);
-            for (node, replica) in replicas.iter().filter(|(node, one)| known.get(*node) != Some(*one)) {
-                let (shard, node, state, reason) = (*shard, *node, replica.state, replica.reason);
-                let sources = present(replicas);
-                self.tell(ClusterEvent::ReplicaChanged { shard, node, state, sources, reason });
-            }
-        }
-        if let (0, Some(since)) = (moving, since) {
-            self.placement.borrow_mut().moving_since = None;
-            let seconds = Core::current().now().since(since).0 / Nanos::SECOND.0;
-            self.tell(ClusterEvent::RebalanceCompleted { seconds });
-        }
+    }
+    if let (0, Some(since)) = (moving, since) {
+        keeper.placement.borrow_mut().moving_since = None;
+        let seconds = Core::current().now().since(since).0 / Nanos::SECOND.0;
+        keeper.tell(ClusterEvent::RebalanceCompleted { seconds });
     }
 }

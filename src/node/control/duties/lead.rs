@@ -2,21 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use super::offers::Writers;
+use super::member_report::reports;
+use super::offers::{Writers, lead_writers};
 use crate::cluster::{
     Candidate, ClusterState, Health, HealthMonitor, HealthRules, LeaseChange, LeaseId, LeaseKind, LeaseSigns,
     Outcome, Step, Way, choose, due,
 };
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
-use crate::node::control::question::{MemberReport, commit_as, lease_command, report_of};
+use crate::node::control::question::{MemberReport, commit_as, lease_command};
 use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
-use crate::node::state::placement::members_of;
 use crate::replica::Attempt;
 use crate::types::duties::ClusterEvent;
-use crate::uring::{Core, Priority};
+use crate::uring::Core;
 
-/// Time-out of a candidate's answer.
-pub(crate) const ANSWER_TIMEOUT: Nanos = Nanos::from_millis(300);
 /// Silence after which a member is not asked whether it takes a lease.
 pub(super) const ANSWERS_WITHIN: Nanos = Nanos::from_secs(1);
 /// Time after its election for which a new leader waits for all members before it grants a lease for the first time.
@@ -197,140 +195,117 @@ impl Answers {
     }
 }
 
-impl DutyKeeper {
-    /// Judges the members, and takes the steps that the leases need.
-    pub(super) async fn lead(&self, leading: &mut Leading) {
-        let now = Core::current().now();
-        let Some(answered) = self.group.answered() else { return };
-        for change in leading.monitor.observe(now, &answered) {
-            let (member, health) = (change.node, change.now);
-            match (change.before, health) {
-                (Health::Unknown, Health::Healthy) => {}
-                (_, Health::Healthy) => {
-                    tracing::info!(%member, "a member is healthy again");
-                    self.tell(ClusterEvent::Healthy(member));
-                    if let Some(since) = leading.silent_since.remove(&member) {
-                        let away_seconds = now.since(since).0 / Nanos::SECOND.0;
-                        self.tell(ClusterEvent::Rejoined { node: member, away_seconds });
-                    }
+/// Judges the members, and takes the steps that the leases need.
+pub(super) async fn lead(keeper: &DutyKeeper, leading: &mut Leading) {
+    let now = Core::current().now();
+    let Some(answered) = keeper.group.answered() else { return };
+    for change in leading.monitor.observe(now, &answered) {
+        let (member, health) = (change.node, change.now);
+        match (change.before, health) {
+            (Health::Unknown, Health::Healthy) => {}
+            (_, Health::Healthy) => {
+                tracing::info!(%member, "a member is healthy again");
+                keeper.tell(ClusterEvent::Healthy(member));
+                if let Some(since) = leading.silent_since.remove(&member) {
+                    let away_seconds = now.since(since).0 / Nanos::SECOND.0;
+                    keeper.tell(ClusterEvent::Rejoined { node: member, away_seconds });
                 }
-                (before, _) => {
-                    tracing::info!(%member, %health, "a member does not answer the leader");
-                    leading.silent_since.entry(member).or_insert(now);
-                    if before != Health::Unhealthy {
-                        self.tell(ClusterEvent::Unhealthy(member));
-                    }
+            }
+            (before, _) => {
+                tracing::info!(%member, %health, "a member does not answer the leader");
+                leading.silent_since.entry(member).or_insert(now);
+                if before != Health::Unhealthy {
+                    keeper.tell(ClusterEvent::Unhealthy(member));
                 }
             }
         }
-        let verdicts = answered.keys().filter_map(|node| verdict(&leading.monitor, *node, now));
-        self.verdicts.replace(verdicts.collect());
-        let applied = self.group.machine().borrow().applied();
-        if leading.begins_look(applied, self.placing.leavers(), now) {
-            self.grant_leases(leading, now).await;
-        }
-        self.lead_writers(&mut leading.writers, &leading.monitor, now).await;
     }
-
-    /// Takes the steps that are due, with one entry for all shards of a kind. The cluster's leases come first and the
-    /// writers before the compactors, because each choice counts in the later ones.
-    async fn grant_leases(&self, leading: &mut Leading, now: Nanos) {
-        let (machine, own) = (self.group.machine(), self.group.node());
-        let of_cluster = LeaseKind::ALL.map(|kind| vec![LeaseId::from(kind)]);
-        let of_shards = LeaseKind::ALL.map(|kind| machine.borrow().shard_leases(kind).collect::<Vec<_>>());
-        if !of_cluster
-            .iter()
-            .chain(&of_shards)
-            .flatten()
-            .any(|id| leading.due(&machine.borrow(), *id, own, now).is_some())
-        {
-            return;
-        }
-        let reports = self.reports(|node| !leading.monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
-        let answers = Answers::of(&reports, &machine.borrow());
-        let gathers =
-            reports.len() < machine.borrow().nodes().len() && now.since(leading.begun) < GATHERS_FOR;
-        for leases in of_cluster.iter().chain(&of_shards) {
-            let change = |id: &LeaseId| {
-                let state = machine.borrow();
-                let step = leading.due(&state, *id, own, now)?;
-                leading.change(&state, *id, step, &answers).filter(|change| change.seen > 0 || !gathers)
-            };
-            let changes: Vec<LeaseChange> = leases.iter().filter_map(change).collect();
-            if !changes.is_empty() {
-                self.take(changes).await;
-            }
-        }
+    let verdicts = answered.keys().filter_map(|node| verdict(&leading.monitor, *node, now));
+    keeper.verdicts.replace(verdicts.collect());
+    let applied = keeper.group.machine().borrow().applied();
+    if leading.begins_look(applied, keeper.placing.leavers(), now) {
+        grant_leases(keeper, leading, now).await;
     }
+    lead_writers(keeper, &mut leading.writers, &leading.monitor, now).await;
+}
 
-    /// Commits changes of one lease of the cluster, or of the leases of shards.
-    pub(crate) async fn take(&self, changes: Vec<LeaseChange>) {
-        let (LeaseChange { lease, to, way, .. }, count) = (changes[0], changes.len());
-        let (kind, from) = (lease.kind, self.group.machine().borrow().holder(lease));
-        if lease.shard.is_none() {
-            self.tell(ClusterEvent::FailoverStarted { lease: kind, from });
-        }
-        let (format, command) = lease_command(changes);
-        let attempt = commit_as(&self.group, format, &command).await;
-        let is_applied =
-            matches!(&attempt, Attempt::Applied(_, bytes) if Outcome::decode(bytes) == Ok(Outcome::Applied));
-        match (lease.shard, way) {
-            (None, Way::Grant { by_silence }) if is_applied => {
-                let epoch = self.group.machine().borrow().lease(lease).epoch;
-                tracing::warn!(lease = %kind, %to, ?from, epoch, by_silence, "the lease has a new holder");
-                self.tell(ClusterEvent::FailoverCompleted { lease: kind, to, epoch });
-            }
-            (Some(_), _) if is_applied => {
-                tracing::info!(lease = %kind, count, "leases of shards go to other nodes")
-            }
-            _ => tracing::debug!(lease = %kind, ?attempt, "a step for the lease has ended"),
-        }
+/// Takes the steps that are due, with one entry for all shards of a kind. The cluster's leases come first and the
+/// writers before the compactors, because each choice counts in the later ones.
+async fn grant_leases(keeper: &DutyKeeper, leading: &mut Leading, now: Nanos) {
+    let (machine, own) = (keeper.group.machine(), keeper.group.node());
+    let of_cluster = LeaseKind::ALL.map(|kind| vec![LeaseId::from(kind)]);
+    let of_shards = LeaseKind::ALL.map(|kind| machine.borrow().shard_leases(kind).collect::<Vec<_>>());
+    if !of_cluster
+        .iter()
+        .chain(&of_shards)
+        .flatten()
+        .any(|id| leading.due(&machine.borrow(), *id, own, now).is_some())
+    {
+        return;
     }
-
-    /// Returns the hand-over to the best node for each of these leases that has one, judged by this node alone.
-    /// `needs_all` admits no node that lacks a shard of the lease.
-    pub(super) async fn best_successors(&self, leases: &[LeaseId], needs_all: bool) -> Vec<LeaseChange> {
-        let reports = self.reports(|_| true).await;
-        let machine = self.group.machine();
-        let state = machine.borrow();
-        let answers = Answers::of(&reports, &state);
-        let change = |&lease: &LeaseId| {
-            let mut candidates = answers.candidates(lease, None);
-            candidates.retain(|candidate| !(needs_all && candidate.is_avoided));
-            let to = choose(&state, lease, &candidates)?;
-            Some(LeaseChange {
-                lease,
-                to,
-                seen: state.lease(lease).epoch,
-                way: Way::HandOver { is_chosen: false },
-            })
+    let reports = reports(keeper, |node| !leading.monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
+    let answers = Answers::of(&reports, &machine.borrow());
+    let gathers = reports.len() < machine.borrow().nodes().len() && now.since(leading.begun) < GATHERS_FOR;
+    for leases in of_cluster.iter().chain(&of_shards) {
+        let change = |id: &LeaseId| {
+            let state = machine.borrow();
+            let step = leading.due(&state, *id, own, now)?;
+            leading.change(&state, *id, step, &answers).filter(|change| change.seen > 0 || !gathers)
         };
-        leases.iter().filter_map(change).collect()
-    }
-
-    /// Asks this node and those of the other members that `is_asked` about themselves. Returns the answers.
-    pub(super) async fn reports(&self, is_asked: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, MemberReport> {
-        let own = self.group.node();
-        let members = members_of(&self.group.machine().borrow());
-        let asked = members.into_iter().filter(|(node, _)| *node != own && is_asked(*node));
-        let asked: Vec<_> = asked
-            .map(|(node, member)| {
-                let group = self.group.clone();
-                Core::current().spawn(Priority::Urgent, async move {
-                    (node, report_of(&group, (node, &member), ANSWER_TIMEOUT).await)
-                })
-            })
-            .collect();
-        let mut reports = BTreeMap::from([(own, self.report().await)]);
-        for one in asked {
-            match one.await {
-                Some((node, Ok(report))) => drop(reports.insert(node, report)),
-                Some((node, Err(error))) => tracing::debug!(%node, error, "a member tells nothing of itself"),
-                None => {}
-            }
+        let changes: Vec<LeaseChange> = leases.iter().filter_map(change).collect();
+        if !changes.is_empty() {
+            commit_changes(keeper, changes).await;
         }
-        reports
     }
+}
+
+/// Commits changes of one lease of the cluster, or of the leases of shards.
+pub(super) async fn commit_changes(keeper: &DutyKeeper, changes: Vec<LeaseChange>) {
+    let (LeaseChange { lease, to, way, .. }, count) = (changes[0], changes.len());
+    let (kind, from) = (lease.kind, keeper.group.machine().borrow().holder(lease));
+    if lease.shard.is_none() {
+        keeper.tell(ClusterEvent::FailoverStarted { lease: kind, from });
+    }
+    let (format, command) = lease_command(changes);
+    let attempt = commit_as(&keeper.group, format, &command).await;
+    let is_applied =
+        matches!(&attempt, Attempt::Applied(_, bytes) if Outcome::decode(bytes) == Ok(Outcome::Applied));
+    match (lease.shard, way) {
+        (None, Way::Grant { by_silence }) if is_applied => {
+            let epoch = keeper.group.machine().borrow().lease(lease).epoch;
+            tracing::warn!(lease = %kind, %to, ?from, epoch, by_silence, "the lease has a new holder");
+            keeper.tell(ClusterEvent::FailoverCompleted { lease: kind, to, epoch });
+        }
+        (Some(_), _) if is_applied => {
+            tracing::info!(lease = %kind, count, "leases of shards go to other nodes")
+        }
+        _ => tracing::debug!(lease = %kind, ?attempt, "a step for the lease has ended"),
+    }
+}
+
+/// Returns the hand-over to the best node for each of these leases that has one, judged by this node alone.
+/// `needs_all` admits no node that lacks a shard of the lease.
+pub(super) async fn best_successors(
+    keeper: &DutyKeeper,
+    leases: &[LeaseId],
+    needs_all: bool,
+) -> Vec<LeaseChange> {
+    let reports = reports(keeper, |_| true).await;
+    let machine = keeper.group.machine();
+    let state = machine.borrow();
+    let answers = Answers::of(&reports, &state);
+    let change = |&lease: &LeaseId| {
+        let mut candidates = answers.candidates(lease, None);
+        candidates.retain(|candidate| !(needs_all && candidate.is_avoided));
+        let to = choose(&state, lease, &candidates)?;
+        Some(LeaseChange {
+            lease,
+            to,
+            seen: state.lease(lease).epoch,
+            way: Way::HandOver { is_chosen: false },
+        })
+    };
+    leases.iter().filter_map(change).collect()
 }
 
 fn verdict(monitor: &HealthMonitor, node: NodeId, now: Nanos) -> Option<Verdict> {

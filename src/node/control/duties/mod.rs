@@ -4,18 +4,20 @@
 //! 2. `keeper` runs on every node. On the leader of the cluster group, `lead` judges the members' health and grants
 //!    the leases. `hold` follows the leases of this node, notes them on the `DutyBoard`, and hands them over.
 //! 3. Each shard's log enforces the leases (`shard::Shard::demand_fence`).
-//! 4. `report` and `problems` gather the state of all members, and `vacancy` says why no node can use a lease.
+//! 4. `member_report` and `problems` ask the members, and `report` joins their answers. `vacancy` says why no node can
+//!    use a lease.
 //! 5. `send` takes the engine's requests to other nodes.
 //! 6. Shards that replicate cuts choose their writers differently. `sections` is each node's side, and `offers` is the
 //!    leader's.
 
 pub(crate) mod change;
 mod hold;
-mod keeper;
+pub(super) mod keeper;
 mod lead;
-mod offers;
+pub(super) mod member_report;
+pub(super) mod offers;
 pub(super) mod problems;
 pub(crate) mod report;
 mod sections;
 pub(crate) mod send;
-mod vacancy;
+pub(crate) mod vacancy;

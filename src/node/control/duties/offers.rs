@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use super::lead::{ANSWER_TIMEOUT, ANSWERS_WITHIN};
+use super::lead::{ANSWERS_WITHIN, commit_changes};
+use super::member_report::ANSWER_TIMEOUT;
 use crate::cluster::{
     ClusterState, HealthMonitor, LeaseChange, LeaseId, OfferedDirectory, Offers, ReplicaState, WriterChoice,
     WriterOffer, WriterSigns,
@@ -69,77 +70,76 @@ impl Writers {
     }
 }
 
-impl DutyKeeper {
-    /// Takes the steps that the writer leases of the shards with sections need. `monitor` has observed at `now`.
-    pub(super) async fn lead_writers(&self, writers: &mut Writers, monitor: &HealthMonitor, now: Nanos) {
-        let machine = self.group.machine();
-        if now < writers.again || machine.borrow().cut_shards().next().is_none() {
-            return;
-        }
-        writers.again = now.plus(LOOK_INTERVAL);
-        let offers = self.gather_offers(|node| !monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
-        let change = |shard| {
-            let (state, lease) = (machine.borrow(), LeaseId::writer(shard));
-            let mut choice = self.choice(&state, shard, &offers);
-            writers.observe(&mut choice, monitor, self.group.node(), now);
-            let (to, way) = choice.due()?;
-            tracing::info!(%shard, %to, ?way, "the writer of a directory is to change");
-            Some(LeaseChange { lease, to, seen: state.lease(lease).epoch, way })
-        };
-        let changes: Vec<LeaseChange> = machine.borrow().cut_shards().filter_map(change).collect();
-        self.offers.replace(offers);
-        if !changes.is_empty() {
-            self.take(changes).await;
-        }
+/// Takes the steps that the writer leases of the shards with sections need. `monitor` has observed at `now`.
+pub(super) async fn lead_writers(
+    keeper: &DutyKeeper,
+    writers: &mut Writers,
+    monitor: &HealthMonitor,
+    now: Nanos,
+) {
+    let machine = keeper.group.machine();
+    if now < writers.again || machine.borrow().cut_shards().next().is_none() {
+        return;
     }
+    writers.again = now.plus(LOOK_INTERVAL);
+    let offers = gather_offers(keeper, |node| !monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
+    let change = |shard| {
+        let (state, lease) = (machine.borrow(), LeaseId::writer(shard));
+        let mut choice = choice(keeper, &state, shard, &offers);
+        writers.observe(&mut choice, monitor, keeper.group.node(), now);
+        let (to, way) = choice.due()?;
+        tracing::info!(%shard, %to, ?way, "the writer of a directory is to change");
+        Some(LeaseChange { lease, to, seen: state.lease(lease).epoch, way })
+    };
+    let changes: Vec<LeaseChange> = machine.borrow().cut_shards().filter_map(change).collect();
+    keeper.offers.replace(offers);
+    if !changes.is_empty() {
+        commit_changes(keeper, changes).await;
+    }
+}
 
-    /// Returns the choice of a shard's writer, without the times that the leader measures.
-    pub(super) fn choice<'a>(
-        &self,
-        state: &'a ClusterState,
-        shard: ShardId,
-        offers: &'a Offers,
-    ) -> WriterChoice<'a> {
-        let leaving =
-            self.placing.leavers().into_iter().filter(|one| one.0 == shard).map(|one| one.1).collect();
-        WriterChoice { state, shard, offers, signs: WriterSigns { leaving, ..WriterSigns::default() } }
-    }
+/// Returns the choice of a shard's writer, without the times that the leader measures.
+pub(super) fn choice<'a>(
+    keeper: &DutyKeeper,
+    state: &'a ClusterState,
+    shard: ShardId,
+    offers: &'a Offers,
+) -> WriterChoice<'a> {
+    let leaving =
+        keeper.placing.leavers().into_iter().filter(|one| one.0 == shard).map(|one| one.1).collect();
+    WriterChoice { state, shard, offers, signs: WriterSigns { leaving, ..WriterSigns::default() } }
+}
 
-    /// Returns the offers of this node and of the members that `is_asked`. No node is asked while none has a section.
-    pub(super) async fn gather_offers(&self, is_asked: impl Fn(NodeId) -> bool) -> Offers {
-        let (own, is_used) = (self.group.node(), self.group.machine().borrow().cut_shards().next().is_some());
-        let members = members_of(&self.group.machine().borrow());
-        let others = members.into_iter().filter(|(node, _)| is_used && *node != own && is_asked(*node));
-        let ask = |(node, member)| {
-            let group = self.group.clone();
-            Core::current().spawn(Priority::Urgent, async move {
-                let answer = group.ask((node, &member), Question::Offers.encode(), ANSWER_TIMEOUT).await;
-                let offers: Vec<(ShardId, WriterOffer)> = decode_value(&answer.ok()?).ok()?;
-                Some((node, BTreeMap::from_iter(offers)))
-            })
-        };
-        let asked: Vec<_> = others.map(ask).collect();
-        let mut offers = Offers::new();
-        for one in asked {
-            offers.extend(one.await.flatten());
-        }
-        offers.insert(own, self.own_offers().into_iter().collect());
-        offers
+/// Returns the offers of this node and of the members that `is_asked`. No node is asked while none has a section.
+pub(super) async fn gather_offers(keeper: &DutyKeeper, is_asked: impl Fn(NodeId) -> bool) -> Offers {
+    let (own, is_used) = (keeper.group.node(), keeper.group.machine().borrow().cut_shards().next().is_some());
+    let members = members_of(&keeper.group.machine().borrow());
+    let others = members.into_iter().filter(|(node, _)| is_used && *node != own && is_asked(*node));
+    let ask = |(node, member)| {
+        let group = keeper.group.clone();
+        Core::current().spawn(Priority::Urgent, async move {
+            let answer = group.ask((node, &member), Question::Offers.encode(), ANSWER_TIMEOUT).await;
+            let offers: Vec<(ShardId, WriterOffer)> = decode_value(&answer.ok()?).ok()?;
+            Some((node, BTreeMap::from_iter(offers)))
+        })
+    };
+    let asked: Vec<_> = others.map(ask).collect();
+    let mut offers = Offers::new();
+    for one in asked {
+        offers.extend(one.await.flatten());
     }
+    offers.insert(own, own_offers(keeper).into_iter().collect());
+    offers
+}
 
-    /// Returns the offers of this node. It offers nothing for a copy that it has not opened.
-    pub(crate) fn own_offers(&self) -> Vec<(ShardId, WriterOffer)> {
-        let offer = |shard: ShardId| {
-            let copy = self.group.machine().borrow().copy(self.group.node(), shard);
-            let is_closed = copy.is_some_and(ReplicaState::is_open) && !self.board.is_open(shard);
-            let offer = self.board.with_section(shard, |section, _| section.offer);
-            (shard, offer.filter(|_| !is_closed).unwrap_or_default())
-        };
-        self.board
-            .sections()
-            .into_iter()
-            .filter(|shard| shard.0 < self.parts.config.shards)
-            .map(offer)
-            .collect()
-    }
+/// Returns the offers of this node. It offers nothing for a copy that it has not opened.
+pub(crate) fn own_offers(keeper: &DutyKeeper) -> Vec<(ShardId, WriterOffer)> {
+    let offer = |shard: ShardId| {
+        let copy = keeper.group.machine().borrow().copy(keeper.group.node(), shard);
+        let is_closed = copy.is_some_and(ReplicaState::is_open) && !keeper.board.is_open(shard);
+        let offer = keeper.board.with_section(shard, |section, _| section.offer);
+        (shard, offer.filter(|_| !is_closed).unwrap_or_default())
+    };
+    let sections = keeper.board.sections().into_iter();
+    sections.filter(|shard| shard.0 < keeper.parts.config.shards).map(offer).collect()
 }

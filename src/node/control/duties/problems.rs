@@ -38,29 +38,27 @@ struct Answer {
     problems: Vec<Told>,
 }
 
-impl DutyKeeper {
-    /// Asks these members for their problems. Below level 9, only this node tells them.
-    pub(super) async fn problems_of(
-        &self,
-        nodes: impl Iterator<Item = NodeId>,
-    ) -> BTreeMap<NodeId, Vec<Problem>> {
-        let (own, level) = (self.group.node(), self.group.machine().borrow().level());
-        let mut members = self.group.agreed_members();
-        let others = nodes.filter(|node| *node != own && level >= Level::PROBLEMS);
-        let ask = |(node, member)| {
-            let group = self.group.clone();
-            Core::current().spawn(Priority::Urgent, async move {
-                let answer = group.ask((node, &member), Question::Problems.encode(), ANSWER_TIMEOUT).await;
-                Some((node, decode(&answer.ok()?).ok()?))
-            })
-        };
-        let asked: Vec<_> = others.filter_map(|node| members.remove_entry(&node)).map(ask).collect();
-        let mut told = BTreeMap::from([(own, self.parts.problems.list())]);
-        for one in asked {
-            told.extend(one.await.flatten());
-        }
-        told
+/// Asks these members for their problems. Below level 9, only this node tells them.
+pub(super) async fn problems_of(
+    keeper: &DutyKeeper,
+    nodes: impl Iterator<Item = NodeId>,
+) -> BTreeMap<NodeId, Vec<Problem>> {
+    let (own, level) = (keeper.group.node(), keeper.group.machine().borrow().level());
+    let mut members = keeper.group.agreed_members();
+    let others = nodes.filter(|node| *node != own && level >= Level::PROBLEMS);
+    let ask = |(node, member)| {
+        let group = keeper.group.clone();
+        Core::current().spawn(Priority::Urgent, async move {
+            let answer = group.ask((node, &member), Question::Problems.encode(), ANSWER_TIMEOUT).await;
+            Some((node, decode(&answer.ok()?).ok()?))
+        })
+    };
+    let asked: Vec<_> = others.filter_map(|node| members.remove_entry(&node)).map(ask).collect();
+    let mut told = BTreeMap::from([(own, keeper.parts.problems.list())]);
+    for one in asked {
+        told.extend(one.await.flatten());
     }
+    told
 }
 
 /// Returns the answer to `Question::Problems`.

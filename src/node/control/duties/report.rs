@@ -3,23 +3,23 @@
 
 use std::collections::BTreeMap;
 
+use super::member_report::reports;
+use super::offers::gather_offers;
+use super::problems::problems_of;
 use super::vacancy::{shown_leases, vacancy};
 use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Offers, Role};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::node::control::question::MemberReport;
 use crate::node::state::control::{Control, Presence};
-use crate::node::state::core_node::CoreNode;
-use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
-use crate::node::state::request::read_core;
-use crate::shard::Shard;
-use crate::types::duties::{ClusterMember, ClusterReport, EngineStats, GroupReport, LeaseStatus};
+use crate::node::state::duty_keeper::Verdict;
+use crate::types::duties::{ClusterMember, ClusterReport, EngineStats, LeaseStatus};
 use crate::uring::Core;
 
 /// Gathers the report. Returns an empty one before the cluster is founded.
 pub(crate) async fn report_cluster(control: &Control) -> ClusterReport {
-    let reports = control.duties.reports(|_| true).await;
-    let mut problems = control.duties.problems_of(reports.keys().copied()).await;
-    let offers = control.duties.gather_offers(|node| reports.contains_key(&node)).await;
+    let reports = reports(&control.duties, |_| true).await;
+    let mut problems = problems_of(&control.duties, reports.keys().copied()).await;
+    let offers = gather_offers(&control.duties, |node| reports.contains_key(&node)).await;
     let leader = control.group.live_leader();
     let heard = control.heard.borrow().clone();
     let machine = control.group.machine();
@@ -218,45 +218,4 @@ fn warnings(state: &ClusterState, members: &[ClusterMember]) -> Vec<String> {
         ));
     }
     warnings
-}
-
-impl DutyKeeper {
-    /// Returns what this node tells of itself.
-    pub(crate) async fn report(&self) -> MemberReport {
-        let marks = self.group.watermarks();
-        let own = GroupReport {
-            group: GroupId::CLUSTER.0,
-            leads: marks.leader == Some(self.group.node()),
-            committed: marks.committed.0,
-            installed: marks.applied.0,
-        };
-        let mut groups = vec![own];
-        let asked: Vec<_> = self.parts.cores.iter().map(|core| read_core(core, shard_groups)).collect();
-        for core in asked {
-            groups.extend(core.await.unwrap_or_default());
-        }
-        let space = self.root.space().await.ok();
-        let (client_address, stats) = self.parts.engine_facts.get();
-        MemberReport {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            started_at: self.started.0 / Nanos::SECOND.0,
-            disk_free: space.as_ref().map_or(0, |space| space.available),
-            disk_total: space.as_ref().map_or(0, |space| space.total),
-            client_address,
-            stats: stats.to_array(),
-            groups,
-            verdicts: self.verdicts.borrow().clone(),
-        }
-    }
-}
-
-/// Returns the state of the shards' groups on this core.
-fn shard_groups(node: &CoreNode) -> Vec<GroupReport> {
-    let group = |shard: Shard| {
-        let marks = shard.watermarks();
-        let leads = shard.group().live_leader() == Some(node.parts.config.node);
-        let (committed, installed) = (marks.committed.0, marks.installed.0);
-        GroupReport { group: shard.id().group().0, leads, committed, installed }
-    };
-    node.shards.values().map(group).collect()
 }

@@ -1,5 +1,8 @@
 //! Reasons why no node can use a lease, for the report on the cluster and for the problems.
 
+use super::hold::unfenced;
+use super::offers::choice;
+use super::sections::untold_sections;
 use crate::cluster::{
     ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, NoWriter, Offers, ReplicaState, WriterChoice,
     WriterSigns,
@@ -105,60 +108,56 @@ fn waiting_hand_over(choice: &WriterChoice<'_>) -> Option<Problem> {
     Some(Problem::new(ProblemKind::HandOverWaits, what, remedy).in_shard(shard))
 }
 
-impl DutyKeeper {
-    /// Returns the leases that no node can use. The leader of the cluster group judges those of the shards, and each
-    /// holder tells of the fences that it waits for.
-    pub(crate) fn vacancies(&self) -> Vec<Problem> {
-        let machine = self.group.machine();
-        let state = machine.borrow();
-        let mut problems = self.untold_sections();
-        let is_vacant =
-            |kind: &&LeaseKind| state.duties().lease(**kind).is_on() && state.holder(**kind).is_none();
-        let vacant: Vec<_> = LeaseKind::ALL.iter().filter(is_vacant).map(ToString::to_string).collect();
-        if !vacant.is_empty() {
-            let what = format!("no node holds the {} lease", vacant.join(" and the "));
-            problems.push(Problem::new(ProblemKind::LeaseVacant, what, plan(self.group.node())));
-        }
-        let mut add = |kind: LeaseKind, shard, why: &str, remedy: &str| {
-            let what = format!("the shard has no {kind}: {why}");
-            problems.push(Problem::new(ProblemKind::LeaseVacant, what, remedy).in_shard(shard));
-        };
-        // A shard has one problem of a kind, and the last one counts. That should be the writer's.
-        for id in self.unfenced().into_iter().rev() {
-            let is_here = |shard: &ShardId| state.copy(self.group.node(), *shard).is_some();
-            if let Some(shard) = id.shard.filter(is_here) {
-                let why = "this node has the lease, and the shard has not applied its fence here";
-                add(
-                    id.kind,
-                    shard,
-                    why,
-                    "the shard must be open here and have a majority; see its other problems",
-                );
-            }
-        }
-        if self.group.watermarks().role == GroupRole::Leader {
-            let (verdicts, offers) = (self.verdicts.borrow(), self.offers.borrow());
-            let answers = |node: NodeId| {
-                !verdicts.iter().any(|one| one.node == node.0 && one.health > Health::Healthy as u8)
-            };
-            for (id, shard) in shown_leases(&state).into_iter().rev() {
-                // Nothing waits for the lease of a directory that no engine has used yet.
-                let is_unused = || {
-                    state.cut_shard(id).is_some()
-                        && self.choice(&state, shard, &offers).best() == Err(NoWriter::Unused)
-                };
-                if let Some((why, remedy)) = vacancy(&state, id, shard, &offers, &answers)
-                    && !is_unused()
-                {
-                    add(id.kind, shard, &why, &remedy);
-                }
-            }
-            problems.extend(
-                state
-                    .cut_shards()
-                    .filter_map(|shard| waiting_hand_over(&self.choice(&state, shard, &offers))),
+/// Returns the leases that no node can use. The leader of the cluster group judges those of the shards, and each
+/// holder tells of the fences that it waits for.
+pub(crate) fn vacancies(keeper: &DutyKeeper) -> Vec<Problem> {
+    let machine = keeper.group.machine();
+    let state = machine.borrow();
+    let mut problems = untold_sections(keeper);
+    let is_vacant =
+        |kind: &&LeaseKind| state.duties().lease(**kind).is_on() && state.holder(**kind).is_none();
+    let vacant: Vec<_> = LeaseKind::ALL.iter().filter(is_vacant).map(ToString::to_string).collect();
+    if !vacant.is_empty() {
+        let what = format!("no node holds the {} lease", vacant.join(" and the "));
+        problems.push(Problem::new(ProblemKind::LeaseVacant, what, plan(keeper.group.node())));
+    }
+    let mut add = |kind: LeaseKind, shard, why: &str, remedy: &str| {
+        let what = format!("the shard has no {kind}: {why}");
+        problems.push(Problem::new(ProblemKind::LeaseVacant, what, remedy).in_shard(shard));
+    };
+    // A shard has one problem of a kind, and the last one counts. That should be the writer's.
+    for id in unfenced(keeper).into_iter().rev() {
+        let is_here = |shard: &ShardId| state.copy(keeper.group.node(), *shard).is_some();
+        if let Some(shard) = id.shard.filter(is_here) {
+            let why = "this node has the lease, and the shard has not applied its fence here";
+            add(
+                id.kind,
+                shard,
+                why,
+                "the shard must be open here and have a majority; see its other problems",
             );
         }
-        problems
     }
+    if keeper.group.watermarks().role == GroupRole::Leader {
+        let (verdicts, offers) = (keeper.verdicts.borrow(), keeper.offers.borrow());
+        let answers = |node: NodeId| {
+            !verdicts.iter().any(|one| one.node == node.0 && one.health > Health::Healthy as u8)
+        };
+        for (id, shard) in shown_leases(&state).into_iter().rev() {
+            // Nothing waits for the lease of a directory that no engine has used yet.
+            let is_unused = || {
+                state.cut_shard(id).is_some()
+                    && choice(keeper, &state, shard, &offers).best() == Err(NoWriter::Unused)
+            };
+            if let Some((why, remedy)) = vacancy(&state, id, shard, &offers, &answers)
+                && !is_unused()
+            {
+                add(id.kind, shard, &why, &remedy);
+            }
+        }
+        problems.extend(
+            state.cut_shards().filter_map(|shard| waiting_hand_over(&choice(keeper, &state, shard, &offers))),
+        );
+    }
+    problems
 }

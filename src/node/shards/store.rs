@@ -1,0 +1,64 @@
+//! Store of a shard that is not open: its options, its lock, and the deletion of its segments.
+
+use crate::ids::ShardId;
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::core_parts::CoreParts;
+use crate::node::state::test_hooks::Hooks;
+use crate::node::state::unopened::ShardOpenError;
+use crate::root::layout::{beside, text};
+use crate::segment::{LockedStore, OpenError as StoreError, Ownership, StoreOptions};
+use crate::types::error::OpenError;
+
+/// Returns the options of the store with a shard's segments.
+pub(super) fn store_options(
+    parts: &CoreParts,
+    id: ShardId,
+    hooks: &Hooks,
+) -> Result<StoreOptions, OpenError> {
+    let segments = &parts.config.segments_dir(id);
+    Ok(StoreOptions {
+        private: text(beside(segments))?,
+        segments_root: text(segments)?,
+        ownership: Ownership::Ours,
+        direct: parts.config.transfer.direct,
+        kernel: parts.kernel,
+        boot: parts.boot,
+        scheduler: parts.scheduler.clone(),
+        removes_engine_files: parts.removes_deleted || parts.formerly_watched.contains(&id),
+        is_owned: |path| crate::tail::is_log_file(path) || crate::segment::is_cut_file(path),
+        looks_first: hooks.looks_first(),
+        may_have_engine: parts.may_have_engine,
+        keeps_replaced: true,
+        whole_files: None,
+    })
+}
+
+pub(super) async fn lock_store(
+    parts: &CoreParts,
+    id: ShardId,
+    hooks: &Hooks,
+) -> Result<LockedStore, ShardOpenError> {
+    let options = store_options(parts, id, hooks)?;
+    hooks.lock_store(options).await.map_err(|why| {
+        let error = OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why);
+        match why {
+            StoreError::Locked { .. } | StoreError::TwoFileSystems { .. } => {
+                ShardOpenError { error, concerns_node: true }
+            }
+            StoreError::Disk(_) => error.into(),
+        }
+    })
+}
+
+/// Deletes the segments of a shard that is not open.
+pub(super) async fn delete_stored(node: &CoreNode, id: ShardId) -> Result<(), String> {
+    let options = store_options(&node.parts, id, &node.hooks);
+    let locked = node.hooks.lock_store(options.map_err(|error| error.to_string())?).await;
+    let opened = locked.map_err(|error| error.to_string())?.with_trash(node.trash.as_ref(), id).open().await;
+    let (store, _) = opened.map_err(|error| error.to_string())?;
+    store.expect_all_in_trash().await;
+    while let Some(segment) = store.next_held(None) {
+        store.remove(segment).await.map_err(|error| error.to_string())?;
+    }
+    store.remove_kept().await.map_err(|error| error.to_string())
+}
