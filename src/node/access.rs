@@ -2,15 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use crate::auth::{CertificateRole, SecretSet};
+use crate::auth::{CertificateRole, SecretSet, Tls};
 use crate::config::TlsMode;
 use crate::ids::{Nanos, NodeId};
+use crate::journal::{open_existing, read_start, replace};
 use crate::node::state::core_node::CoreNode;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
-use crate::root::tls_peers;
 use crate::transport::Transport;
 use crate::types::access::{AccessStatus, PlainConnection};
-use crate::uring::{Core, Dir, Priority};
+use crate::uring::{Core, Dir, Errno, Priority};
+
+/// File in the data root with the numbers of the nodes that have used TLS, one a line.
+const TLS_PEERS: &str = "tls-peers";
+/// Largest such file that is read: more than the numbers of all members that a cluster can have.
+const TLS_PEERS_BYTES_MAX: usize = 64 * 1024;
 
 /// Replaces the secrets and certificates of a core.
 pub(crate) fn set_secrets(node: &CoreNode, secrets: &SecretSet) {
@@ -53,10 +58,18 @@ pub(super) fn certificate_problem(node: &CoreNode) -> Option<Problem> {
 /// Remembers the peers that had used TLS before this start, so that the node never dials them without it.
 pub(super) async fn remember_tls_peers(root: &Dir, transport: &Transport) {
     if let Some(tls) = transport.tls()
-        && let Err(error) = tls_peers::load(root, &tls).await
+        && let Err(error) = load_tls_peers(root, &tls).await
     {
         tracing::warn!(%error, "the list of peers that use TLS cannot be read");
     }
+}
+
+/// Reads the file, and remembers its nodes. Text that is no number is skipped: the next change writes the file anew.
+async fn load_tls_peers(root: &Dir, tls: &Tls) -> Result<(), Errno> {
+    let Some(file) = open_existing(root, TLS_PEERS).await? else { return Ok(()) };
+    let text = String::from_utf8_lossy(read_start(&file, TLS_PEERS_BYTES_MAX).await?.filled()).into_owned();
+    text.lines().filter_map(|line| line.parse().ok()).for_each(|node| tls.saw(Some(NodeId(node)), None));
+    Ok(())
 }
 
 /// Stores which peers use TLS, if these are others than the `stored` ones.
@@ -68,7 +81,8 @@ pub(super) async fn store_tls_peers(
     let Some(nodes) = node.transport.tls().map(|tls| tls.seen_nodes()).filter(|nodes| nodes != stored) else {
         return reporter.clear();
     };
-    match tls_peers::store(&node.generation.root, &nodes).await {
+    let text: String = nodes.iter().map(|node| format!("{}\n", node.0)).collect();
+    match replace(&node.generation.root, TLS_PEERS, async |_| Ok(text.as_bytes())).await {
         Ok(()) => *stored = nodes,
         Err(error) => reporter.set([Problem::unwritable("the list of peers that use TLS", &error)]),
     }
@@ -87,7 +101,7 @@ pub(super) async fn plain_traffic(node: &CoreNode, had_tls: &mut bool) -> Vec<Pr
         return plain.filter_map(|connection| Some(of_peer.clone().of_node(connection.peer.node?))).collect();
     }
     // The removal of this file is the last step of a deliberate return to plain connections.
-    if !*had_tls || node.generation.root.stat_name(tls_peers::NAME).await.is_err() {
+    if !*had_tls || node.generation.root.stat_name(TLS_PEERS).await.is_err() {
         return Vec::new();
     }
     vec![problem(

@@ -9,4 +9,3 @@ pub(crate) mod layout;
 pub(crate) mod other_founding;
 pub(crate) mod running;
 pub(crate) mod shard_generation;
-pub(crate) mod tls_peers;
