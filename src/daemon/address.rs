@@ -1,6 +1,6 @@
 //! Addresses in configuration and arguments: a host as a number or a name, and a port.
 
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -69,6 +69,18 @@ impl Address {
         let answers = |at: &&SocketAddr| TcpStream::connect_timeout(at, TRY_TIME).is_ok();
         Ok(*all.iter().find(answers).unwrap_or(&all[0]))
     }
+}
+
+/// Returns the address at which this machine reaches its own listener: loopback stands for the unspecified address.
+pub(crate) fn local_address(mut address: SocketAddr) -> SocketAddr {
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        });
+    }
+    address
 }
 
 #[cfg(test)]

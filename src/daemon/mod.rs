@@ -29,7 +29,7 @@ pub(crate) mod text;
 pub(crate) mod units;
 pub(crate) mod watch;
 
-pub(crate) use address::{Address, AddressError};
+pub(crate) use address::{Address, AddressError, local_address};
 pub(crate) use admin::access::{AdminAccess, AdminRules, ReloadReport};
 pub(crate) use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub(crate) use admin::content::{ChunksBody, ChunksReport, ContentBody};

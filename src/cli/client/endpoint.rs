@@ -1,7 +1,7 @@
 //! HTTP client for the admin endpoint of a running node.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -22,7 +22,9 @@ use crate::cli::access::credentials::read_public;
 use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
-use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport};
+use crate::daemon::{
+    ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, local_address,
+};
 
 /// Time to wait for the answer of a node that is alive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -189,15 +191,8 @@ impl Endpoint {
     /// Returns the client of the node with this configuration.
     pub(crate) fn of_node(loaded: &Loaded) -> Result<Self, Failure> {
         let missing = || Failure::new(Exit::Config, "the configuration has no `admin` address");
-        let mut address = loaded.admin.ok_or_else(missing)?;
         // No certificate names the unspecified address.
-        if address.ip().is_unspecified() {
-            address.set_ip(if address.is_ipv4() {
-                Ipv4Addr::LOCALHOST.into()
-            } else {
-                Ipv6Addr::LOCALHOST.into()
-            });
-        }
+        let address = local_address(loaded.admin.ok_or_else(missing)?);
         let tls = loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls);
         Self::of_host(&address.to_string(), tls.map(|tls| tls.authority.as_path()), REQUEST_TIMEOUT)
     }

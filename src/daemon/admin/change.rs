@@ -1,13 +1,13 @@
 //! Changes of a manifest, as the command line sends them.
 
 use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment, SegmentFilter, Shard,
+    Change, ChangeError, ChangeOptions, Committed, Durability, Engine, NewSegment, SegmentFilter, Shard,
 };
 use ringway::ids::{Nanos, ShardId};
 use ringway::internal::{Attributes, RestoredFiles};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::{Empty, Refusal};
+use crate::daemon::http::{Empty, Refusal, declined, not_found};
 use crate::daemon::watch;
 
 /// Batch of changes, as the command line sends it.
@@ -80,6 +80,14 @@ pub(crate) struct ChangeReport {
     pub(crate) absent: Vec<String>,
 }
 
+impl ChangeReport {
+    pub(super) fn new(committed: &Committed, absent: Vec<String>) -> Self {
+        let Committed { index, landed, replicas, reached, .. } = *committed;
+        let segments = committed.segments.iter().map(ToString::to_string).collect();
+        Self { index: index.0, segments, landed, replicas, reached, absent }
+    }
+}
+
 pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport, Refusal> {
     // `find .` and shell completion write paths with this prefix.
     let paths: Vec<&str> = args.paths.iter().map(|path| path.trim_start_matches("./")).collect();
@@ -101,7 +109,7 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
         other => return Err((400, format!("{other:?} is no durability"))),
     };
     let options = ChangeOptions { durability, timeout: Nanos::from_millis(args.timeout_millis) };
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     if watch::is_watched(args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
     }
@@ -120,14 +128,7 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
         ));
     }
     let committed = shard.batch(changes, options).wait().map_err(refused)?;
-    Ok(ChangeReport {
-        index: committed.index.0,
-        segments: committed.segments.iter().map(ToString::to_string).collect(),
-        landed: committed.landed,
-        replicas: committed.replicas,
-        reached: committed.reached,
-        absent,
-    })
+    Ok(ChangeReport::new(&committed, absent))
 }
 
 /// Puts the objects of a restore, and waits until a majority has all of its files.
@@ -157,7 +158,7 @@ fn refusal(error: &ChangeError, paths: &[&str]) -> Refusal {
     } else {
         error.to_string()
     };
-    (if is_later { 503 } else { 409 }, why)
+    declined(is_later, why)
 }
 
 /// Gives a registration the attributes that the watcher has registered for its path, so that it counts as a repetition.

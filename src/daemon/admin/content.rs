@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::health::at_paths;
 use super::views::Views;
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, not_found, unavailable};
 
 /// Time in which a node brings a segment that it does not have.
 const BRING_TIME: Duration = Duration::from_secs(5);
@@ -47,11 +47,11 @@ pub(crate) struct ContentBody {
 }
 
 pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let is_it =
         |problem: &Problem| problem.shard == Some(args.shard) && problem.path.as_ref() == Some(&args.path);
     if let Some(lost) = engine.problems().iter().find(|one| one.kind == ProblemKind::FileLost && is_it(one)) {
-        return Err((503, lost.to_string()));
+        return Err(unavailable(lost));
     }
     // A segment that is damaged or on its way is fetched first.
     let named = |error| at_paths(refused(&error), args.shard, std::slice::from_ref(&args.path));
@@ -66,7 +66,7 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
 }
 
 pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Result<Vec<u8>, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let bad = |why: &str| (400, why.to_owned());
     let id: SegmentId = args.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
     let opened = match &args.view {
@@ -78,7 +78,7 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
     let left = segment.bytes.checked_sub(offset).filter(|left| *left > 0);
     let left = left.ok_or_else(|| bad("the segment has fewer chunks"))?;
     let mut content = vec![0; usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES)];
-    segment.file.read_exact_at(&mut content, offset).map_err(|error| (503, error.to_string()))?;
+    segment.file.read_exact_at(&mut content, offset).map_err(unavailable)?;
     Ok(content)
 }
 

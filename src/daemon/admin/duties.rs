@@ -8,7 +8,7 @@ use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeReport, refusal_in};
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, declined, not_found, parse, unavailable};
 use crate::daemon::watch;
 
 /// Request to change a duty or a lease.
@@ -87,25 +87,21 @@ pub(crate) struct InviteReport {
 }
 
 pub(super) fn invite(engine: &Engine, body: &str) -> Result<InviteReport, Refusal> {
-    let InviteBody { request } = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let InviteBody { request } = parse(body)?;
     let invitation = block_on(engine.invite(&request)).map_err(|error| (401, error.to_string()))?;
     Ok(InviteReport { invitation })
 }
 
 pub(super) fn cluster(engine: &Engine) -> Result<ClusterReport, Refusal> {
-    engine.cluster().wait().map_err(|error| (503, error.to_string()))
+    engine.cluster().wait().map_err(unavailable)
 }
 
 pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
-    let refused = |error: DutyError| {
-        let is_later = error.is_retryable() || error == DutyError::Stopped;
-        (if is_later { 503 } else { 409 }, error.to_string())
-    };
     match args {
         DutyBody::BucketShards { shards, timeout_millis } => {
             let (shards, timeout) =
                 (shards.into_iter().map(ShardId).collect(), Nanos::from_millis(timeout_millis));
-            engine.admin().fix_bucket_shards(Some(shards), timeout).wait().map(drop).map_err(refused)
+            engine.admin().fix_bucket_shards(Some(shards), timeout).wait().map(drop).map_err(duty_refusal)
         }
         DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
             let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
@@ -123,7 +119,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             ];
             let timeout = Nanos::from_millis(timeout_millis);
             changes.into_iter().flatten().try_for_each(|change| {
-                engine.plan_member(NodeId(node), change, timeout).wait().map_err(refused)
+                engine.plan_member(NodeId(node), change, timeout).wait().map_err(duty_refusal)
             })
         }
         DutyBody::Lease {
@@ -153,7 +149,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
                 Some(shard) => engine.set_shard_lease(shard, kind, rule, timeout),
                 None => engine.set_lease(kind, rule, timeout),
             };
-            set.wait().map_err(refused)
+            set.wait().map_err(duty_refusal)
         }
         DutyBody::HandOver { lease, shard, to, timeout_millis } => {
             let (kind, to, timeout) = (kind(&lease)?, to.map(NodeId), Nanos::from_millis(timeout_millis));
@@ -161,9 +157,14 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
                 Some(shard) => engine.hand_shard_lease_over(ShardId(shard), kind, to, timeout),
                 None => engine.hand_lease_over(kind, to, timeout),
             };
-            handed.wait().map_err(refused)
+            handed.wait().map_err(duty_refusal)
         }
     }
+}
+
+pub(super) fn duty_refusal(error: DutyError) -> Refusal {
+    let is_later = error.is_retryable() || error == DutyError::Stopped;
+    declined(is_later, error)
 }
 
 fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
@@ -171,18 +172,11 @@ fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
 }
 
 pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let outputs = args.outputs.into_iter().map(NewSegment::at).collect();
     let timeout = Nanos::from_millis(args.timeout_millis);
     let options = ChangeOptions { timeout, ..ChangeOptions::default() };
     let done = shard.compact(&args.job, outputs, args.sources, options).wait();
     let done = done.map_err(|error| refusal_in(&shard, &error, &[]))?;
-    Ok(ChangeReport {
-        index: done.index.0,
-        segments: done.segments.iter().map(ToString::to_string).collect(),
-        landed: done.landed,
-        replicas: done.replicas,
-        reached: done.reached,
-        absent: Vec::new(),
-    })
+    Ok(ChangeReport::new(&done, Vec::new()))
 }

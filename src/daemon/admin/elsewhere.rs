@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::views::{ViewBody, Views};
 use super::{content, health, placement, tails};
 use crate::daemon::cuts::run_keeper::{self, Exchange};
-use crate::daemon::http::{Answer, ErrorBody, Refusal, json, parse, unescape};
+use crate::daemon::http::{Answer, ErrorBody, Refusal, json, not_found, parse, unavailable, unescape};
 use crate::daemon::overview::{Figures, PendingFigures};
 
 /// Time for another node to answer.
@@ -35,8 +35,6 @@ const LACKING: [ProblemKind; 5] = [
     ProblemKind::FileBlocked,
     ProblemKind::FileDamaged,
 ];
-/// Type of answers with content.
-const BYTES: &str = "application/octet-stream";
 
 /// Request that one node passes on to another.
 #[derive(Serialize, Deserialize, Debug)]
@@ -44,6 +42,10 @@ struct PassedOn {
     /// Path and query.
     target: String,
     body: String,
+}
+
+fn passed_on(target: &str, body: String) -> Vec<u8> {
+    serde_json::to_vec(&PassedOn { target: target.to_owned(), body }).expect("texts serialise")
 }
 
 /// Shard of a request.
@@ -67,8 +69,7 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
     let Some(shard) = shard_of(target, &body) else { return Err(refused) };
     let Some((mut nodes, (code, absence))) = placement::elsewhere(engine, shard) else { return Err(refused) };
     let opens_view = target == "/v1/view" && parse(&body).is_ok_and(|args: ViewBody| args.view.is_none());
-    let request = PassedOn { target: target.to_owned(), body };
-    let request = serde_json::to_vec(&request).map_err(|error| (400, error.to_string()))?;
+    let request = passed_on(target, body);
     // The reason of a node that answers says more than the silence of another one.
     let (mut refusal, mut silence) = (None, (code, absence.clone()));
     views.prefer_answering(shard, &mut nodes);
@@ -114,9 +115,8 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
 /// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
 /// Any other lack of figures is an error.
 pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFigures {
-    let request = PassedOn { target: "/v1/status".to_owned(), body: String::new() };
-    let reply = engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within);
-    Box::new(move || match reply.wait().map(|bytes| answer_of(&request.target, bytes)) {
+    let reply = engine.read_at(node, passed_on("/v1/status", String::new()), within);
+    Box::new(move || match reply.wait().map(|bytes| answer_of("/v1/status", bytes)) {
         Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
         Ok(Err((404, _))) => Ok(None),
         Err(RouteError::Failed { why }) if why.contains(NOT_SERVED) => Ok(None),
@@ -128,11 +128,8 @@ pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFi
 /// Way in which the members exchange the runs of their engines. An older or embedded node answers with none.
 pub(crate) const RUNS: Exchange = Exchange {
     send: |engine, node, runs, within| {
-        let request = PassedOn {
-            target: "/v1/runs".to_owned(),
-            body: serde_json::to_string(runs).expect("runs serialise"),
-        };
-        engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within)
+        let body = serde_json::to_string(runs).expect("runs serialise");
+        engine.read_at(node, passed_on("/v1/runs", body), within)
     },
     read: |reply| match reply.map(|bytes| answer_of("", bytes)) {
         Ok(answer) => Some(
@@ -154,18 +151,15 @@ fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let text = match path {
         "/v1/segments" => segments(engine, query)?,
-        "/v1/status" => json(Figures::of(engine).map_err(|error| (503, error.to_string()))?),
+        "/v1/status" => json(Figures::of(engine).map_err(unavailable)?),
         "/v1/runs" => serde_json::to_string(&run_keeper::merge(parse(body)?)).expect("runs serialise"),
         "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
         "/v1/view" => json(views.page(engine, parse(body)?)?),
         "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),
-        "/v1/content" => {
-            let bytes = content::content(engine, views, &parse(body)?)?;
-            return Ok(Answer { content_type: BYTES, bytes, ..Answer::json(200, String::new()) });
-        }
+        "/v1/content" => return content::content(engine, views, &parse(body)?).map(Answer::content),
         "/v1/tail" => {
             let (head, bytes) = tails::follow(engine, parse(body)?)?;
-            return Ok(Answer { content_type: BYTES, bytes, ..Answer::json(200, json(head) + "\n") });
+            return Ok(Answer { text: json(head) + "\n", ..Answer::content(bytes) });
         }
         _ => return Err((404, format!("{path} reads no shard"))),
     };
@@ -199,13 +193,13 @@ impl SegmentsQuery {
 
 fn segments(engine: &Engine, query: &str) -> Result<String, Refusal> {
     let SegmentsQuery { shard, after, limit } = SegmentsQuery::read(query)?;
-    let shard = engine.shard(shard).map_err(|error| (404, error.to_string()))?;
-    health::segments(&shard, after, limit).map(json).map_err(|error| (503, error.to_string()))
+    let shard = engine.shard(shard).map_err(not_found)?;
+    health::segments(&shard, after, limit).map(json).map_err(unavailable)
 }
 
 /// Returns the bytes of an answer for another node: the status, and the content.
 fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
-    let answer = answer.unwrap_or_else(|(code, error)| Answer::json(code, json(ErrorBody { error })));
+    let answer = answer.unwrap_or_else(Answer::refusal);
     [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
 }
 
@@ -220,10 +214,10 @@ fn answer_of(target: &str, mut bytes: Vec<u8>) -> Result<Answer, Refusal> {
         let problem: Result<ErrorBody, _> = serde_json::from_slice(&bytes);
         return Err((code, problem.map_or_else(|error| error.to_string(), |problem| problem.error)));
     }
-    let is_content = matches!(target, "/v1/content" | "/v1/tail");
-    let answer = Answer::json(200, String::new());
-    let content_type = if is_content { BYTES } else { answer.content_type };
-    Ok(Answer { content_type, bytes, ..answer })
+    Ok(match target {
+        "/v1/content" | "/v1/tail" => Answer::content(bytes),
+        _ => Answer { bytes, ..Answer::json(200, String::new()) },
+    })
 }
 
 /// Answers the requests that other nodes pass on, until the node stops.
@@ -273,7 +267,8 @@ mod tests {
     fn an_answer_of_another_node_arrives_as_it_was_given() {
         let content = Answer { bytes: vec![7, 0, 255], ..Answer::json(200, "head\n".to_owned()) };
         let read = answer_of("/v1/tail", encoded(Ok(content))).expect("it was answered");
-        assert_eq!((read.content_type, read.bytes), (BYTES, b"head\n\x07\x00\xff".to_vec()));
+        assert_eq!(read.content_type, "application/octet-stream");
+        assert_eq!(read.bytes, b"head\n\x07\x00\xff");
         let refused = answer_of("/v1/view", encoded(Err((404, "the view has ended".to_owned()))));
         assert_eq!(refused.err(), Some((404, "the view has ended".to_owned())));
         assert_eq!(answer_of("/v1/view", vec![1]).err().map(|refused| refused.0), Some(503));

@@ -7,7 +7,7 @@ use ringway::engine::{
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::{Refusal, json, parse, stopped};
+use crate::daemon::http::{Refusal, json, not_found, parse, unavailable};
 
 /// Request to read segments again and repair the damaged ones.
 #[derive(Serialize, Deserialize, Debug)]
@@ -70,7 +70,7 @@ pub(super) fn segments(
 }
 
 pub(super) fn scrub(engine: &Engine, args: ScrubBody) -> Result<ScrubReport, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let timeout = Nanos::from_millis(args.timeout_millis);
     let done = match args.paths.is_empty() {
         true => shard.scrub(timeout),
@@ -80,7 +80,7 @@ pub(super) fn scrub(engine: &Engine, args: ScrubBody) -> Result<ScrubReport, Ref
 }
 
 pub(super) fn restore(engine: &Engine, args: RestoreBody) -> Result<RestoreReport, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let restored = shard.restore_file(args.path.clone()).wait();
     let restored = restored.map_err(|error| at_paths(refused(error), args.shard, &[args.path]))?;
     Ok(RestoreReport { restored })
@@ -93,7 +93,7 @@ pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
         .collect();
     let answered = replies.into_iter().filter_map(|health| match block_on(health) {
         Err(ShardError::Elsewhere(_)) => None,
-        health => Some(health.map_err(|error| (503, error.to_string()))),
+        health => Some(health.map_err(unavailable)),
     });
     answered.collect()
 }
@@ -145,19 +145,19 @@ pub(crate) struct SyncReport {
 
 pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let args: SyncBody = parse(body)?;
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let timeout = Nanos::from_millis(args.timeout_millis);
     let report = match args.to {
         Some(node) => {
             let due = shard.sync_member(NodeId(node), timeout).wait().map_err(|error| {
                 let is_unknown = matches!(error, SyncError::NotAMember { .. });
-                if is_unknown { (404, error.to_string()) } else { stopped(error) }
+                if is_unknown { not_found(error) } else { unavailable(error) }
             })?;
             SyncReport { due: due.0, snapshot: None, landed: None, bytes_fetched: None }
         }
         None => {
             let Synced { due, snapshot, landed, bytes_fetched } =
-                shard.sync(timeout).wait().map_err(stopped)?;
+                shard.sync(timeout).wait().map_err(unavailable)?;
             let snapshot = snapshot.map(|index| index.0);
             SyncReport { due: due.0, snapshot, landed: Some(landed), bytes_fetched: Some(bytes_fetched) }
         }

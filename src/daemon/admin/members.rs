@@ -8,7 +8,7 @@ use ringway::engine::{
 use ringway::ids::{GroupId, Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::{Empty, Refusal, json, parse};
+use crate::daemon::http::{Empty, Refusal, declined, json, parse};
 use crate::daemon::watch;
 
 /// Request to wait until every file of the node has a good copy elsewhere.
@@ -150,7 +150,7 @@ pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal
     let raised = engine.raise_level(Nanos::from_millis(args.timeout_millis)).wait();
     raised.map(|level| json(LevelReport { level })).map_err(|error| {
         let is_later = error.is_retryable() || error == LevelError::Stopped;
-        (if is_later { 503 } else { 409 }, error.to_string())
+        declined(is_later, error)
     })
 }
 
@@ -165,6 +165,6 @@ pub(super) fn transfer_leader(engine: &Engine, body: &str) -> Result<String, Ref
                 | TransferLeaderError::Stopped
                 | TransferLeaderError::Busy
         );
-        (if is_later { 503 } else { 409 }, error.to_string())
+        declined(is_later, error)
     })
 }

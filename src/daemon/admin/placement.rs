@@ -1,12 +1,11 @@
 //! Requests about the placement of the shards at the admin endpoint.
 
-use ringway::engine::{
-    DutyError, Engine, PlacementChange, PlacementReport, Problem, ProblemKind, ShardError,
-};
+use ringway::engine::{Engine, PlacementChange, PlacementReport, Problem, ProblemKind, ShardError};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::{Refusal, parse};
+use super::duties::duty_refusal;
+use crate::daemon::http::{Refusal, parse, unavailable};
 
 /// Request to change the rules of placement. Values that are missing stay as they are.
 #[derive(Serialize, Deserialize, Debug)]
@@ -55,7 +54,7 @@ pub(super) fn elsewhere(engine: &Engine, shard: ShardId) -> Option<(Vec<u64>, Re
 }
 
 pub(super) fn show(engine: &Engine) -> Result<PlacementReport, Refusal> {
-    engine.placement().wait().map_err(|error| (503, error.to_string()))
+    engine.placement().wait().map_err(unavailable)
 }
 
 pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
@@ -64,10 +63,10 @@ pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Ref
     (change.copies, change.moves, change.held) = (args.copies, args.moves, args.held);
     change.replace_after_seconds = args.replace_after_seconds;
     if args.dry_run {
-        return engine.try_placement(change).wait().map_err(|error| (503, error.to_string()));
+        return engine.try_placement(change).wait().map_err(unavailable);
     }
     let done = engine.set_placement(change, Nanos::from_millis(args.timeout_millis)).wait();
-    done.map_err(refusal)?;
+    done.map_err(duty_refusal)?;
     show(engine)
 }
 
@@ -79,11 +78,6 @@ pub(super) fn pin(engine: &Engine, body: &str) -> Result<PlacementReport, Refusa
         true => engine.pin_shard(shard, node, timeout),
         false => engine.unpin_shard(shard, node, timeout),
     };
-    done.wait().map_err(refusal)?;
+    done.wait().map_err(duty_refusal)?;
     show(engine)
-}
-
-fn refusal(error: DutyError) -> Refusal {
-    let is_later = error.is_retryable() || error == DutyError::Stopped;
-    (if is_later { 503 } else { 409 }, error.to_string())
 }

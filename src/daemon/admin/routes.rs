@@ -13,7 +13,7 @@ use super::status::{self, metrics_of, ready};
 use super::views::Views;
 use super::{change, duties, elsewhere, placement, recovery, tails, trash};
 use crate::daemon::cuts::{requests as cuts, runners};
-use crate::daemon::http::{Answer, Empty, ErrorBody, Refusal, Request, Server, json, parse};
+use crate::daemon::http::{Answer, Empty, Refusal, Request, Server, json, parse};
 use crate::daemon::metrics;
 use crate::daemon::overview::{Figures, Gatherer};
 use crate::daemon::page::{PAGE, PAGE_TYPE};
@@ -55,15 +55,14 @@ fn answer(
 ) -> Answer {
     let request = match request {
         Ok(request) => request,
-        Err((code, error)) => return Answer::json(code, json(ErrorBody { error })),
+        Err(refusal) => return Answer::refusal(refusal),
     };
     let allow = methods(request.target().split('?').next().unwrap_or_default());
     if allow.is_some_and(|allow| !allow.split(", ").any(|method| method == request.method())) {
         let error = format!("this path has {}", allow.unwrap_or_default());
-        return Answer { allow, ..Answer::json(405, json(ErrorBody { error })) };
+        return Answer { allow, ..Answer::refusal((405, error)) };
     }
-    route(engine, access, views, gatherer, request)
-        .unwrap_or_else(|(code, error)| Answer::json(code, json(ErrorBody { error })))
+    route(engine, access, views, gatherer, request).unwrap_or_else(Answer::refusal)
 }
 
 /// Returns the methods of a path, or `None` if the path does not exist.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{health, tails};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
-use crate::daemon::http::{Empty, Refusal, json, stopped};
+use crate::daemon::http::{Empty, Refusal, json, unavailable};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
 use crate::daemon::s3::figures::{self, S3Status};
 
@@ -72,19 +72,19 @@ pub(crate) struct MembersReport {
 }
 
 fn node_status(engine: &Engine) -> Result<NodeStatus, Refusal> {
-    engine.status().wait().map(cuts::with_readiness).map_err(stopped)
+    engine.status().wait().map(cuts::with_readiness).map_err(unavailable)
 }
 
 pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
     let (level, heard) = peers(engine)?;
-    let warnings = block_on(engine.warnings()).map_err(stopped)?;
+    let warnings = block_on(engine.warnings()).map_err(unavailable)?;
     let status = node_status(engine)?;
     let (build, disk) = (env!("CARGO_PKG_VERSION").to_owned(), Disk::of(&engine.config().root));
     let (health, level) = (health::all(engine)?, Some(level));
-    let access = block_on(engine.access_status()).map_err(stopped)?;
+    let access = block_on(engine.access_status()).map_err(unavailable)?;
     let growing = tails::all(engine)?;
     let problems = engine.problems();
-    let founding = engine.founding().wait().map_err(stopped)?.map(|id| id.to_string());
+    let founding = engine.founding().wait().map_err(unavailable)?.map(|id| id.to_string());
     Ok(json(StatusReport {
         status,
         founding,
@@ -96,7 +96,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         access,
         growing,
         cuts: cuts::status(),
-        trash: engine.trash_status().wait().map_err(stopped)?,
+        trash: engine.trash_status().wait().map_err(unavailable)?,
         build,
         disk,
         s3: figures::status(),
@@ -105,12 +105,12 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
 
 /// Returns the metrics of the node in the format of Prometheus.
 pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
-    let level = engine.level().wait().map_err(stopped)?;
-    let told = block_on(engine.access_status()).map_err(stopped)?;
+    let level = engine.level().wait().map_err(unavailable)?;
+    let told = block_on(engine.access_status()).map_err(unavailable)?;
     let (status, health) = (node_status(engine)?, health::all(engine)?);
     let clock = since_epoch().as_secs();
-    let heard = engine.heard().wait().map_err(stopped)?;
-    let trash = engine.trash_status().wait().map_err(stopped)?;
+    let heard = engine.heard().wait().map_err(unavailable)?;
+    let trash = engine.trash_status().wait().map_err(unavailable)?;
     let host =
         HostFacts { disk: Disk::of(&engine.config().root), clock, heard, trash, s3: figures::status() };
     Ok(metrics::text(&Sources {
@@ -130,13 +130,13 @@ pub(super) fn members(engine: &Engine) -> Result<String, Refusal> {
     engine
         .members()
         .wait()
-        .map_err(stopped)
+        .map_err(unavailable)
         .map(|members| json(MembersReport { members, level: Some(level), heard }))
 }
 
 /// Returns the level of the cluster, and which members are heard.
 fn peers(engine: &Engine) -> Result<(ClusterLevel, Vec<HeardStatus>), Refusal> {
-    Ok((engine.level().wait().map_err(stopped)?, engine.heard().wait().map_err(stopped)?))
+    Ok((engine.level().wait().map_err(unavailable)?, engine.heard().wait().map_err(unavailable)?))
 }
 
 pub(super) fn ready(engine: &Engine) -> Result<String, Refusal> {

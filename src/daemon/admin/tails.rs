@@ -7,7 +7,7 @@ use ringway::engine::{
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, not_found, unavailable};
 
 /// Longest time to wait for bytes. Each waiting client has a thread.
 const WAIT_MILLIS_MAX: u64 = 3000;
@@ -77,29 +77,29 @@ pub(super) fn restore(
     match work(&shard, &args.path, args.bytes, root) {
         Ok(restored) => Ok(TailRestoreReport { restored }),
         Err(NodeError::Refused(why)) => Err((409, why)),
-        Err(error) => Err((503, error.to_string())),
+        Err(error) => Err(unavailable(error)),
     }
 }
 
 /// Lets the voters of a shard change without a growing file.
 pub(super) fn accept_loss(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     match shard.accept_tail_loss(&args.path).wait() {
         Ok(true) => Ok(()),
         Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", args.path))),
-        Err(error) => Err((503, error.to_string())),
+        Err(error) => Err(unavailable(error)),
     }
 }
 
 /// Removes a growing file on every node.
 pub(super) fn remove(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     match shard.discard_tail(&args.path, REMOVE_TIME).wait() {
         Ok(true) => Ok(()),
         Ok(false) => Err((404, format!("shard {} has no growing file {:?}", args.shard, args.path))),
         Err(error @ TailError::Path { .. }) => Err((400, error.to_string())),
         Err(error @ (TailError::NoQuorum { .. } | TailError::Stopped | TailError::Busy)) => {
-            Err((503, error.to_string()))
+            Err(unavailable(error))
         }
         Err(error) => Err((409, error.to_string())),
     }
@@ -107,7 +107,7 @@ pub(super) fn remove(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal
 
 /// Returns the next bytes of a growing file with their head.
 pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let place = args.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
     let place = place.map_err(|error| (400, error.to_string()))?;
     let mut follower = shard.follow_tail(args.path).from(place).named(args.reader.unwrap_or_default());
@@ -124,7 +124,7 @@ pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u
         }
         Err(error @ FollowError::Path { .. }) => Err((400, error.to_string())),
         Err(error @ FollowError::Removed) => Err((409, error.to_string())),
-        Err(error) => Err((503, error.to_string())),
+        Err(error) => Err(unavailable(error)),
     }
 }
 
@@ -134,7 +134,7 @@ pub(super) fn all(engine: &Engine) -> Result<ShardTails, Refusal> {
     for shard in engine.shards() {
         let ShardTails { tails, readers, .. } = match shard.tails().or_elsewhere().wait() {
             Err(ShardError::Elsewhere(_)) => continue,
-            told => told.map_err(|error| (503, error.to_string()))?,
+            told => told.map_err(unavailable)?,
         };
         all.tails.extend(tails);
         all.readers.extend(readers);

@@ -6,7 +6,7 @@ use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
 use super::access::AdminAccess;
-use crate::daemon::http::{Answer, Refusal, Request, json, parse};
+use crate::daemon::http::{Answer, Refusal, Request, declined, json, not_found, parse};
 use crate::daemon::watch;
 
 /// Request for a page of the files in all members' trashes.
@@ -54,9 +54,7 @@ pub(super) fn route(
     path: &str,
     request: &mut Request<'_>,
 ) -> Result<Answer, Refusal> {
-    let known = |shard| {
-        engine.shard(ShardId(shard)).map(|shard| shard.id()).map_err(|error| (404, error.to_string()))
-    };
+    let known = |shard| engine.shard(ShardId(shard)).map(|shard| shard.id()).map_err(not_found);
     let text = match path {
         "/v1/trash/list" => {
             let TrashListBody { shard, after, skipped } = parse(&access.readable(request)?)?;
@@ -67,12 +65,8 @@ pub(super) fn route(
             let version = segment.parse().ok().zip(root.parse().ok());
             let (id, root) =
                 version.ok_or((400, "segment and root must be as the list has them".to_owned()))?;
-            let bytes = engine.read_trashed(node, (known(shard)?, id, root), offset).map_err(refused)?;
-            return Ok(Answer {
-                content_type: "application/octet-stream",
-                bytes,
-                ..Answer::json(200, String::new())
-            });
+            let read = engine.read_trashed(node, (known(shard)?, id, root), offset);
+            return read.map(Answer::content).map_err(refused);
         }
         "/v1/trash/restore" => {
             let TrashRestoreBody { shard, selection } = parse(&access.permitted(request)?)?;
@@ -106,5 +100,5 @@ fn restore(engine: &Engine, shard: ShardId, selection: &TrashSelection) -> Resul
 fn refused(error: TrashError) -> Refusal {
     let is_later = matches!(error, TrashError::NoAnswer(_) | TrashError::Change(ChangeError::Stopped))
         || matches!(&error, TrashError::Change(error) if error.is_retryable());
-    (if is_later { 503 } else { 409 }, error.to_string())
+    declined(is_later, error)
 }

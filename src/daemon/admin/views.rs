@@ -9,7 +9,7 @@ use ringway::engine::{Engine, FindCursor, GrowingEnd, SegmentFilter, View, ViewE
 use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, not_found, unavailable};
 
 /// Time after which an unused view ends.
 const LIFE: Duration = Duration::from_secs(60);
@@ -135,8 +135,7 @@ impl Views {
 
     /// Opens a view or continues one, and returns a page of it.
     pub(super) fn page(&self, engine: &Engine, args: ViewBody) -> Result<ViewPage, Refusal> {
-        let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
-        let failed = |error: ViewError| (503, error.to_string());
+        let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
         let (name, view, growing, growing_ends) = match args.view {
             Some(name) => (name.clone(), self.get(&name)?, None, Vec::new()),
             None => {
@@ -155,8 +154,8 @@ impl Views {
         if args.last {
             self.held.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
         }
-        let found =
-            view.find(SegmentFilter::All, args.after.map(FindCursor::after_path)).wait().map_err(failed)?;
+        let after = args.after.map(FindCursor::after_path);
+        let found = view.find(SegmentFilter::All, after).wait().map_err(unavailable)?;
         let next = found.next.and_then(|_| found.segments.last().map(|last| last.path.clone()));
         let rows = found.segments.into_iter().map(|segment| ViewRow {
             segment: segment.id.to_string(),

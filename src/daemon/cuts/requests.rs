@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Directory, all, run_keeper};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, unavailable};
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
 
 /// Interval at which a request looks for the keeper's answer.
@@ -231,5 +231,5 @@ pub(super) fn answer_within(
 /// Returns the answer of a keeper, if it has come.
 pub(super) fn poll_now(reply: &mut Reply<CutAnswer>) -> Poll<Result<Option<CutSummary>, Refusal>> {
     let polled = Pin::new(reply).poll(&mut Context::from_waker(Waker::noop()));
-    polled.map(|answer| answer.map_err(|error| (503, error.to_string()))?.map_err(|why| (409, why)))
+    polled.map(|answer| answer.map_err(unavailable)?.map_err(|why| (409, why)))
 }

@@ -21,7 +21,7 @@ use super::presets::{self, Stop};
 use super::requests::{answer_within, with_section};
 use super::run_keeper::change;
 use super::runs::RunState;
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, not_found, unavailable};
 
 /// Most runners of a node, each with a thread.
 const RUNNERS_MAX: usize = 1024;
@@ -62,13 +62,12 @@ pub(super) fn turn_away() -> Runners {
 
 /// Connects to a runner, and answers its questions until it goes.
 pub(crate) fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refusal> {
-    let later = |why: &dyn std::fmt::Display| (503, why.to_string());
+    let stopping = || unavailable("the node is stopping");
     // The keepers go after `turn_away`, so their absence says nothing then.
     let directory = with_section(args.shard);
-    let stop =
-        runners().as_ref().ok_or_else(|| later(&"the node is stopping"))?.stops.get(&args.shard).copied();
+    let stop = runners().as_ref().ok_or_else(stopping)?.stops.get(&args.shard).copied();
     let directory = directory?;
-    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let text = shard.directory().to_str().ok_or((409, "the directory's path is not UTF-8".to_owned()))?;
     let (stop_signal, stop_millis) = stop.map(|stop| (stop.signal, stop.seconds * 1000)).unzip();
     let report = RunReport { directory: text.into(), stop_signal, stop_millis, takes_reports: true };
@@ -82,22 +81,22 @@ pub(crate) fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refu
             if error.kind() == io::ErrorKind::ConnectionRefused {
                 (409, elsewhere.to_owned())
             } else {
-                later(&error)
+                unavailable(error)
             }
         })?;
-    stream.write_all(&args.key.to_le_bytes()).map_err(|error| later(&error))?;
+    stream.write_all(&args.key.to_le_bytes()).map_err(unavailable)?;
     let (stream, mut runners) = (Arc::new(stream), runners());
-    let connections = &mut runners.as_mut().ok_or_else(|| later(&"the node is stopping"))?.connections;
+    let connections = &mut runners.as_mut().ok_or_else(stopping)?.connections;
     connections.retain(|(stream, _)| stream.strong_count() > 0);
     if connections.len() >= RUNNERS_MAX {
-        return Err(later(&format!("the node has {RUNNERS_MAX} runners already")));
+        return Err(unavailable(format!("the node has {RUNNERS_MAX} runners already")));
     }
     let stop_millis = stop_millis.filter(|_| args.follows_preset).unwrap_or(args.stop_millis);
     connections.push((Arc::downgrade(&stream), Duration::from_millis(stop_millis)));
     let connection = Connection { stream, directory, shard, has_engine: false, refused_file: None };
     let sends_reports = args.sends_reports;
     let work = move || connection.serve(sends_reports);
-    thread::Builder::new().name("ringway-runner".to_owned()).spawn(work).map_err(|error| later(&error))?;
+    thread::Builder::new().name("ringway-runner".to_owned()).spawn(work).map_err(unavailable)?;
     Ok(report)
 }
 

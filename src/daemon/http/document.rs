@@ -1,5 +1,7 @@
 //! Answers and refusals, and the JSON documents in requests and answers.
 
+use std::fmt::Display;
+
 use serde::{Deserialize, Serialize};
 
 /// Version of every JSON document. New fields do not change it. Fields are never removed, and keep their meaning.
@@ -26,10 +28,6 @@ impl<T> Document<T> {
 
 #[derive(Serialize)]
 pub(crate) struct Empty {}
-
-pub(crate) fn stopped(error: impl std::fmt::Display) -> Refusal {
-    (503, error.to_string())
-}
 
 pub(crate) fn json<T: Serialize>(body: T) -> String {
     serde_json::to_string(&Document::of(body)).expect("plain values serialise")
@@ -59,6 +57,19 @@ pub(crate) fn unescape(text: &str) -> Option<String> {
 /// Status code and reason of a refused request.
 pub(crate) type Refusal = (u16, String);
 
+pub(crate) fn not_found(why: impl Display) -> Refusal {
+    (404, why.to_string())
+}
+
+pub(crate) fn unavailable(why: impl Display) -> Refusal {
+    (503, why.to_string())
+}
+
+/// Returns the refusal of a change: 503 if a later attempt may succeed, and 409 otherwise.
+pub(crate) fn declined(is_later: bool, why: impl Display) -> Refusal {
+    (if is_later { 503 } else { 409 }, why.to_string())
+}
+
 /// Answer to a request.
 pub(crate) struct Answer {
     pub(crate) code: u16,
@@ -74,6 +85,16 @@ impl Answer {
     /// Returns an answer with a JSON document.
     pub(crate) fn json(code: u16, text: String) -> Self {
         Self { code, content_type: "application/json", text, bytes: Vec::new(), allow: None }
+    }
+
+    /// Returns an answer with the content of a file.
+    pub(crate) fn content(bytes: Vec<u8>) -> Self {
+        Self { content_type: "application/octet-stream", bytes, ..Self::json(200, String::new()) }
+    }
+
+    pub(crate) fn refusal(refusal: Refusal) -> Self {
+        let (code, error) = refusal;
+        Self::json(code, json(ErrorBody { error }))
     }
 }
 

@@ -5,5 +5,7 @@ mod document;
 mod server;
 mod stream;
 
-pub(crate) use document::{Answer, Document, Empty, ErrorBody, Refusal, json, parse, stopped, unescape};
+pub(crate) use document::{
+    Answer, Document, Empty, ErrorBody, Refusal, declined, json, not_found, parse, unavailable, unescape,
+};
 pub(super) use server::{Request, Server};

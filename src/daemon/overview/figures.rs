@@ -2,13 +2,14 @@
 //! megabytes with many shards.
 
 use std::cmp::Reverse;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_on};
 use serde::{Deserialize, Serialize};
 
+use crate::daemon::address::local_address;
 use crate::daemon::cuts::requests::with_readiness;
 use crate::daemon::cuts::run_keeper;
 use crate::daemon::cuts::runs::EngineFigures;
@@ -62,14 +63,8 @@ pub(super) struct ShardFigures {
 
 impl Figures {
     /// Sets the admin address that this node tells.
-    pub(in crate::daemon) fn tell_endpoint(mut address: SocketAddr) {
-        if address.ip().is_unspecified() {
-            address.set_ip(if address.is_ipv4() {
-                Ipv4Addr::LOCALHOST.into()
-            } else {
-                Ipv6Addr::LOCALHOST.into()
-            });
-        }
+    pub(in crate::daemon) fn tell_endpoint(address: SocketAddr) {
+        let address = local_address(address);
         *ENDPOINT.lock().unwrap_or_else(PoisonError::into_inner) = Some(address).filter(|at| at.port() != 0);
     }
 

@@ -15,7 +15,7 @@ use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
 use super::verdict::Verdict;
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::{Refusal, json};
+use crate::daemon::http::{Refusal, json, unavailable};
 use crate::daemon::s3::figures::S3Status;
 
 /// Time for a member to tell its figures.
@@ -78,7 +78,7 @@ impl Gatherer {
             return Ok(text.clone());
         }
         let begun = Instant::now();
-        let overview = Overview::gather(engine, request).map_err(|error| (503, error.to_string()))?;
+        let overview = Overview::gather(engine, request).map_err(unavailable)?;
         let text = json(Overview { events: self.events.latest(), ..overview });
         *latest = Some((begun, text.clone()));
         Ok(text)

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::leaving::Leaving;
 use super::outlines::Outlines;
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, not_found, unavailable};
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
 const PAGE: usize = 1000;
@@ -219,7 +219,7 @@ fn discard_within(
     within: Duration,
 ) -> Result<MissingFiles, Refusal> {
     let Some(directory) = Directory::of(shard) else { return Ok(MissingFiles::default()) };
-    let shard = engine.shard(ShardId(shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(shard)).map_err(not_found)?;
     directory.hold().confirmed.retain(|path| !selects(path));
     let mut paths = Vec::new();
     let listed = each_segment(&shard, &mut |segment| {
@@ -230,7 +230,7 @@ fn discard_within(
     });
     match listed {
         Err(ShardError::Elsewhere(holders)) if holders.is_away() => return Ok(MissingFiles::default()),
-        listed => listed.map_err(|error| (503, error.to_string()))?,
+        listed => listed.map_err(unavailable)?,
     }
     // Without the lock, the watcher would delete the links as soon as the files are back.
     let mut outlines = directory.outlines.lock().unwrap_or_else(PoisonError::into_inner);
@@ -240,10 +240,9 @@ fn discard_within(
     if let Some(Err(error)) = (!missing.is_empty()).then(|| restore_folders(engine, shard.id(), &missing)) {
         tracing::debug!(%error, "the folders get the usual modes");
     }
-    let mut done =
-        shard.restore_missing_files(paths, within).wait().map_err(|error| (503, error.to_string()))?;
+    let mut done = shard.restore_missing_files(paths, within).wait().map_err(unavailable)?;
     if !outlines.own.0.is_empty() {
-        done.failed.extend(outlines.bring_back(selects).map_err(|error| (503, error.to_string()))?);
+        done.failed.extend(outlines.bring_back(selects).map_err(unavailable)?);
     }
     Ok(done)
 }
