@@ -16,7 +16,8 @@
 use std::path::{Path, PathBuf};
 
 use super::stopped_root::{
-    RootError, disk, group_aside, lock_all, open, open_if_there, private_folder, set_aside,
+    RootError, disk, find_identity, group_aside, group_error, lock_all, open, open_if_there, private_folder,
+    set_aside,
 };
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, Incarnation, LogIndex, NodeId, ShardId};
@@ -64,8 +65,7 @@ pub enum AdoptError {
 /// `AdoptError`.
 pub(crate) async fn adopt_root(config: &NodeConfig) -> Result<Adopted, AdoptError> {
     let root = open(&config.root).await?;
-    let found = Identity::found(&root).await.map_err(RootError::Identity)?;
-    let (original, is_copied) = found.ok_or_else(|| RootError::NoNode { root: config.root.clone() })?;
+    let (original, is_copied) = find_identity(config, &root).await?;
     let identity = Identity { node: config.node, ..original };
     identity.expect(config.cluster, config.node, config.shards).map_err(RootError::Identity)?;
     if original.node == config.node && !is_copied {
@@ -96,7 +96,7 @@ async fn adopt_shard(
                 aside.extend(group_aside(config, shard.group()).await?);
                 None
             }
-            Err(error) => return Err(RootError::Group { path: folder, why: error.to_string() }),
+            Err(error) => return Err(group_error(&folder, error)),
         },
     };
     if let Some(private) = open_if_there(&private_folder(config, shard)).await? {

@@ -9,7 +9,7 @@ use crate::host::run_core::{core, drive};
 use crate::ids::{LogIndex, ShardId};
 use crate::manifest::State;
 use crate::raft::{OpenError, inspect};
-use crate::root::layout::group_place;
+use crate::root::layout::group_folder;
 use crate::types::error::NoSuchShard;
 use crate::uring::{Dir, Errno};
 
@@ -65,8 +65,7 @@ pub fn last_applied_on_disk(config: &NodeConfig, shard: ShardId) -> Result<OnDis
     if shard.0 >= config.shards {
         return Err(OnDiskError::NoShard(NoSuchShard { shard, count: config.shards }));
     }
-    let (above, name) = group_place(config, shard.group());
-    let path = above.join(name);
+    let path = group_folder(config, shard.group());
     let core = core().map_err(|error| OnDiskError::Ring { why: error.to_string() })?;
     let never = AtomicBool::new(false);
     drive(&core, read(path, shard), &never).expect("nobody says stop, so it was driven to its end")

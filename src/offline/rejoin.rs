@@ -7,7 +7,9 @@
 
 use std::path::PathBuf;
 
-use super::stopped_root::{RootError, disk, group_aside, lock_all, lock_closed, open};
+use super::stopped_root::{
+    RootError, all_groups, disk, group_aside, group_error, lock_all, lock_closed, open,
+};
 use crate::broken::{self, Broken};
 use crate::cluster::ClusterState;
 use crate::config::NodeConfig;
@@ -16,7 +18,7 @@ use crate::journal::{LogMark, LogMarkError};
 use crate::manifest::State;
 use crate::raft::{self, inspect};
 use crate::root::identity::Identity;
-use crate::root::layout::group_place;
+use crate::root::layout::group_folder;
 use crate::uring::{Dir, Errno, File};
 
 /// Result of setting groups aside. The node keeps its incarnation: only the logs that were set aside begin anew.
@@ -98,10 +100,8 @@ async fn choose(
         locks => (locks?, None),
     };
     let is_named = !named.is_empty();
-    let shards = (0..config.shards).map(|shard| ShardId(shard).group());
-    let all = std::iter::once(GroupId::CLUSTER).chain(shards);
     let mut groups = Vec::new();
-    for group in all.filter(|group| !is_named || named.contains(group)) {
+    for group in all_groups(config).filter(|group| !is_named || named.contains(group)) {
         if let Some(in_use) = &in_use {
             match lock_closed(config, group, is_named).await {
                 Some(lock) => locks.push(lock),
@@ -118,8 +118,7 @@ async fn choose(
 
 /// Returns whether nothing of the group was ever written here.
 async fn is_new(config: &NodeConfig, root: &Dir, group: GroupId) -> bool {
-    let (above, name) = group_place(config, group);
-    let is_fresh = match open(&above.join(name)).await {
+    let is_fresh = match open(&group_folder(config, group)).await {
         Ok(dir) => inspect::<State>(&dir, group).await.is_ok_and(|found| found.is_fresh),
         Err(_) => true,
     };
@@ -133,8 +132,7 @@ async fn is_damaged(config: &NodeConfig, root: &Dir, group: GroupId) -> Result<b
         Err(LogMarkError::Disk { errno }) if errno.is_damage() => return Ok(true),
         Ok(_) | Err(LogMarkError::Version { .. } | LogMarkError::Disk { .. }) => {}
     }
-    let (above, name) = group_place(config, group);
-    let path = above.join(name);
+    let path = group_folder(config, group);
     let dir = match open(&path).await {
         Err(RootError::Disk { errno: Errno::NOT_FOUND, .. }) => return Ok(false),
         dir => dir?,
@@ -146,6 +144,6 @@ async fn is_damaged(config: &NodeConfig, root: &Dir, group: GroupId) -> Result<b
     match found {
         Ok(_) => Ok(false),
         Err(error) if raft::OpenError::is_damage(&error) => Ok(true),
-        Err(error) => Err(RootError::Group { path, why: error.to_string() }),
+        Err(error) => Err(group_error(&path, error)),
     }
 }

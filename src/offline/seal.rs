@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use super::stopped_root::{RootError, lock_all, open};
+use super::stopped_root::{RootError, find_identity, lock_all, open};
 use crate::config::NodeConfig;
 use crate::ids::Incarnation;
 use crate::root::identity::Identity;
@@ -52,8 +52,7 @@ pub(crate) async fn seal_root(config: &NodeConfig) -> Result<Incarnation, SealEr
 /// Returns the root's incarnation.
 pub(crate) async fn take_seal(config: &NodeConfig, undo: bool) -> Result<Incarnation, SealError> {
     let root = open(&config.root).await?;
-    let found = Identity::found(&root).await.map_err(RootError::Identity)?;
-    let (identity, is_copied) = found.ok_or_else(|| RootError::NoNode { root: config.root.clone() })?;
+    let (identity, is_copied) = find_identity(config, &root).await?;
     identity.expect(config.cluster, config.node, config.shards).map_err(RootError::Identity)?;
     if !identity.is_sealed {
         return Err(SealError::NotSealed { root: config.root.clone() });

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, ShardId};
-use crate::root::identity::IdentityError;
+use crate::root::identity::{Identity, IdentityError};
 use crate::root::layout::{beside, group_place};
 use crate::segment::{PRIVATE_FOLDER, hold, take_lock};
 use crate::uring::{Dir, Errno, File};
@@ -76,6 +76,22 @@ impl RootError {
 pub(crate) fn disk(doing: &'static str, path: &Path) -> impl Fn(Errno) -> RootError + use<> {
     let path = path.to_owned();
     move |errno| RootError::Disk { doing, path: path.clone(), errno }
+}
+
+/// Returns the error of the group or store at `path`.
+pub(crate) fn group_error(path: &Path, why: impl fmt::Display) -> RootError {
+    RootError::Group { path: path.to_owned(), why: why.to_string() }
+}
+
+/// Returns the identity of the configured root, and whether the root is a copy.
+pub(crate) async fn find_identity(config: &NodeConfig, root: &Dir) -> Result<(Identity, bool), RootError> {
+    let found = Identity::found(root).await.map_err(RootError::Identity)?;
+    found.ok_or_else(|| RootError::NoNode { root: config.root.clone() })
+}
+
+/// Returns the cluster group, and then the groups of the shards.
+pub(crate) fn all_groups(config: &NodeConfig) -> impl Iterator<Item = GroupId> + use<> {
+    std::iter::once(GroupId::CLUSTER).chain((0..config.shards).map(|shard| ShardId(shard).group()))
 }
 
 pub(crate) async fn open(path: &Path) -> Result<Dir, RootError> {

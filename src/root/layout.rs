@@ -18,6 +18,12 @@ pub(crate) fn group_place(config: &NodeConfig, group: GroupId) -> (PathBuf, &'st
     }
 }
 
+/// Returns the folder that holds a group's log and snapshots.
+pub(crate) fn group_folder(config: &NodeConfig, group: GroupId) -> PathBuf {
+    let (above, name) = group_place(config, group);
+    above.join(name)
+}
+
 /// Returns the folder that holds a store's private folder: the parent of the segments' folder.
 pub(crate) fn beside(segments: &Path) -> &Path {
     segments.parent().unwrap_or(segments)

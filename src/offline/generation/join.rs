@@ -18,11 +18,11 @@ use crate::ids::{GroupId, LogIndex, ShardId};
 use crate::journal::LogMark;
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
 use crate::offline::growing::{StoppedCopy, StoppedShard};
-use crate::offline::stopped_root::{RootError, disk, group_aside, open_if_there};
+use crate::offline::stopped_root::{RootError, disk, group_aside, group_error, open_if_there};
 use crate::raft::{CommandBytes, CommandFormat, LogPosition, StoppedGroup, commands_after};
 use crate::root::generation::{Phase, RootGeneration};
 use crate::root::identity::Identity;
-use crate::root::layout::group_place;
+use crate::root::layout::group_folder;
 use crate::shard::land_logged_files;
 use crate::types::error::OpenError;
 use crate::uring::{Dir, File};
@@ -89,11 +89,10 @@ pub(super) async fn only_here(
 ) -> Result<Vec<OnlyHere>, RootError> {
     let mut found = Vec::new();
     for (shard, end) in taken_shards(config, stored) {
-        let (above, name) = group_place(config, shard.group());
-        let path = above.join(name);
+        let path = group_folder(config, shard.group());
         let Some(dir) = open_if_there(&path).await? else { continue };
         let read = commands_after(&dir, shard.group(), end, &|_, command| changed_paths(command)).await;
-        let (paths, is_complete) = read.map_err(|error| RootError::Group { path, why: error.to_string() })?;
+        let (paths, is_complete) = read.map_err(|error| group_error(&path, error))?;
         let is_comparable =
             own_manifest(config, shard).await?.is_none_or(|(last, _)| is_comparable(last, end));
         let paths = match (is_complete && is_comparable).then_some(paths) {
@@ -121,8 +120,7 @@ pub(super) async fn land_objects(
         let Some(state) = own.filter(|state| state.entries(None).any(|entry| entry.is_object())) else {
             continue;
         };
-        let (above, name) = group_place(config, shard.group());
-        let path = above.join(name);
+        let path = group_folder(config, shard.group());
         let Some(log) = open_if_there(&path).await? else { continue };
         // The store takes its own lock. The last lock is that of the root, and stays.
         *locks = Vec::from_iter(locks.pop());
@@ -175,11 +173,10 @@ async fn own_manifest(
     config: &NodeConfig,
     shard: ShardId,
 ) -> Result<Option<(LogPosition, State)>, RootError> {
-    let (above, name) = group_place(config, shard.group());
-    let path = above.join(name);
+    let path = group_folder(config, shard.group());
     let Some(dir) = open_if_there(&path).await? else { return Ok(None) };
     let stopped = StoppedGroup::<State>::read(&dir, shard.group()).await;
-    let stopped = stopped.map_err(|error| RootError::Group { path, why: error.to_string() })?;
+    let stopped = stopped.map_err(|error| group_error(&path, error))?;
     Ok(Some((stopped.last(), stopped.into_machine())))
 }
 

@@ -13,7 +13,7 @@ use super::growing::{FurtherCopy, LEFT, Plan, RecoveryFile};
 use super::join::{OnlyHere, appends_only_here, join, land_objects, only_here};
 use super::query::{COPIES, NoStanding, ask, ask_growing, asking_transport};
 use super::rewrite::{
-    finish_rename, forget_segments, group_error, open_store, read_group, stopped_store_options, write_group,
+    finish_rename, forget_segments, open_store, read_group, stopped_store_options, write_group,
 };
 use super::taken::{Extent, Taken};
 use crate::auth::SecretSet;
@@ -22,7 +22,9 @@ use crate::config::NodeConfig;
 use crate::ids::{ClusterId, GroupId, Incarnation, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::journal::LogMark;
 use crate::manifest::State;
-use crate::offline::stopped_root::{RootError, disk, lock_all, open, open_if_there};
+use crate::offline::stopped_root::{
+    RootError, all_groups, disk, find_identity, group_error, lock_all, open, open_if_there,
+};
 use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup};
 use crate::root::generation::{Phase, RootGeneration};
 use crate::root::identity::{Identity, IdentityError};
@@ -122,8 +124,7 @@ pub(crate) async fn recover_root(
 ) -> Result<Recovery, RecoverError> {
     let config = &request.config;
     let root = open(&config.root).await?;
-    let found = Identity::found(&root).await.map_err(RootError::Identity)?;
-    let (identity, _) = found.ok_or_else(|| RootError::NoNode { root: config.root.clone() })?;
+    let (identity, _) = find_identity(config, &root).await?;
     identity.expect(config.cluster, config.node, config.shards).map_err(RootError::Identity)?;
     if identity.is_sealed {
         let sealed = IdentityError::UnknownVersion { found: identity.version() };
@@ -237,7 +238,7 @@ async fn survey(
                 Ok(read) => read,
                 // Another root may have the group.
                 Err(error) if error.is_damage() => continue,
-                Err(error) => return Err(group_error(&place.1, &error).into()),
+                Err(error) => return Err(group_error(&place.1, error).into()),
             };
             logs.push(place.1.clone());
             roots.extend((last > LogPosition::START).then(|| place.0.clone()));
@@ -331,10 +332,6 @@ async fn no_log(group: GroupId, cluster: Option<&Found>) -> RecoverError {
         Some(nodes) => RecoverError::Elsewhere { group, nodes },
         None => RecoverError::NoLog { group },
     }
-}
-
-fn all_groups(config: &NodeConfig) -> impl Iterator<Item = GroupId> + use<> {
-    std::iter::once(GroupId::CLUSTER).chain((0..config.shards).map(|shard| ShardId(shard).group()))
 }
 
 async fn read<M: Machine>(

@@ -1,28 +1,26 @@
 //! Steps of a recovery on the files of one stopped group, for the whole cluster and for a single shard.
 
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::config::NodeConfig;
 use crate::host::digests::kernel;
 use crate::ids::{GroupId, LogIndex, ShardId};
-use crate::offline::stopped_root::{RootError, disk, open, open_if_there, private_folder, set_aside};
-use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup, begin_anew};
+use crate::offline::stopped_root::{
+    RootError, disk, group_error, open, open_if_there, private_folder, set_aside,
+};
+use crate::raft::{LogPosition, Machine, Member, StoppedGroup, begin_anew};
 use crate::root::layout::{beside, folder, group_place};
 use crate::segment::{Ownership, Store, StoreOptions, Trash, forget};
 use crate::uring::{Dir, Errno, WriteScheduler};
-
-pub(super) fn group_error(path: &Path, error: &raft::OpenError) -> RootError {
-    RootError::Group { path: path.to_owned(), why: error.to_string() }
-}
 
 /// Reads the group in a folder to the end of its log.
 pub(crate) async fn read_group<M: Machine>(
     path: &Path,
     group: GroupId,
 ) -> Result<StoppedGroup<M>, RootError> {
-    StoppedGroup::read(&open(path).await?, group).await.map_err(|error| group_error(path, &error))
+    StoppedGroup::read(&open(path).await?, group).await.map_err(|error| group_error(path, error))
 }
 
 /// Writes a group that goes on after `at` with this node alone. It takes the place of the old one only if it opens.
@@ -40,7 +38,7 @@ pub(crate) async fn write_group<M: Machine>(
         to.remove(&String::from_utf8_lossy(&left.bytes)).await.map_err(&failed)?;
     }
     let written = begin_anew(machine, &to, group, at, config.node, own.clone()).await;
-    written.map_err(|error| group_error(&path, &error))?;
+    written.map_err(|error| group_error(&path, error))?;
     to.sync().await.map_err(disk("flush the new log in", &above))?;
     read_group::<M>(&path, group).await?;
     set_aside(&above, name).await?;
@@ -102,9 +100,9 @@ pub(crate) async fn open_store(
         Some(segments) => open(segments).await?,
         None => folder(&dir, "segments").await.map_err(&failed)?,
     };
-    let path = options.private.clone().into();
+    let path = PathBuf::from(&options.private);
     let opened = async { Store::lock(options).await?.with_trash(trash, shard).open().await };
-    let (store, _) = opened.await.map_err(|error| RootError::Group { path, why: error.to_string() })?;
+    let (store, _) = opened.await.map_err(|error| group_error(&path, error))?;
     Ok(Rc::new(store))
 }
 
@@ -119,5 +117,5 @@ pub(crate) async fn forget_segments(
         (open_if_there(&path).await?, open_if_there(&config.segments_dir(shard)).await?);
     let (Some(private), Some(segments)) = (private, segments) else { return Ok(()) };
     let forgotten = forget(&private, &segments, indexes).await;
-    forgotten.map_err(|error| RootError::Group { path, why: error.to_string() })
+    forgotten.map_err(|error| group_error(&path, error))
 }
