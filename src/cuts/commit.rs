@@ -15,7 +15,7 @@ use super::kept::{Losses, is_lost};
 use super::memory::Known;
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{CLUSTER, IN_PLACE, Trouble, on};
+use super::trouble::{CLUSTER, IN_PLACE, Trouble, on, on_memory};
 use crate::broken::{self, Broken};
 use crate::host::paths::parent;
 use crate::ids::Nanos;
@@ -108,7 +108,7 @@ impl<H: Host> Keeper<H> {
             let head = Head { summary, record: records.last().expect("a chain has a record").0 };
             if draft.captured.len() == files && self.register_head(tenure, &mut draft, head).await? {
                 self.committed(tenure, draft, head, records);
-                return self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"));
+                return self.memory.store(self.host.disk()).map_err(on_memory);
             }
             records.iter().for_each(|(id, _)| _ = draft.unsent.remove(&id.record_path()));
         }

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use super::host::{At, Disk, Kind, Stat};
-use crate::host::paths::{folders, join};
+use crate::host::paths::{join, with_folders};
 use crate::limits::CHUNK_BYTES;
 
 /// Private folder for files on their way into or out of the directory. Nothing in it outlasts a start.
@@ -50,7 +50,7 @@ pub(super) fn have_folder(disk: &mut impl Disk, at: At<'_>) -> io::Result<()> {
 
 /// Creates a private folder, and those above it.
 pub(super) fn make_private(disk: &mut impl Disk, path: &str) -> io::Result<()> {
-    folders(path).chain([path]).try_for_each(|folder| have_folder(disk, At::Private(folder)))
+    with_folders(path).try_for_each(|folder| have_folder(disk, At::Private(folder)))
 }
 
 /// Removes a private path with everything below it.

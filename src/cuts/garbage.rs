@@ -14,7 +14,7 @@ use super::saved::real_path;
 use super::tenure::Tenure;
 use super::trouble::{Trouble, on};
 use crate::host::outline::Outline;
-use crate::host::paths::join;
+use crate::host::paths::{join, split};
 use crate::ids::Nanos;
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::segment::{CUT_OUTDATED, CUTS_FOLDER, is_cut_file};
@@ -183,8 +183,7 @@ impl<H: Host> Keeper<H> {
                 Cause::Deleted => DELETED,
             };
         };
-        let has_number =
-            || of.rsplit('/').next().is_some_and(|name| name.contains(|one: char| one.is_ascii_digit()));
+        let has_number = || split(&of).1.contains(|one: char| one.is_ascii_digit());
         match cause == Cause::Replaced || self.tree.entries.contains_key(&of) {
             true if self.rules.class(&of) == Class::Data || has_number() => OVERWRITTEN,
             true => REPLACED,

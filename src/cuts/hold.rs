@@ -41,7 +41,7 @@ impl<H: Host> Keeper<H> {
                 return Err(Trouble::at(folder, "the folder is not on the disk of its files", RESTORE));
             }
         }
-        let holds = !tenure.is_confirmed && self.section.as_ref().is_some_and(|(_, holds)| *holds);
+        let holds = !tenure.is_confirmed && self.holds_deletions();
         let may_stay = |path: &str| {
             let is_free = |above| !self.listing.entries.contains_key(above) || self.listing.is_folder(above);
             (holds && !self.has_level)

@@ -19,7 +19,7 @@ use super::memory::{Memory, Position};
 use super::rules::{Patterns, Rules};
 use super::stage::Staged;
 use super::tree::Tree;
-use super::trouble::{FROM_BACKUP, Trouble, on};
+use super::trouble::{FROM_BACKUP, Trouble, on, on_memory};
 use crate::cluster::{Level, OfferedDirectory, WriterOffer};
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
@@ -315,7 +315,7 @@ impl<H: Host> Keeper<H> {
             return Err(Trouble::new(why, "upgrade all members, and raise the level"));
         }
         let cursor = self.shard.events_now().await.map_err(Trouble::of_shard)?;
-        self.memory = Memory::load(self.host.disk()).map_err(on(".ringway/cuts"))?;
+        self.memory = Memory::load(self.host.disk()).map_err(on_memory)?;
         self.begin_anew();
         (self.events, self.has_news, self.has_plain) = (Some(self.shard.events(cursor)), true, true);
         Ok(true)
@@ -410,13 +410,18 @@ impl<H: Host> Keeper<H> {
     pub(super) fn store_position(&mut self, writer: Option<u64>) -> Result<(), Trouble> {
         let (landed, number) = self.tree.head.map(|head| (head.record, head.summary.number)).unzip();
         let position = Position { landed, number: number.unwrap_or(0), generation: self.generation, writer };
-        self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))
+        self.memory.move_to(self.host.disk(), position).map_err(on_memory)
     }
 
     /// Returns the patterns of the section, as far as the level of the cluster allows them.
     pub(super) fn section_patterns(&self) -> Option<Patterns> {
         let (patterns, _) = self.section.as_ref()?;
         Some(if self.has_level { patterns.clone() } else { patterns.without_rewritten() })
+    }
+
+    /// Returns whether this node's section holds deletions back.
+    pub(super) fn holds_deletions(&self) -> bool {
+        self.section.as_ref().is_some_and(|(_, holds)| *holds)
     }
 
     /// Makes the listing obey other patterns.
@@ -522,7 +527,7 @@ impl<H: Host> Keeper<H> {
         let stays =
             |request| (request == CutRequest::Wait && waits) || (request == CutRequest::Confirm && confirms);
         self.answer(|request| !stays(request) && request != CutRequest::List, &refusal);
-        self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))
+        self.memory.store(self.host.disk()).map_err(on_memory)
     }
 
     /// Takes the new requests. A look has to follow before a wait is answered.

@@ -160,7 +160,7 @@ impl KeptCuts {
 impl<H: Host> Keeper<H> {
     /// Returns whether a large loss leaves a kept cut.
     fn keeps_cuts(&self) -> bool {
-        self.has_level && self.section.as_ref().is_some_and(|(_, holds)| *holds)
+        self.has_level && self.holds_deletions()
     }
 
     /// Chooses the cuts to keep if the next one loses these files.
@@ -265,7 +265,7 @@ impl<H: Host> Keeper<H> {
             let (one, now) = (&self.kept.all[&segment], self.host.wall());
             let lasts = match one.keeping {
                 Keeping::Held => i128::MAX,
-                _ if !self.section.as_ref().is_some_and(|(_, holds)| *holds) => i128::MIN,
+                _ if !self.holds_deletions() => i128::MIN,
                 Keeping::Kept => self.keeps_for.0.into(),
                 Keeping::Former => Loss::WINDOW,
             };

@@ -14,7 +14,7 @@ use super::memory::Position;
 use super::order::Order;
 use super::rules::{Class, Rank};
 use super::stage::{Staged, seal, staged_path};
-use super::trouble::{Trouble, on};
+use super::trouble::{Trouble, on, on_memory};
 use crate::broken::{self, Broken};
 use crate::host::paths::{below, parent};
 use crate::types::lookup::SegmentInfo;
@@ -34,12 +34,12 @@ impl<H: Host> Keeper<H> {
         if has_lost_cuts && position.landed.is_some() {
             // A recovery has lost cuts, so the directory may have the only copies of their files.
             self.memory.forget_files();
-            self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))?;
+            self.memory.store(self.host.disk()).map_err(on_memory)?;
             self.begin_anew();
         }
         if has_lost_cuts || position.writer.is_some() {
             self.sweep(has_lost_cuts).await?;
-            self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
+            self.memory.move_to(self.host.disk(), Position::default()).map_err(on_memory)?;
         }
         self.follow(&self.tree.patterns.clone())?;
         self.look()?;
@@ -94,7 +94,7 @@ impl<H: Host> Keeper<H> {
 
     /// Lets the last cut land like that of another node, also if the node is killed meanwhile.
     pub(super) fn land_anew(&mut self) -> Result<(), Trouble> {
-        self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
+        self.memory.move_to(self.host.disk(), Position::default()).map_err(on_memory)?;
         Err(Trouble::Outdated)
     }
 
@@ -159,7 +159,7 @@ impl<H: Host> Keeper<H> {
         if !order.is_usual() {
             self.settle(mem::take(&mut touched))?;
             let placed = others.iter().map(|(.., path)| (path.clone(), staged[path].known())).collect();
-            self.store_plan(&order.first_out, placed).map_err(on(".ringway/cuts"))?;
+            self.store_plan(&order.first_out, placed).map_err(on_memory)?;
             for path in &order.first_out {
                 self.evict(path).map_err(on(path))?;
                 self.settle([parent(path).to_owned()].into())?;

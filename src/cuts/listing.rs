@@ -8,7 +8,7 @@ use super::files::{is_absent, present};
 use super::host::{At, Disk, Kind, Source, Stat};
 use super::rules::{Class, Rules};
 use super::trouble::{Trouble, on};
-use crate::host::paths::{below, folders, join, parent};
+use crate::host::paths::{below, join, parent, with_folders};
 use crate::manifest::SafePath;
 use crate::segment::is_inside_link;
 
@@ -127,7 +127,7 @@ impl Listing {
 
     /// Returns the skipped entry that a path is, or is below.
     pub(super) fn hides<'a>(&self, path: &'a str) -> Option<&'a str> {
-        folders(path).chain([path]).find(|part| self.skipped.contains_key(*part))
+        with_folders(path).find(|part| self.skipped.contains_key(*part))
     }
 
     /// Visits the entries of a folder, and returns their paths.

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use super::ballast;
 use super::host::{At, Disk, Kind, Stat};
-use crate::host::paths::parent;
+use crate::host::paths::split;
 use crate::root::layout::beside;
 use crate::segment::PRIVATE_FOLDER;
 use crate::uring::{DESCRIPTORS, Owner};
@@ -68,11 +68,12 @@ impl LocalDisk {
     /// Returns the folder of a path, and the name in it.
     fn resolve<'a>(&self, at: At<'a>) -> io::Result<(OwnedFd, &'a str)> {
         let ((top, path), flags) = (self.split(at), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC);
+        let (above, name) = split(path);
         let mut folder = fs::open(top, flags, Mode::empty())?;
-        for name in parent(path).split('/').filter(|name| !name.is_empty()) {
+        for name in above.split('/').filter(|name| !name.is_empty()) {
             folder = fs::openat(&folder, name, flags | OFlags::NOFOLLOW, Mode::empty())?;
         }
-        Ok((folder, path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or(".")))
+        Ok((folder, if name.is_empty() { "." } else { name }))
     }
 
     fn open_with(&self, at: At<'_>, flags: OFlags) -> io::Result<File> {

@@ -10,7 +10,7 @@ use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
 use super::memory::{Known, Memory, replace};
 use super::stage::staged_path;
-use super::trouble::{Trouble, on};
+use super::trouble::{Trouble, on, on_memory};
 use crate::host::paths::{folders, parent};
 use crate::wire::{decode_value, encode_value};
 
@@ -69,7 +69,7 @@ impl<H: Host> Keeper<H> {
         let plan: Plan =
             decode_value(&disk.read(&file, 0..stat.bytes).map_err(on(PLAN))?).unwrap_or_default();
         if !has_memory {
-            self.memory = Memory::load(disk).map_err(on(".ringway/cuts"))?;
+            self.memory = Memory::load(disk).map_err(on_memory)?;
         }
         tracing::info!(shard = %self.shard.id(), "an interrupted landing is finished");
         for (path, inode) in &plan.first_out {

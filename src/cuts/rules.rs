@@ -3,7 +3,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::copy::path_filter::{PathFilter, PatternError};
-use crate::host::paths::{folders, parent};
+use crate::host::paths::{parent, split, with_folders};
 use crate::manifest::{PUTS_FOLDER, RESERVED_COMPONENT};
 use crate::segment::CUTS_FOLDER;
 use crate::tail::is_log_file;
@@ -116,7 +116,7 @@ impl Rules {
     /// Returns the marker folder that a path is, or is in.
     pub(super) fn unit<'a>(&self, path: &'a str) -> Option<&'a str> {
         let Class::Marker(rank) = self.class(path) else { return None };
-        let mut above = folders(path).chain([path]).filter(|_| self.patterns.markers[rank].ends_with('/'));
+        let mut above = with_folders(path).filter(|_| self.patterns.markers[rank].ends_with('/'));
         above.find(|folder| self.markers[rank].selects(folder))
     }
 
@@ -128,7 +128,7 @@ impl Rules {
     /// Returns what a numbered marker shares with the others of its series: pattern, folder, and stem.
     pub(super) fn series<'a>(&self, path: &'a str) -> Option<(usize, &'a str, &'a str)> {
         let Class::Marker(rank) = self.class(path) else { return None };
-        let stem = name(path).split('.').next()?;
+        let stem = split(path).1.split('.').next()?;
         let text = stem.trim_end_matches(|letter: char| letter.is_ascii_digit());
         (text != stem && !self.is_loose(path) && self.unit(path).is_none())
             .then(|| (rank, parent(path), text))
@@ -143,15 +143,11 @@ impl Rules {
     }
 }
 
-fn name(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
-}
-
 /// Returns a key that sorts the paths of a folder by the numbers before their first dots. A number may get another
 /// digit. One above 2^63 counts down, as in Lance. In Delta, `N.json` comes before all else with its number, and
 /// `M.N.…` sums up the commits up to N.
 fn by_number(path: &str) -> String {
-    let (folder, name) = (parent(path), name(path));
+    let (folder, name) = split(path);
     let (mut stem, rest) = name.split_once('.').unwrap_or((name, ""));
     if let Some((end, _)) =
         rest.split_once('.').filter(|(end, _)| end.len() == stem.len() && end.parse::<u64>().is_ok())

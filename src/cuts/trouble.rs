@@ -73,3 +73,8 @@ pub(super) fn on(path: &str) -> impl Fn(io::Error) -> Trouble {
         Trouble::at(path, error, remedy)
     }
 }
+
+/// Returns the trouble for an error of the keeper's own files.
+pub(super) fn on_memory(error: io::Error) -> Trouble {
+    on(".ringway/cuts")(error)
+}
