@@ -101,9 +101,15 @@ impl Destination {
         Ok(())
     }
 
-    /// Removes what was fetched of files that are not wanted any more.
+    /// Removes staged files that an interrupted pull left and this one does not need.
     pub(crate) async fn discard_unwanted(&self) -> Result<(), PullError> {
-        discard_unwanted(&self.store, &self.want).await
+        for version in self.store.staged() {
+            if self.want.get(&version.id).is_none_or(|file| file.root != version.root) {
+                let discarded = self.store.discard_staged(version.id).await;
+                discarded.map_err(|error| PullError::Dest { why: error.to_string() })?;
+            }
+        }
+        Ok(())
     }
 
     /// Deletes the files of `gone` that are in the way of the source's files. Without a deletion the blocked files are
@@ -264,15 +270,4 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
         }
     }
     (have, want, held.into_iter().map(|(path, (id, _))| (path, Some(id))).collect())
-}
-
-/// Removes staged files that an interrupted pull left and this one does not need.
-async fn discard_unwanted(store: &Store, want: &Files) -> Result<(), PullError> {
-    for version in store.staged() {
-        if want.get(&version.id).is_none_or(|file| file.root != version.root) {
-            let discarded = store.discard_staged(version.id).await;
-            discarded.map_err(|error| PullError::Dest { why: error.to_string() })?;
-        }
-    }
-    Ok(())
 }

@@ -157,38 +157,49 @@ pub struct PullReport {
 #[non_exhaustive]
 pub enum PullError {
     /// The secret is not usable.
+    #[error("secret: {why}")]
     Secret {
         /// Why. Never the secret.
         why: String,
     },
     /// The source refuses the connection, or it failed to authenticate.
+    #[error("{why}")]
     Refused {
         /// Why.
         why: String,
     },
     /// The source does not answer, or the connection broke and could not be opened again.
+    #[error("{why}")]
     Unreachable {
         /// Why.
         why: String,
     },
     /// The source was busy for `SOURCE_BUSY_MAX` and sent nothing in that time.
+    #[error(
+        "{address} has been busy for {} s; what came is kept, pull again later",
+        SOURCE_BUSY_MAX.0 / Nanos::SECOND.0
+    )]
     Busy {
         /// The source.
         address: SocketAddr,
     },
     /// The source's list is not acceptable.
+    #[error("{why}")]
     List {
         /// Why.
         why: String,
     },
     /// The destination or its state cannot be used.
+    #[error("{why}")]
     Dest {
         /// Why.
         why: String,
     },
     /// The disk is full.
+    #[error("the disk is full, or a quota is used up; what came is kept, pull again when there is room")]
     DiskFull,
     /// Files could not be fetched: they changed at the source, or the local disk refuses them.
+    #[error(fmt = incomplete)]
     Incomplete {
         /// Number of files.
         count: u64,
@@ -199,6 +210,7 @@ pub enum PullError {
     },
     /// Files could not be created, because files of an earlier pull are in the way. A file has become a folder, or a
     /// folder a file.
+    #[error(fmt = blocked)]
     Blocked {
         /// Number of files.
         count: u64,
@@ -206,6 +218,10 @@ pub enum PullError {
         path: String,
     },
     /// The source lists no file, and the pull would delete all files of the destination.
+    #[error(
+        "the source lists no file, and --delete would delete all {count} here: nothing was deleted. Check that the \
+         source's disk is mounted; --delete-all deletes them all the same"
+    )]
     EmptySource {
         /// Number of files that would be deleted.
         count: u64,
@@ -214,13 +230,19 @@ pub enum PullError {
     #[error(transparent)]
     Pattern(PatternError),
     /// The pull was asked to stop.
+    #[error("interrupted; what came is kept")]
     Interrupted,
     /// The kernel refuses an io_uring.
+    #[error("{why}")]
     Ring {
         /// Why, and what to change.
         why: String,
     },
     /// The source runs a release that cannot serve a pull with `archive`.
+    #[error(
+        "{address} runs an older `ringway serve` that lists no folders, links, modes or times; update ringway there, \
+         or pull without --archive"
+    )]
     OldSource {
         /// The source.
         address: SocketAddr,
@@ -252,48 +274,20 @@ impl fmt::Display for FileFailure {
     }
 }
 
-impl fmt::Display for PullError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Secret { why } => write!(f, "secret: {why}"),
-            Self::Refused { why }
-            | Self::Unreachable { why }
-            | Self::List { why }
-            | Self::Dest { why }
-            | Self::Ring { why } => f.write_str(why),
-            Self::Busy { address } => {
-                let seconds = SOURCE_BUSY_MAX.0 / Nanos::SECOND.0;
-                write!(f, "{address} has been busy for {seconds} s; what came is kept, pull again later")
-            }
-            Self::DiskFull => f.write_str(
-                "the disk is full, or a quota is used up; what came is kept, pull again when there is room",
-            ),
-            Self::Incomplete { count: 1, path, why } => write!(f, "{path} could not be had: {why}"),
-            Self::Incomplete { count, path, why } => {
-                write!(f, "{count} files could not be had, {path} among them: {why}")
-            }
-            Self::Blocked { count, path } => {
-                let (files, among) = if *count == 1 { ("file", "") } else { ("files", " among them") };
-                write!(
-                    f,
-                    "{count} {files} could not be had, {path}{among}: a file or folder of an earlier pull is in the \
-                     way, and the source no longer has it; pull with --delete"
-                )
-            }
-            Self::EmptySource { count } => write!(
-                f,
-                "the source lists no file, and --delete would delete all {count} here: nothing was deleted. Check that \
-                 the source's disk is mounted; --delete-all deletes them all the same"
-            ),
-            Self::OldSource { address } => write!(
-                f,
-                "{address} runs an older `ringway serve` that lists no folders, links, modes or times; update ringway \
-                 there, or pull without --archive"
-            ),
-            Self::Pattern(error) => error.fmt(f),
-            Self::Interrupted => f.write_str("interrupted; what came is kept"),
-        }
+fn incomplete(count: &u64, path: &str, why: &FileFailure, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match count {
+        1 => write!(f, "{path} could not be had: {why}"),
+        _ => write!(f, "{count} files could not be had, {path} among them: {why}"),
     }
+}
+
+fn blocked(count: &u64, path: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let (files, among) = if *count == 1 { ("file", "") } else { ("files", " among them") };
+    write!(
+        f,
+        "{count} {files} could not be had, {path}{among}: a file or folder of an earlier pull is in the way, and the \
+         source no longer has it; pull with --delete"
+    )
 }
 
 #[cfg(test)]

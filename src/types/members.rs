@@ -176,22 +176,28 @@ pub struct LowMember {
 #[non_exhaustive]
 pub enum LevelError {
     /// There is no cluster yet, or its shards have no members yet.
+    #[error("there is no cluster yet; found it first")]
     NotFounded,
     /// Members run an older build, or do not answer.
+    #[error(fmt = held_back)]
     HeldBack {
         /// The members, with the reason for each.
         by: Vec<LowMember>,
     },
     /// No leader was reached in time.
+    #[error(fmt = no_leader)]
     NoLeader {
         /// Id of the leader last known.
         last: Option<NodeId>,
     },
     /// The time-out passed after the command was sent. It is safe to try again.
+    #[error("{OUTCOME_UNKNOWN}")]
     OutcomeUnknown,
     /// The node has stopped.
+    #[error("{NODE_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
     Busy,
 }
 
@@ -212,18 +218,7 @@ impl From<NoAnswer> for LevelError {
     }
 }
 
-impl fmt::Display for LevelError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotFounded => f.write_str("there is no cluster yet; found it first"),
-            Self::HeldBack { by } => {
-                f.write_str("the level is held back")?;
-                by.iter().try_for_each(|low| write!(f, "; node {}: {}", low.node, low.why))
-            }
-            Self::NoLeader { last } => no_leader(last, f),
-            Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Stopped => f.write_str(NODE_STOPPED),
-            Self::Busy => NoAnswer::Busy.fmt(f),
-        }
-    }
+fn held_back(by: &[LowMember], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    f.write_str("the level is held back")?;
+    by.iter().try_for_each(|low| write!(f, "; node {}: {}", low.node, low.why))
 }

@@ -108,11 +108,13 @@ pub enum TrashError {
     #[error(transparent)]
     Change(#[from] ChangeError),
     /// An engine on other nodes owns the shard's directory, so the files have to be restored there.
+    #[error(fmt = watched)]
     Watched {
         /// Ids of those nodes.
         nodes: Vec<u64>,
     },
     /// A disk or a node has refused.
+    #[error("{why}")]
     Failed {
         /// Reason.
         why: String,
@@ -152,16 +154,7 @@ impl TrashError {
     }
 }
 
-impl fmt::Display for TrashError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Change(error) => error.fmt(f),
-            Self::Watched { nodes } => {
-                let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-                write!(f, "node {} registers the files of this shard; restore them there", nodes.join(" or "))
-            }
-            Self::Failed { why } => f.write_str(why),
-            Self::NoAnswer(why) => why.fmt(f),
-        }
-    }
+fn watched(nodes: &[u64], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    write!(f, "node {} registers the files of this shard; restore them there", nodes.join(" or "))
 }
