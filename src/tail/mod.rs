@@ -1,9 +1,9 @@
 //! State of a growing file that is replicated while an engine appends to it: its places, and who has which of its
 //! bytes.
 //!
-//! A writer begins an *epoch* when it opens the tail, and a *generation* each time that its engine truncates the file. Both
-//! together are a [`Term`]. Only one writer ever appends in a term, so two replicas with the same term at a byte have
-//! the same bytes up to there. [`History`] builds on that: it compares two copies without reading them.
+//! A writer begins an *epoch* when it opens the tail, and a *generation* each time that its engine truncates the file.
+//! Both together are a [`Term`]. Only one writer ever appends in a term, so two replicas with the same term at a byte
+//! have the same bytes up to there. [`History`] builds on that: it compares two copies without reading them.
 //!
 //! - [`Copy`] is one replica. It refuses a writer once it has promised a later epoch.
 //! - [`Election`] finds the bytes that a new writer has to begin with.

@@ -44,7 +44,8 @@ impl Progress {
         self.replicas.retain(|node, _| is_member(*node));
     }
 
-    /// Notes how much a replica has in a term. An answer from before a truncation speaks of other bytes, and is ignored.
+    /// Notes how much a replica has in a term. An answer from before a truncation speaks of other bytes, and is
+    /// ignored.
     pub fn has(&mut self, node: NodeId, term: Term, received: u64, durable: u64) {
         if term == self.term || broken::is(Broken::TailCutUncounted) {
             self.replicas.insert(node, Replica { received, durable });
