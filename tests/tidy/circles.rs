@@ -1,5 +1,5 @@
 //! Circles of imports, between folders and between files. An import counts for the file that defines the name, however
-//! many re-exports lie between. Tests do not count, and neither do calls of methods.
+//! many re-exports lie between. Tests do not count. `owners` sees to it that calls of methods need an import.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,7 +112,7 @@ fn no_folders_import_each_other_in_a_circle() {
 }
 
 #[test]
-fn circles_of_files_are_small_above_the_shard() {
+fn circles_of_files_are_small_from_the_types_up() {
     let (rooms, mut sources) = (rooms(&read("docs/architecture.md")), product());
     let rows = rooms["types"].0..=rooms["engine"].0;
     sources.retain(|source| rooms.get(source.room()).is_some_and(|place| rows.contains(&place.0)));
