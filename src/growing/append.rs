@@ -78,7 +78,7 @@ impl Tails {
         }
     }
 
-    /// Returns whether `append_tail` would answer anything but `Busy` and `DiskFull` for so many bytes.
+    /// Returns whether `append` would answer anything but `Busy` and `DiskFull` for so many bytes.
     pub(crate) fn has_room(&self, path: &str, epoch: u64, bytes: usize) -> bool {
         match self.written(path, epoch) {
             Ok((_, writing)) => {

@@ -2,8 +2,8 @@
 //!
 //! The backup must look like one moment of the shard, although its parts are read one after the other:
 //! - An end has every append that was acknowledged before the version was held.
-//! - A file must not have been truncated since the barrier of the version. The engine may have moved the bytes into a segment
-//!   that the version lacks.
+//! - A file must not have been truncated since the barrier of the version. The engine may have moved the bytes into a
+//!   segment that the version lacks.
 //! - A log has records in a file only when the files that were opened before it are complete. So a first survey finds
 //!   each folder's last file with bytes, and later files count as empty. The other ends come from later surveys.
 

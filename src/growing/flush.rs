@@ -296,7 +296,8 @@ impl Tail {
         }
         self.folder.remove(&format!("{}{MARKER}", self.name)).await?;
         self.folder.remove(&self.data()).await?;
-        // On a file system without a journal, the record could go first. A start would take the files that are left for a loss.
+        // On a file system without a journal, the record could go first. A start would take the files that are left for
+        // a loss.
         self.folder.sync().await?;
         self.folder.remove(&format!("{}.record", self.name)).await?;
         self.folder.sync().await

@@ -117,7 +117,10 @@ impl Tails {
                 state.set_partial(true);
             }
             tail.flush().await.map_err(disk)?;
-            tracing::info!(shard = %self.replica.id, path = %tail.path, "this node may have lost its copy of a growing file");
+            tracing::info!(
+                shard = %self.replica.id, path = %tail.path,
+                "this node may have lost its copy of a growing file"
+            );
         }
         if self.folder.borrow().is_none() {
             self.replica.journal.remove(NAME).await.map_err(disk)?;

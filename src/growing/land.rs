@@ -134,7 +134,10 @@ impl Tails {
         match self.replica.store.land_grown(want, &tail.folder, &tail.data(), chunks).await {
             Ok(_) | Err(LandGrownError::Land(LandError::Held)) => true,
             Err(error) => {
-                tracing::info!(%error, shard = %self.replica.id, segment = %want.id, "a growing file is fetched after all");
+                tracing::info!(
+                    %error, shard = %self.replica.id, segment = %want.id,
+                    "a growing file is fetched after all"
+                );
                 tail.note("landed", &Err::<(), _>(error));
                 false
             }

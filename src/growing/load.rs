@@ -68,7 +68,10 @@ impl Tails {
             let names = names.iter().filter_map(|name| std::str::from_utf8(&name.bytes).ok());
             for name in names.clone().filter(|name| name.ends_with(UNFINISHED)) {
                 if let Err(errno) = folder.remove(name).await {
-                    tracing::warn!(shard = %self.replica.id, name, %errno, "an unfinished record stays until the next start");
+                    tracing::warn!(
+                        shard = %self.replica.id, name, %errno,
+                        "an unfinished record stays until the next start"
+                    );
                 }
             }
             let names = names.filter_map(|name| {

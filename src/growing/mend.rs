@@ -118,7 +118,10 @@ impl Tails {
             tail.note("repaired", &written);
             let refused = |errno| LogUnchecked::Disk { why: format!("repairing {}: {errno}", tail.path) };
             written.and(tail.flush().await).map_err(refused)?;
-            tracing::warn!(shard = %self.replica.id, path = %tail.path, offset = at, "a damaged record of a log is repaired");
+            tracing::warn!(
+                shard = %self.replica.id, path = %tail.path, offset = at,
+                "a damaged record of a log is repaired"
+            );
             (from, mended) = (at, Some(at));
         }
     }

@@ -219,7 +219,10 @@ impl Tails {
         }
         if problems.is_empty() {
             for path in lost {
-                tracing::warn!(shard = %self.replica.id, path, "the voters change with the accepted loss of a growing file");
+                tracing::warn!(
+                    shard = %self.replica.id, path,
+                    "the voters change with the accepted loss of a growing file"
+                );
             }
             return true;
         }

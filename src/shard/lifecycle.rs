@@ -65,11 +65,10 @@ impl Shard {
             running,
         });
         Ok(Self(Rc::new_cyclic(|shard: &Weak<Parts>| {
-            let (for_tails, for_replication) = (Weak::clone(shard), Weak::clone(shard));
-            let proposals = Rc::new(Proposals::new(&replica));
-            let on_sealed = Box::new(move |entry| with(&for_tails, |shard| shard.sealed(&entry)));
+            let (proposals, weak) = (Rc::new(Proposals::new(&replica)), Weak::clone(shard));
+            let on_sealed = Box::new(move |entry| with(&weak, |shard| shard.sealed(&entry)));
             let tails = Rc::new(Tails::new(&replica, &proposals, pacer.clone(), serving, on_sealed));
-            let neighbours = Cell::new(neighbours);
+            let (neighbours, weak) = (Cell::new(neighbours), Weak::clone(shard));
             let options = ReplicationOptions {
                 delete_grace,
                 spread,
@@ -79,9 +78,8 @@ impl Shard {
                 pacer,
                 derive_page,
             };
-            let on_event = Box::new(move |event: ReplicationEvent<'_>| {
-                with(&for_replication, |shard| shard.react(event))
-            });
+            let on_event =
+                Box::new(move |event: ReplicationEvent<'_>| with(&weak, |shard| shard.react(event)));
             let replication = Replication::new(&replica, &proposals, &tails, options, on_event);
             let events = Rc::new(Events::new(&replica, &replication, files, log));
             let health = Rc::new(Health::new(&replica, &replication, &events, health, times));
@@ -89,7 +87,7 @@ impl Shard {
             let copies = Rc::new(Copies::new(&replica, &tails, &replication, &health));
             let readers = Rc::new(Readers::new(&replica, &replication, &health, versions, chunk_cache));
             let objects = Rc::new(Objects::new(&replica, &proposals, &replication, &commits, &copies));
-            let registrar = OnceCell::new();
+
             Parts {
                 replica,
                 proposals,
@@ -101,7 +99,7 @@ impl Shard {
                 commits,
                 copies,
                 objects,
-                registrar,
+                registrar: OnceCell::new(),
                 scheduler,
                 was_readable,
             }

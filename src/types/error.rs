@@ -407,11 +407,3 @@ impl From<NoAnswer> for FollowError {
         }
     }
 }
-
-/// Writes the text of a change or an append that needs the writer lease.
-pub(super) fn not_the_writer(holder: &Option<NodeId>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match holder {
-        Some(holder) => write!(f, "node {holder} holds the writer lease"),
-        None => f.write_str("this node does not hold the writer lease"),
-    }
-}

@@ -1,7 +1,7 @@
 //! Changes in the queue of a shard's registrar, and why one is refused.
 
-use super::error::not_the_writer;
 use super::reply::{NODE_STOPPED, NoAnswer};
+use super::tail::not_the_writer;
 use crate::cluster::Holders;
 use crate::ids::NodeId;
 

@@ -1,6 +1,7 @@
 //! Options, results and errors of growing files.
 
-use super::error::not_the_writer;
+use std::fmt;
+
 use crate::cluster::{Duty, Holders};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
@@ -323,5 +324,13 @@ impl GrowingEnd {
 
     pub(crate) fn replaced(path: &str) -> Self {
         Self { is_replaced: true, ..Self::absent(path, Self::REPLACED) }
+    }
+}
+
+/// Writes the text of a change or an append that needs the writer lease.
+pub(super) fn not_the_writer(holder: &Option<NodeId>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match holder {
+        Some(holder) => write!(f, "node {holder} holds the writer lease"),
+        None => f.write_str("this node does not hold the writer lease"),
     }
 }

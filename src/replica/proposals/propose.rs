@@ -156,7 +156,10 @@ impl Proposals {
                 let bytes = CommandV3::KeepLastChange.encode();
                 let attempt =
                     self.replica.group().propose(Encoded::v3(&bytes).to_command(), PROPOSE_TIMEOUT).await;
-                tracing::debug!(shard = %self.replica.id, kept = ?Attempt::of(attempt), "the manifest keeps its last change");
+                tracing::debug!(
+                    shard = %self.replica.id, kept = ?Attempt::of(attempt),
+                    "the manifest keeps its last change"
+                );
             }
             let is_over = self.replica.changed.until(|| (keeps() || self.replica.is_stopped()).then_some(()));
             let _either = timeout(RETRY_IDLE, is_over).await;

@@ -4,8 +4,8 @@
 //! 1. `digest` hashes and pins the files at their origin.
 //! 2. `pending` proposes the batch, releases the files, and waits for the durability that the caller has asked for.
 //!
-//! `register` is that caller for registrations, compactions and seals, and `checkpoint` for checkpoints. Puts have theirs
-//! in `objects`.
+//! `register` is that caller for registrations, compactions and seals, and `checkpoint` for checkpoints. Puts have
+//! theirs in `objects`.
 
 mod checkpoint;
 mod digest;

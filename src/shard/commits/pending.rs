@@ -108,7 +108,7 @@ impl<'a> Pending<'a> {
         let performed = match decided {
             Ok(Ok(performed)) => performed,
             Ok(Err(refusal)) => {
-                Box::pin(self.withdraw(&ChangeError::refused(refusal.clone()))).await;
+                Box::pin(self.withdraw(&ChangeError::refused(refusal))).await;
                 return Ok(Err(refusal));
             }
             Err(error) => {

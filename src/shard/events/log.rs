@@ -20,8 +20,8 @@ pub struct EventsGone;
 
 /// Installed segments that the event log has reported: all up to the index `to`, and those in `ids`.
 ///
-/// This matters for a segment that is found here, and was not fetched just now. The event log may not have reported it: a
-/// kill came first, or the log reaches its entry only now.
+/// This matters for a segment that is found here, and was not fetched just now. The event log may not have reported it:
+/// a kill came first, or the log reaches its entry only now.
 #[derive(Debug, Default)]
 struct EmittedInstalls {
     to: LogIndex,
@@ -47,7 +47,8 @@ impl EmittedInstalls {
     }
 }
 
-/// Progress of the manifest beside the events that the event log has. Every event for the event log is one of these transitions:
+/// Progress of the manifest beside the events that the event log has. Every event for the event log is one of these
+/// transitions:
 ///
 /// | from | the manifest reaches `index` | the log is lost |
 /// |---|---|---|

@@ -83,7 +83,10 @@ impl Health {
         let mut comparisons = self.comparisons.borrow_mut();
         comparisons.keep(|node| members.contains(&node));
         for parted in comparisons.compare(|index| state.digest_at(index)) {
-            tracing::debug!(shard = %self.replica.id, node = %parted.node, index = %parted.index, "the manifests differ");
+            tracing::debug!(
+                shard = %self.replica.id, node = %parted.node, index = %parted.index,
+                "the manifests differ"
+            );
         }
     }
 

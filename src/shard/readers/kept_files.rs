@@ -96,7 +96,10 @@ impl Readers {
             (readers.bytes(), readers.give_up(applied))
         };
         if bytes > 0 {
-            tracing::warn!(shard = %self.replica.id, bytes, why, "gave up old segment files that readers may still need");
+            tracing::warn!(
+                shard = %self.replica.id, bytes, why,
+                "gave up old segment files that readers may still need"
+            );
         }
         self.give_up_for_peers(why);
         self.remove_free(free);

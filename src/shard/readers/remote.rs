@@ -128,7 +128,10 @@ impl Readers {
     pub(crate) fn give_up_for_peers(&self, why: &str) {
         let count = self.lent.take().values().filter(|lent| lent.removed.is_some()).count();
         if count > 0 {
-            tracing::warn!(shard = %self.replica.id, count, why, "gave up old versions that readers on other nodes still need");
+            tracing::warn!(
+                shard = %self.replica.id, count, why,
+                "gave up old versions that readers on other nodes still need"
+            );
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::manifest::State;
 use crate::problems::{Problem, ProblemKind};
 use crate::uring::Core;
 
-/// Longest time for which a dropped change is a problem. `Shard::refused_after` still lists it afterwards.
+/// Longest time for which a dropped change is a problem. `Registrar::refused_after` still lists it afterwards.
 const DROPPED_SHOWN: Nanos = Nanos::from_secs(3600);
 
 /// Failures of a registrar that no later success has ended.

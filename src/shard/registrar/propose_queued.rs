@@ -216,7 +216,10 @@ impl Registrar {
                 BatchOutcome::Refused
             }
             Outcome::Refused(refusal @ (Refusal::SessionUnknown | Refusal::SessionRetired)) => {
-                tracing::warn!(shard = %self.replica.id, %refusal, "the session is gone; its changes are proposed again");
+                tracing::warn!(
+                    shard = %self.replica.id, %refusal,
+                    "the session is gone; its changes are proposed again"
+                );
                 self.proposals.forget_session(session);
                 BatchOutcome::Again(refusal.to_string())
             }

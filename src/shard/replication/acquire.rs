@@ -119,15 +119,22 @@ impl Replication {
                     }
                     break false;
                 }
-                // The log had the content, and has been purged since. Or the engine has replaced the file, and this node
-                // has no pin any more: the shard was away, or a recovery has dropped the update. Or a block is bad.
+                // The log had the content, and has been purged since. Or the engine has replaced the file, and this
+                // node has no pin any more: the shard was away, or a recovery has dropped the update. Or a block is
+                // bad.
                 Err(error) if rest > OTHERS_AFTER && self.is_better_fetched(&entry, &error) => {
                     self.replica.store.expect_engine_file(id);
-                    tracing::warn!(%error, shard = %self.replica.id, segment = %id, "a registered file is fetched again");
+                    tracing::warn!(
+                        %error, shard = %self.replica.id, segment = %id,
+                        "a registered file is fetched again"
+                    );
                     break false;
                 }
                 Err(error) => {
-                    tracing::debug!(%error, shard = %self.replica.id, segment = %id, "a registered file is not pinned yet");
+                    tracing::debug!(
+                        %error, shard = %self.replica.id, segment = %id,
+                        "a registered file is not pinned yet"
+                    );
                     let mut stuck = self.stuck.borrow_mut();
                     let since = stuck.pin_errors.get(&id).map_or(Core::current().now(), |(since, _)| *since);
                     stuck.pin_errors.insert(id, (since, error));

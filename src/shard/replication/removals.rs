@@ -95,7 +95,10 @@ impl Replication {
             let removed = self.replica.store.remove_or_release(id, self.has_cuts()).await;
             removals.active.borrow_mut().remove(&id);
             if let Err(error) = removed {
-                tracing::warn!(%error, shard = %self.replica.id, segment = %id, "a deleted segment could not be removed yet");
+                tracing::warn!(
+                    %error, shard = %self.replica.id, segment = %id,
+                    "a deleted segment could not be removed yet"
+                );
                 self.wait_to_remove(Removal { rest: BACKOFF_MAX.min(rest.plus(rest)), ..removal }, rest);
             } else {
                 removals.all.borrow_mut().remove(&id);

@@ -135,7 +135,7 @@ pub(crate) struct Stuck {
     pub(super) look_from: Option<SegmentId>,
 }
 
-/// Settings of the fetches, from the shard's parts.
+/// Settings of the fetches, from the shard's options.
 pub(crate) struct ReplicationOptions {
     /// Time for which the file of a deleted segment stays.
     pub(crate) delete_grace: Nanos,
@@ -194,7 +194,8 @@ impl Replication {
         })
     }
 
-    /// Tells the parts above what has happened. They react before the call returns.
+    /// Tells the parts above what has happened. They react before the call returns, unless the shard is
+    /// closed and dropped. Its next start then finds the same facts on the disk.
     pub(super) fn tell(&self, event: ReplicationEvent<'_>) {
         (self.on_event)(event);
     }

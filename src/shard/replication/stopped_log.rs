@@ -31,8 +31,8 @@ pub(crate) async fn land_logged_files(
     state: &State,
 ) -> Result<(), String> {
     let mut objects: BTreeMap<Digest, Vec<Want>> = BTreeMap::new();
-    for entry in state.entries(None).filter(|entry| entry.is_object() && !store.is_held(entry.id, entry.root))
-    {
+    let missing = || state.entries(None).filter(|entry| !store.is_held(entry.id, entry.root));
+    for entry in missing().filter(|entry| entry.is_object()) {
         objects.entry(entry.root).or_default().extend(segment_want(entry));
     }
     // No landing may replace the only file with the content of an object.
@@ -40,11 +40,8 @@ pub(crate) async fn land_logged_files(
     store.find_awaited_by(move |root| awaited.contains(&root));
     let objects = RefCell::new(objects);
     let mut wanted: BTreeMap<LogIndex, Vec<Want>> = BTreeMap::new();
-    for entry in state.entries(None).filter(|entry| (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)) {
-        if !entry.is_object()
-            && !store.is_held(entry.id, entry.root)
-            && !broken::is(Broken::LoggedFilesDropped)
-        {
+    for entry in missing().filter(|entry| (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)) {
+        if !entry.is_object() && !broken::is(Broken::LoggedFilesDropped) {
             wanted.entry(entry.id.index).or_default().extend(segment_want(entry));
         }
     }
@@ -61,8 +58,7 @@ pub(crate) async fn land_logged_files(
         found.extend(wanted.get(&index).into_iter().flatten().filter_map(file));
         Some(found).filter(|found| has_files && !found.is_empty())
     };
-    let (found, _) =
-        commands_after(log, shard.group(), after, &read).await.map_err(|error| error.to_string())?;
+    let (found, _) = commands_after(log, shard.group(), after, &read).await.map_err(|why| why.to_string())?;
     let files: Vec<(Want, Vec<u8>)> = found.into_iter().flat_map(|(_, files)| files).collect();
     clear_the_way(store, state, &files).await?;
     let fetcher = Fetcher::new(transport.clone(), Rc::clone(store), shard.group(), Rc::default());

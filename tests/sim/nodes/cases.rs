@@ -125,7 +125,7 @@ fn slow_the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land(
     for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let lag = |cluster: &Cluster| {
-            let transfers = cluster.shard(THREE, SHARD)?.transfers(0);
+            let transfers = cluster.shard(THREE, SHARD)?.replication.transfers(0);
             Some((transfers.missing, transfers.missing_bytes, transfers.missing_since))
         };
         let before = cluster.sim.now();
@@ -253,14 +253,14 @@ fn slow_segments_from_a_snapshot_are_counted_as_found_by_a_walk() {
     let found = |cluster: &mut Cluster| stats(cluster, THREE, |stats| stats.walk.found.get()) > Some(0);
     assert!(sound(1, cluster.until(secs(30), found)), "a walk has passed the snapshot");
     let shard = cluster.shard(THREE, SHARD).expect("it runs");
-    let (missing, unavailable) = shard.transfers(0).catching_up;
+    let (missing, unavailable) = shard.replication.transfers(0).catching_up;
     let (landed, by_walk) = (shard.stats().landed.get(), shard.stats().walk.found.get());
     assert!((16..=60).contains(&by_walk) && unavailable == 0, "{by_walk}, {unavailable}");
     assert!(missing <= by_walk && missing + landed >= by_walk, "{missing} of {by_walk}, {landed} landed");
     drop(shard);
     sound(1, cluster.settle());
     let shard = cluster.shard(THREE, SHARD).expect("it runs");
-    assert_eq!(shard.transfers(0).catching_up, (0, 0));
+    assert_eq!(shard.replication.transfers(0).catching_up, (0, 0));
     assert_eq!(shard.stats().landed.get(), 60);
     let walk = &shard.stats().walk;
     assert_eq!(walk.found.get(), by_walk, "what it found it knew from then on");

@@ -407,14 +407,14 @@ pub fn observe(node: NodeId, life: u32, shard: &Shard, checks: &mut Checks) {
     let machine = machine.borrow();
     let lacks = machine.entries(None).find(|entry| {
         !shard.store().is_held(entry.id, entry.root)
-            && !shard.is_damaged(entry.id)
+            && !shard.health.is_damaged(entry.id)
             && !checks.overlaid.contains(&(node, group, entry.id))
     });
     if let Some(entry) = lacks {
         let verdict = checks.marks.lacks(node, group, marks.installed, entry.id.index);
         checks.hold("watermark_order", verdict);
     }
-    let transfers = shard.transfers(0);
+    let transfers = shard.replication.transfers(0);
     for (gauge, value) in [
         ("fetches of a shard", transfers.in_flight),
         ("fetches of a shard that are not live", transfers.in_flight_behind),

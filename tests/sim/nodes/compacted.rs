@@ -29,7 +29,7 @@ impl Cluster {
     /// Returns the number of segments that are being fetched or queued, over all nodes.
     fn fetching(&self) -> u64 {
         let shards = self.nodes().into_iter().filter_map(|node| self.shard(node, SHARD));
-        shards.map(|shard| shard.transfers(0)).map(|now| now.in_flight + now.queued).sum()
+        shards.map(|shard| shard.replication.transfers(0)).map(|now| now.in_flight + now.queued).sum()
     }
 
     /// Registers a level of one to four segments with up to 2 MiB each. Returns their paths.
@@ -95,7 +95,8 @@ fn compacting(seed: u64) -> Result<u64, Found> {
     cluster.settle()?;
     for node in cluster.nodes() {
         let shard = cluster.shard(node, SHARD).expect("it runs");
-        let (now, staged, begun) = (shard.transfers(1), shard.store().staged(), shard.store().unfinished());
+        let (now, staged, begun) =
+            (shard.replication.transfers(1), shard.store().staged(), shard.store().unfinished());
         if (now.queued, now.in_flight, now.unavailable_count, staged.len() + begun.len()) != (0, 0, 0, 0) {
             let what = format!("{node}: {now:?}, staged {staged:?}, landing {begun:?}");
             return Err(Found { checker: "gone", what });

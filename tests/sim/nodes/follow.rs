@@ -68,7 +68,7 @@ impl Follower {
         let machine = shard.group().machine();
         let state = machine.borrow();
         self.paths = visible(&state).map(|entry| (entry.path().as_str().to_owned(), entry.id)).collect();
-        let is_here = |entry: &Rc<Entry>| shard.is_here(entry);
+        let is_here = |entry: &Rc<Entry>| shard.health.is_here(entry);
         self.here = visible(&state).filter(|entry| is_here(entry)).map(|entry| entry.id).collect();
         self.place = Some(now);
     }
@@ -137,9 +137,11 @@ impl Follower {
                 self.paths
             )));
         }
-        let has_all =
-            shard.overdue().is_some() && shard.transfers(0).missing == 0 && !shard.health.is_checking();
-        match visible(&state).find(|entry| has_all && shard.is_here(entry) && !self.here.contains(&entry.id))
+        let has_all = shard.replication.overdue().is_some()
+            && shard.replication.transfers(0).missing == 0
+            && !shard.health.is_checking();
+        match visible(&state)
+            .find(|entry| has_all && shard.health.is_here(entry) && !self.here.contains(&entry.id))
         {
             Some(untold) => Err(Violation(format!("nobody said that {:?} stands here", untold.id))),
             None => Ok(()),

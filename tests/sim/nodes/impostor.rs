@@ -166,7 +166,11 @@ fn slow_a_member_that_reads_no_answer_is_not_read_for_ever_and_the_others_are_se
     let after = sent.get();
     scene.cluster.go_on(secs(10)).expect("no checker minds");
     assert_eq!(sent.get(), after, "it is read no more");
-    assert!(scene.leader.answering() <= PROPOSALS_IN_FLIGHT_MAX, "{} wait", scene.leader.answering());
+    assert!(
+        scene.leader.proposals.answering() <= PROPOSALS_IN_FLIGHT_MAX,
+        "{} wait",
+        scene.leader.proposals.answering()
+    );
     assert!(after < 60_000, "{after} were taken off it");
     let other = SessionId::of(scene.victim, [7; 8]);
     (scene.core, scene.transport) = way_of(&mut scene.cluster, scene.victim);

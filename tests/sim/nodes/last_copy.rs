@@ -562,7 +562,7 @@ fn slow_a_deleted_file_between_two_lost_ones_blocks_no_move() {
         let leaver = NodeId(keeper.0 % 3 + 1);
         let pin = scene.cluster.shard(leaver, SHARD).map(|shard| {
             let id = shard.group().machine().borrow().by_path("b").expect("it is registered").id;
-            shard.pin(id)
+            shard.replication.pin(id)
         });
         let deletion = shard(&scene).batch(vec![Change::delete("b", "unused")], ChangeOptions::default());
         scene.answer(deletion)?.expect("deleted");

@@ -23,7 +23,7 @@ impl Cluster {
 
     /// Returns the nodes that a node names, and those whose manifest differs from its own.
     fn named_and_different(&self, node: NodeId) -> [Vec<NodeId>; 2] {
-        let named = self.shard(node, ShardId(0)).into_iter().flat_map(|shard| shard.parted());
+        let named = self.shard(node, ShardId(0)).into_iter().flat_map(|shard| shard.health.parted());
         let others = self.nodes().into_iter().filter(|other| *other != node);
         let differ = others.filter(|other| self.mark(*other) != self.mark(node));
         [named.map(|parted| parted.node).collect(), differ.collect()]

@@ -100,7 +100,7 @@ fn resting(seed: u64) -> Result<(Cluster, NodeId), Found> {
     let now = cluster.sim.now();
     cluster.host_mut(late).down(now);
     let rests = |cluster: &mut Cluster| {
-        let unavailable = cluster.shard(late, SHARD).map(|shard| shard.transfers(1).unavailable);
+        let unavailable = cluster.shard(late, SHARD).map(|shard| shard.replication.transfers(1).unavailable);
         unavailable.is_some_and(|all| all.iter().any(|one| one.attempts >= FETCH_ATTEMPTS_MAX))
     };
     assert!(cluster.until(secs(30), rests)?, "every attempt fails");
@@ -113,8 +113,9 @@ fn resting(seed: u64) -> Result<(Cluster, NodeId), Found> {
 #[ignore = "CI tier"]
 fn slow_a_sync_asks_at_once_for_a_segment_that_rests_after_failed_fetches() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let missing =
-            |cluster: &Cluster, node| cluster.shard(node, SHARD).expect("it runs").transfers(0).missing;
+        let missing = |cluster: &Cluster, node| {
+            cluster.shard(node, SHARD).expect("it runs").replication.transfers(0).missing
+        };
         // One seed gives one run, so the control differs only in the sync.
         let (mut control, late) = resting(seed)?;
         let (mut cluster, _) = resting(seed)?;

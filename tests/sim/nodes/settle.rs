@@ -255,7 +255,7 @@ impl Cluster {
                     shard.group().watermarks(),
                     shard.store().held().count(),
                     machine.len(),
-                    shard.transfers(9),
+                    shard.replication.transfers(9),
                 );
             }
         }
@@ -300,7 +300,7 @@ impl Cluster {
             observe(node, life, &shard, &mut checks);
             let heard = checks.followers.entry((node, id.group())).or_default().has_heard_all(&shard);
             checks.hold("event_line", heard);
-            let parted = shard.parted();
+            let parted = shard.health.parted();
             let is_same =
                 if parted.is_empty() { Ok(()) } else { Err(Violation(format!("{node}: {parted:?}"))) };
             checks.hold("same_manifest", is_same);

@@ -329,7 +329,8 @@ fn slow_blocked_small_files_are_named_and_delay_neither_other_files_nor_the_cut_
         }
         let have_landed = |cluster: &mut Cluster| {
             let shard = cluster.shard(THIRD, SHARD).expect("it runs");
-            shard.transfers(0).missing == 0 && problems(cluster, THIRD, ProblemKind::FileBlocked).1 == 0
+            shard.replication.transfers(0).missing == 0
+                && problems(cluster, THIRD, ProblemKind::FileBlocked).1 == 0
         };
         assert!(cluster.until(secs(40), have_landed)?);
         Ok(())

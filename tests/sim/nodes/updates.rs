@@ -124,7 +124,7 @@ fn superseded_untold(seed: u64) -> Result<(), Found> {
         if number == 2 {
             cluster.until(secs(20), |cluster| cluster.sim.hits(other, slow) == 1)?;
             assert_eq!(
-                cluster.shard(other, SHARD).expect("it runs").transfers(0).in_flight,
+                cluster.shard(other, SHARD).expect("it runs").replication.transfers(0).in_flight,
                 1,
                 "seed {seed}"
             );

@@ -59,7 +59,7 @@ impl Run {
         let may_refuse = has_lease || self.cluster.ledger.has_lost;
         busy.retain(|(node, id)| {
             let Some(shard) = self.cluster.shard(*node, *id) else { return true };
-            for refused in shard.refused_after(0).into_iter().filter(|_| may_refuse) {
+            for refused in shard.registrar().refused_after(0).into_iter().filter(|_| may_refuse) {
                 [false, true]
                     .into_iter()
                     .for_each(|deletes| _ = due.remove(&(*id, refused.path.clone(), deletes)));
