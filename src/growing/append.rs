@@ -3,49 +3,22 @@
 //! The appends that wait form a batch. The writer sends the batch from memory while it writes it, and one durable write
 //! on each node serves all of its appends.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
 use futures_util::future::join;
 
-use super::state::{Arriving, Tail, Tails, disk};
-use super::write::Writing;
+use super::state::{Tails, disk};
+use super::tail::{Arriving, Tail};
+use super::writing::{Acknowledge, Appends, WaitingAppend, Writing};
 use crate::ids::Nanos;
-use crate::limits::{
-    LOG_ROOM_INTERVAL, TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX,
-};
+use crate::limits::{LOG_ROOM_INTERVAL, TAIL_BEAT};
 use crate::replica::Replica;
 use crate::types::tail::TailError;
-use crate::uring::{Core, Errno, Notify, Reach, Room, deadline, sleep, yield_now};
+use crate::uring::{Core, Errno, Reach, Room, deadline, sleep, yield_now};
 
 /// Shortest interval between two searches for appends whose time is over.
 const EXPIRY_STEP: Nanos = Nanos::from_millis(10);
-
-/// Callback that takes the offset after an append once a majority has the append.
-type Acknowledge = Box<dyn FnOnce(Result<u64, TailError>)>;
-
-/// Appends of one writer.
-#[derive(Default)]
-pub(super) struct Appends {
-    /// Appends that are in no batch yet, and the number of their bytes.
-    queued: RefCell<VecDeque<Vec<u8>>>,
-    queued_bytes: Cell<usize>,
-    /// Appends without an answer, in the order of the file.
-    waiting: RefCell<VecDeque<Waiting>>,
-    /// Time of the next search for appends whose time is over.
-    expiry: Cell<Nanos>,
-    /// Notified when an append is queued, and when the writer has ended.
-    has_queued: Notify,
-    /// Notified when `expiry` is earlier, and when the writer has ended.
-    has_expiry: Notify,
-}
-
-struct Waiting {
-    end: u64,
-    until: Nanos,
-    acknowledge: Acknowledge,
-}
 
 impl Tails {
     /// Appends bytes to an owned file. An append that is answered with `Busy`, `DiskFull` or `Invalid` is not in
@@ -70,7 +43,7 @@ impl Tails {
         let (end, until) = (writing.advanced.get() + queued_bytes as u64, Core::current().now().plus(within));
         appends.queued_bytes.set(queued_bytes);
         appends.queued.borrow_mut().push_back(bytes);
-        appends.waiting.borrow_mut().push_back(Waiting { end, until, acknowledge });
+        appends.waiting.borrow_mut().push_back(WaitingAppend { end, until, acknowledge });
         appends.has_queued.notify();
         if until < appends.expiry.get() {
             appends.expiry.set(until);
@@ -151,41 +124,6 @@ impl Tails {
     }
 }
 
-impl Appends {
-    fn has_room(&self, bytes: usize) -> bool {
-        let count = self.queued.borrow().len().max(self.waiting.borrow().len());
-        self.queued_bytes.get() + bytes <= TAIL_QUEUED_BYTES_MAX && count < TAIL_APPENDS_MAX
-    }
-
-    /// Returns the number of bytes that are in no batch yet.
-    pub(super) fn queued_bytes(&self) -> u64 {
-        self.queued_bytes.get() as u64
-    }
-
-    /// Answers the appends that end within these bytes.
-    pub(super) fn acknowledge(&self, majority: u64) {
-        let next = || self.waiting.borrow_mut().pop_front_if(|append| append.end <= majority);
-        std::iter::from_fn(next).for_each(|append| (append.acknowledge)(Ok(append.end)));
-    }
-
-    /// Lets the tasks see that the writer has ended.
-    pub(super) fn wake(&self) {
-        self.has_queued.notify();
-        self.has_expiry.notify();
-    }
-
-    /// Takes the next appends that fit one piece of a stream, and at least one.
-    fn take_batch(&self) -> Vec<u8> {
-        let mut queued = self.queued.borrow_mut();
-        let mut batch = queued.pop_front().unwrap_or_default();
-        while let Some(next) = queued.pop_front_if(|next| batch.len() + next.len() <= TAIL_PIECE_BYTES) {
-            batch.extend_from_slice(&next);
-        }
-        self.queued_bytes.set(self.queued_bytes.get() - batch.len());
-        batch
-    }
-}
-
 impl Tail {
     /// Offers a batch to the streams, and makes it durable here. The caller has the turn.
     async fn write_batch(&self, writing: &Writing, batch: Vec<u8>, replica: &Replica) -> Result<(), Errno> {
@@ -224,11 +162,11 @@ async fn expire(tail: &Tail, writing: &Writing) {
     let appends = &writing.appends;
     loop {
         let (now, ended) = (Core::current().now(), writing.ended.borrow().clone());
-        let is_over = |append: &Waiting| append.until <= now || ended.is_some();
+        let is_over = |append: &WaitingAppend| append.until <= now || ended.is_some();
         let (over, left): (VecDeque<_>, VecDeque<_>) = appends.waiting.take().into_iter().partition(is_over);
         let first = left.iter().map(|append| append.until).min().unwrap_or(Nanos(u64::MAX));
         appends.waiting.replace(left);
-        for Waiting { end, acknowledge, .. } in over {
+        for WaitingAppend { end, acknowledge, .. } in over {
             let durable = writing.progress.borrow().durable(&tail.state.borrow().copy.history, end);
             let late = TailError::TimedOut { durable: u32::try_from(durable).expect("few nodes") };
             acknowledge(Err(ended.clone().unwrap_or(late)));

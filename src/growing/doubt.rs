@@ -6,16 +6,15 @@
 //! majority, so a file that a majority lacks has ended. The voters may also have changed without the file, so an
 //! engine's own file ends only with an entry that this node has seen.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::end::End;
-use super::state::{Tail, Tails};
+use super::state::Tails;
+use super::tail::{Doubt, Tail};
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::BACKOFF_FIRST;
 use crate::manifest::Entry;
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::problems::{Problem, ProblemKind};
 use crate::tail::History;
 use crate::uring::{Priority, sleep};
 
@@ -23,30 +22,6 @@ use crate::uring::{Priority, sleep};
 const BARRIER: Nanos = Nanos::from_secs(2);
 /// Longest interval between two questions to the voters.
 const LOOK: Nanos = Nanos::from_secs(5);
-
-/// State of the shard about files without an entry that may have ended.
-#[derive(Default)]
-pub(super) struct Doubts {
-    /// Index after which this node has seen every deletion of a file that grew. A writer that has applied less may not
-    /// know that its file has ended.
-    pub(super) last: Cell<LogIndex>,
-    pub(super) is_loaded: Cell<bool>,
-    /// Deletions that were applied before the copies were loaded, by path.
-    pub(super) early: RefCell<BTreeMap<String, (Rc<Entry>, LogIndex)>>,
-    /// Number of times that a copy was doubted.
-    count: Cell<u64>,
-    is_settling: Cell<bool>,
-}
-
-/// Doubt whether the file of a copy still grows.
-pub(super) struct Doubt {
-    /// Index up to which the file is known not to be sealed.
-    unsealed_to: LogIndex,
-    /// Deleted segment that may have been this file.
-    deleted: Option<Rc<Entry>>,
-    /// Reports an engine's file that stays although most voters lack it.
-    problems: ProblemReporter,
-}
 
 impl Tails {
     /// Reacts to entries that this node has not seen, after the first index and up to the second one.

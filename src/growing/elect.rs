@@ -6,10 +6,11 @@ use std::rc::Rc;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::receive::encode_begin;
-use super::state::{Tail, Tails, disk};
-use super::write::Writing;
+use super::state::{Tails, disk};
+use super::tail::Tail;
+use super::writing::{Claim, Writing};
 use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::ids::{Nanos, NodeId};
 use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::RelativePath;
@@ -17,24 +18,12 @@ use crate::tail::{Ballot, Election, History, fewest_copies, listed_quorum, quoru
 use crate::transport::Stream;
 use crate::types::tail::TailError;
 use crate::uring::{Core, deadline, timeout};
-use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailStep};
+use crate::wire::{Body, Reader, TailAnswer, TailStep};
 
 /// Time for which replicas beyond the quorum may answer. They may have bytes that were never made durable.
 const LINGER: Nanos = Nanos::from_millis(50);
 /// Longest time for one answer of a replica.
 pub(super) const ANSWER: Nanos = Nanos::from_secs(2);
-
-/// Claim of a writer to a file, as the first step of each stream names it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Claim {
-    pub(super) ballot: Ballot,
-    /// Index up to which a replica has to apply the log first.
-    pub(super) known: LogIndex,
-    /// Id of the file, if it is listed.
-    pub(super) id: Option<LogIndex>,
-    /// Whether the writer only completes the copies, without an engine.
-    pub(super) is_completion: bool,
-}
 
 /// Claim, with the promises that it needs.
 pub(super) struct Candidacy {
@@ -67,21 +56,6 @@ enum Promise {
     /// The replica has promised this epoch, or a later one.
     Refused(u64),
     None,
-}
-
-impl Claim {
-    /// Returns the first step of a stream.
-    pub(super) fn step<'a>(&self, step: TailStep, end: u64, bytes: &'a [u8]) -> Step<'a> {
-        let (epoch, mark) = (self.ballot.epoch, self.id.unwrap_or_default().0);
-        Step { step, sync: self.is_completion, epoch, at: self.known.0, mark, end, age: 0, bytes }
-    }
-
-    /// Reads the first step of a node's stream.
-    pub(super) fn of(node: NodeId, step: &Step<'_>) -> Self {
-        let (ballot, id) =
-            (Ballot { epoch: step.epoch, node }, (step.mark > 0).then_some(LogIndex(step.mark)));
-        Self { ballot, known: LogIndex(step.at), id, is_completion: step.sync }
-    }
 }
 
 impl Candidacy {

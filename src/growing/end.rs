@@ -5,9 +5,9 @@
 
 use std::rc::Rc;
 
-use super::state::{Tail, Tails, disk};
+use super::state::{Tails, disk};
+use super::tail::Tail;
 use crate::broken::{self, Broken};
-use crate::growing::TAIL_LABEL;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
@@ -15,6 +15,9 @@ use crate::problems::{Problem, ProblemKind};
 use crate::tail::History;
 use crate::types::tail::TailError;
 use crate::uring::{Errno, Priority, sleep};
+
+/// Name of the label with the history of a segment that was replicated while it grew.
+pub const TAIL_LABEL: &str = "ringway.tail";
 
 /// Interval between two looks at the appends in the quarantine.
 const LOOK: Nanos = Nanos::from_secs(5);

@@ -7,34 +7,18 @@
 use std::rc::Rc;
 
 use super::elect::{ANSWER, Candidacy};
-use super::state::{Tail, Tails, disk};
-use super::write::Writing;
-use crate::ids::{LogIndex, Nanos};
+use super::state::{Tails, disk};
+use super::tail::Tail;
+use super::writing::{FutureVoters, Placing, Writing};
+use crate::ids::Nanos;
 use crate::limits::{TAIL_BEAT, TAIL_REST};
-use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
+use crate::manifest::{CommandV10, GrowingFile, Opener};
 use crate::tail::Term;
 use crate::types::tail::TailError;
 use crate::uring::{Core, sleep, timeout};
 
 /// Time in which another engine's opening gets its promises, if it ever does.
 const ELECTED_WITHIN: Nanos = Nanos::from_secs(3);
-
-/// Voters on which a writer of a listed file counts.
-pub(super) struct Placing {
-    pub(super) voters: Voters,
-    /// Value of `survives_on` that the entry has, and that later elections obey.
-    pub(super) survives_on: Option<u32>,
-    pub(super) future: Option<Future>,
-}
-
-/// Voters to which a file moves.
-pub(super) struct Future {
-    pub(super) voters: Voters,
-    /// Length of the file when the writer began to count on them. All later acknowledgements include them.
-    pub(super) due: u64,
-    /// Value of `changed_at` for which the move was proposed. Such a move may be applied at any time.
-    proposed: Option<LogIndex>,
-}
 
 /// Knowledge of a writer about the openings after its own.
 #[derive(Default)]
@@ -94,7 +78,8 @@ impl Tails {
             future.proposed.map_or(future.voters == aim && !is_there, |seen| seen == file.changed_at)
         });
         let due = tail.state.borrow().copy.history.len();
-        let future = future.or_else(|| (!is_there).then_some(Future { voters: aim, due, proposed: None }));
+        let future =
+            future.or_else(|| (!is_there).then_some(FutureVoters { voters: aim, due, proposed: None }));
         let is_moving = future.is_some();
         writing.placing.replace(Some(Placing {
             voters: file.voters.clone(),

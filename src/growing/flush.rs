@@ -3,7 +3,7 @@
 use futures_util::future::join;
 
 use super::folder::MARKER;
-use super::state::Tail;
+use super::tail::Tail;
 use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher};
 use crate::journal::replace;

@@ -8,7 +8,8 @@
 
 use std::cell::Cell;
 
-use super::state::{Tail, Tails, disk};
+use super::state::{Folder, Tails, disk};
+use super::tail::Tail;
 use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 use crate::journal::{open_existing, read_start, replace};
@@ -23,19 +24,6 @@ const NAME: &str = "tails-id";
 pub(super) const MARKER: &str = ".engine";
 /// Longest time for the leader's word on the end of the log.
 const BARRIER: Nanos = Nanos::from_secs(2);
-
-/// Result of comparing the ids.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Folder {
-    /// The node has never taken a step for a listed file, so there is no id.
-    #[default]
-    Unnamed,
-    /// The ids are being written.
-    Naming,
-    Named,
-    /// Records may be missing.
-    Lost,
-}
 
 /// Sets the state back if the ids were not written after all.
 struct Naming<'a>(&'a Tails);

@@ -4,7 +4,8 @@
 use std::rc::Rc;
 
 use super::end::sealed_history;
-use super::state::{Tail, Tails, parse_path};
+use super::state::{Tails, parse_path};
+use super::tail::Tail;
 use crate::ids::Nanos;
 use crate::limits::{CHUNK_BYTES, TAIL_READ_BYTES_MAX, TAIL_READERS_MAX};
 use crate::manifest::Entry;

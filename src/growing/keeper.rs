@@ -4,18 +4,17 @@
 //! a majority has them. It opens the file without a lease, wins an election, and is the writer until every member has
 //! the bytes. A file from before level 10 gets its entry in the same way, from the first member that has a copy.
 
-use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use super::elect::{ANSWER, Candidacy};
-use super::folder::Folder;
 use super::open::Standing;
-use super::state::{Tail, Tails, parse_path};
+use super::state::{Folder, Tails, parse_path};
 use super::survey::Survey;
+use super::tail::Tail;
 use super::voters::FORGOTTEN;
-use super::write::Writing;
+use super::writing::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::TAIL_SILENCE;
@@ -23,7 +22,7 @@ use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
 use crate::types::tail::TailError;
-use crate::uring::{Core, Notify, Priority, sleep, timeout};
+use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Shortest and longest interval between two looks.
 const LOOK_FIRST: Nanos = Nanos::from_millis(100);
@@ -32,26 +31,6 @@ const LOOK_MAX: Nanos = Nanos::from_secs(4);
 const PAUSE_MAX: Nanos = Nanos::from_secs(16);
 /// Completions that run at the same time.
 const COMPLETIONS_MAX: usize = 16;
-
-/// State of the keeper that other tasks touch.
-#[derive(Default)]
-pub(super) struct Keeping {
-    pub(super) woken: Notify,
-    /// Time at which a change of the voters has last asked for its aim.
-    pub(super) aimed_at: Cell<Option<Nanos>>,
-    /// Files that this node has begun to complete, by their paths.
-    completions: RefCell<BTreeMap<String, Completion>>,
-}
-
-#[derive(Default)]
-struct Completion {
-    is_running: bool,
-    /// Aim at the last attempt, the earliest time for the next one, and the pause before that.
-    aim: Voters,
-    next: Nanos,
-    pause: Nanos,
-    error: Option<TailError>,
-}
 
 /// Files that seem to have no writer, with the epochs of their entries. The epoch of a file without an entry is 0.
 type Quiet = BTreeMap<String, u64>;

@@ -4,7 +4,8 @@
 use std::rc::Rc;
 
 use super::end::End;
-use super::state::{AGAIN, Tail, Tails};
+use super::state::{AGAIN, Tails};
+use super::tail::Tail;
 use crate::ids::Nanos;
 use crate::manifest::Entry;
 use crate::segment::{DiskError, LandError, LandGrownError, Want};

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::end::End;
-use super::state::{Tail, Tails, disk, parse_path};
+use super::state::{Tails, disk, parse_path};
 use super::survey::ANSWER;
+use super::tail::Tail;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};

@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use super::flush::UNFINISHED;
 use super::folder::MARKER;
-use super::state::{AGAIN, Tail, Tails};
+use super::state::{AGAIN, Tails};
+use super::tail::Tail;
 use crate::ids::LogIndex;
 use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};

@@ -8,7 +8,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::receive::{decode_begin, encode_begin};
-use super::state::{AGAIN, Tail, Tails};
+use super::state::{AGAIN, Tails};
+use super::tail::Tail;
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};

@@ -5,11 +5,11 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `state`, `load`, `flush` | the copies on this node, with their files and durable records |
+//! | `state`, `tail`, `load`, `flush` | the copies on this node, with their files and durable records |
 //! | `folder` | notices that this node has lost copies |
 //! | `listed` | the manifest's entries: proposes openings and removals, and compares the copies with them |
 //! | `elect`, `open` | make this node the writer: ask for promises, and take the furthest copy |
-//! | `write`, `send`, `receive` | the writer, its stream to each replica, and the replica's side |
+//! | `writing`, `write`, `send`, `receive` | the writer, its stream to each replica, and the replica's side |
 //! | `append` | writes the appends to a file that Ringway owns |
 //! | `entry` | the writer moves its file to other voters, and goes on after an opening that added nothing |
 //! | `keeper` | completes the copies of files without a writer |
@@ -44,16 +44,16 @@ mod seal;
 mod send;
 mod state;
 mod survey;
+mod tail;
 mod voters;
 mod write;
+mod writing;
 
 pub use advanced::{Advanced, MayWrite, OpenedTail};
+pub use end::TAIL_LABEL;
 pub(crate) use end::sealed_history;
 pub use follow::FollowRequest;
 pub(crate) use land::{Grown, GrownCopy, Landing};
 pub use mend::{CheckedLog, LogUnchecked};
 pub(crate) use seal::Sealing;
 pub use state::Tails;
-
-/// Name of the label with the history of a segment that was replicated while it grew.
-pub const TAIL_LABEL: &str = "ringway.tail";

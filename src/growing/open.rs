@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use super::advanced::{MayWrite, OpenedTail};
-use super::elect::{ANSWER, Best, Candidacy, Claim, Defeat};
-use super::folder::Folder;
-use super::state::{Tail, Tails, disk, parse_path};
-use super::write::Writing;
+use super::elect::{ANSWER, Best, Candidacy, Defeat};
+use super::state::{Folder, Tails, disk, parse_path};
+use super::tail::Tail;
+use super::writing::{Claim, Writing};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{GrowingFile, Opener};

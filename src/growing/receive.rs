@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
-use super::elect::Claim;
-use super::state::{Arriving, Tail, Tails};
+use super::state::Tails;
+use super::tail::{Arriving, Tail};
+use super::writing::Claim;
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, NodeId};

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use super::state::{Tail, Tails, disk};
-use super::write::Writing;
+use super::state::{Tails, disk};
+use super::tail::Tail;
+use super::writing::Writing;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
 use crate::tail::{TailPlace, Term};

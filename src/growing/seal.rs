@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use super::advanced::Advanced;
 use super::elect::no_quorum;
-use super::end::sealed_history;
-use super::state::{Tail, Tails, disk};
-use super::write::Writing;
-use crate::growing::TAIL_LABEL;
+use super::end::{TAIL_LABEL, sealed_history};
+use super::state::{Tails, disk};
+use super::tail::Tail;
+use super::writing::Writing;
 use crate::ids::Nanos;
 use crate::journal::{Change, NewSegment};
 use crate::tail::History;

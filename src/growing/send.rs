@@ -9,11 +9,11 @@ use std::rc::Rc;
 
 use futures_util::future::select;
 
-use super::elect::Claim;
 use super::mend::Backlog;
 use super::receive::{encode_begin, work};
-use super::state::{Tail, Tails, disk};
-use super::write::Writing;
+use super::state::{Tails, disk};
+use super::tail::Tail;
+use super::writing::{Claim, Writing};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{
     TAIL_BEAT, TAIL_MAJORITY_DELAY, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,

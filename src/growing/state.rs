@@ -1,26 +1,21 @@
-//! The shard's growing files on this node, and the state of each copy in memory.
+//! The shard's growing files on this node, and the state that they share.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::doubt::{Doubt, Doubts};
-use super::elect::Claim;
-use super::folder::Folder;
-use super::keeper::Keeping;
-use super::voters::Changes;
-use super::write::Writing;
-use crate::digest::{TreeHasher, chunk_digest};
-use crate::ids::{LogIndex, Nanos, ShardId};
-use crate::limits::{TAIL_MARKS_MAX, TAIL_SILENCE, TAILS_MAX};
-use crate::manifest::{Entry, SafePath};
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use super::tail::Tail;
+use crate::digest::chunk_digest;
+use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::limits::{TAIL_SILENCE, TAILS_MAX};
+use crate::manifest::{Entry, SafePath, Voters};
+use crate::problems::ProblemReporter;
 use crate::replica::{Proposals, Replica};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Copy, History, Listing, RedoLog, TailPlace, Term, Unflushed};
+use crate::tail::{Copy, Reach};
 use crate::transfer::Pacer;
 use crate::types::tail::{TailError, TailReader};
-use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
+use crate::uring::{Dir, Notify, timeout};
 
 /// Pause before a copy that could not be read or landed is tried again.
 pub(super) const AGAIN: Nanos = Nanos::from_secs(5);
@@ -45,7 +40,7 @@ pub struct Tails {
     pub(super) unread: RefCell<BTreeSet<String>>,
     /// Readers by their names, with the time of their last request.
     pub(super) readers: RefCell<BTreeMap<String, (TailReader, Nanos)>>,
-    pub(super) changes: RefCell<Changes>,
+    pub(super) changes: RefCell<VoterChanges>,
     pub(super) keeping: Keeping,
     pub(super) doubts: Doubts,
     /// Number of the task that reports the appends in the quarantine.
@@ -58,150 +53,68 @@ pub struct Tails {
     ended: Notify,
 }
 
-/// One growing file on this node.
-pub(super) struct Tail {
-    pub(super) path: RelativePath,
-    /// Beginning of the names of its files in the private folder.
-    pub(super) name: String,
-    pub(super) folder: Dir,
-    /// Semaphore that allows one change of the copy at a time.
-    turn: Semaphore,
-    pub(super) state: RefCell<State>,
-    pub(super) writing: RefCell<Option<Rc<Writing>>>,
-    /// Notified when the copy has changed, and when the tail has ended.
-    pub(super) changed: Notify,
-    pub(super) is_gone: Cell<bool>,
-    /// Number of this node's attempts to become the writer that are under way.
-    pub(super) candidates: Cell<u32>,
-    /// Epoch for which a replica has refused the last completion by this node.
-    pub(super) refused_for: Cell<u64>,
-    /// Whether this node's engine has asked for the removal. It then deletes its file by itself.
-    pub(super) stays_with_engine: Cell<bool>,
-    /// Whether this process has applied the log as far as the writer of the promised ballot had. Every later entry
-    /// with this path then speaks of this file, and not of an earlier one of the same name.
-    pub(super) is_dated: Cell<bool>,
-    /// Reason to think that the file was sealed and deleted without this copy.
-    pub(super) doubt: RefCell<Option<Doubt>>,
-    shard: ShardId,
-    /// Work on the copy that has failed last, and is a problem until it succeeds.
-    failing: Cell<Option<&'static str>>,
-    problems: ProblemReporter,
-    /// Reports that the file has gone on although it may lack acknowledged appends.
-    pub(super) gap: ProblemReporter,
-    /// Reports a record of a log that has no sound copy.
-    pub(super) damage: ProblemReporter,
-}
-
-/// State of a copy in memory.
+/// State of the keeper that other tasks touch.
 #[derive(Default)]
-pub(super) struct State {
-    /// Promise of this node, and the bytes that readers may see.
-    pub(super) copy: Copy,
-    /// Entry of the file in the manifest, if it has one.
-    pub(super) listing: Option<Listing>,
-    /// Number of bytes that are durable here.
-    pub(super) durable: u64,
-    /// Whether the copy is the file of this node's engine.
-    pub(super) is_writer: bool,
-    pub(super) file: Option<File>,
-    /// Bytes of a replica's file that are not known to be durable there.
-    pub(super) unflushed: Unflushed,
-    /// File of a copy after a start, and the record's bytes that are yet to be written to it.
-    pub(super) unrestored: Option<(File, Vec<u8>)>,
-    pub(super) record: Option<File>,
-    /// Whether the record is known to have its marker.
-    pub(super) is_marked: bool,
-    pub(super) redo: RedoLog,
-    /// Value of `majority` that a start would find.
-    pub(super) recorded_majority: u64,
-    /// Latest term to which a majority is known to have come.
-    pub(super) confirmed: Term,
-    /// Number of the last record.
-    pub(super) number: u64,
-    /// Bytes that have come from this writer in this term, although readers may not see all of them yet.
-    pub(super) coming: Option<(Ballot, Term, u64)>,
-    pub(super) arriving: Option<Arriving>,
-    /// Hasher of the bytes that have come, while it has seen all of them.
-    pub(super) hasher: Option<TreeHasher>,
-    /// Number of times that bytes may have been replaced. It also numbers the writer's streams.
-    pub(super) rewrites: u64,
-    /// Whether a flush has failed. The copy then answers no step until the next start.
-    pub(super) has_failed: bool,
-    /// Length of the writer's file.
-    pub(super) end: u64,
-    /// Lengths that readers could see, with the time at which the engine had appended them.
-    marks: VecDeque<(u64, Nanos)>,
-    /// Time at which the writer was last heard.
-    pub(super) heard: Option<Nanos>,
-    pub(super) flushed_at: Nanos,
+pub(super) struct Keeping {
+    pub(super) woken: Notify,
+    /// Time at which a change of the voters has last asked for its aim.
+    pub(super) aimed_at: Cell<Option<Nanos>>,
+    /// Files that this node has begun to complete, by their paths.
+    pub(super) completions: RefCell<BTreeMap<String, Completion>>,
 }
 
-/// Append that this node is writing to its copy. Readers and streams may have it already.
-pub(super) struct Arriving {
-    pub(super) from: TailPlace,
-    pub(super) to: TailPlace,
-    pub(super) bytes: Rc<[u8]>,
-    /// Value of `State::rewrites` when the append came.
-    pub(super) rewrites: u64,
+#[derive(Default)]
+pub(super) struct Completion {
+    pub(super) is_running: bool,
+    /// Aim at the last attempt, the earliest time for the next one, and the pause before that.
+    pub(super) aim: Voters,
+    pub(super) next: Nanos,
+    pub(super) pause: Nanos,
+    pub(super) error: Option<TailError>,
 }
 
-impl State {
-    /// Returns whether this node may have lost bytes that it had acknowledged.
-    pub(super) fn is_partial(&self) -> bool {
-        self.listing.is_some_and(|listing| listing.is_partial)
-    }
+/// State of the shard about files without an entry that may have ended.
+#[derive(Default)]
+pub(super) struct Doubts {
+    /// Index after which this node has seen every deletion of a file that grew. A writer that has applied less may not
+    /// know that its file has ended.
+    pub(super) last: Cell<LogIndex>,
+    pub(super) is_loaded: Cell<bool>,
+    /// Deletions that were applied before the copies were loaded, by path.
+    pub(super) early: RefCell<BTreeMap<String, (Rc<Entry>, LogIndex)>>,
+    /// Number of times that a copy was doubted.
+    pub(super) count: Cell<u64>,
+    pub(super) is_settling: Cell<bool>,
+}
 
-    /// Notes whether the copy of a listed file is partial. The next record says so.
-    pub(super) fn set_partial(&mut self, is_partial: bool) {
-        self.listing.iter_mut().for_each(|listing| listing.is_partial = is_partial);
-    }
+/// Changes of the voters that wait, and the losses that an operator has accepted.
+#[derive(Default)]
+pub(super) struct VoterChanges {
+    /// Changes by their future voters.
+    pub(super) waiting: BTreeMap<BTreeSet<NodeId>, WaitingChange>,
+    /// Latest epoch whose bytes may be lost and the time of the acceptance, by path.
+    pub(super) accepted: BTreeMap<String, (u64, Nanos)>,
+}
 
-    /// Returns the number of the copy's bytes that a majority is known to have durably.
-    pub(super) fn majority(&self) -> u64 {
-        self.listing.map_or(0, |listing| listing.majority.min(self.copy.history.len()))
-    }
+/// Change of the voters that waits for growing files.
+pub(super) struct WaitingChange {
+    /// Reach of each file when the change began. A busy writer is always ahead of its replicas.
+    pub(super) targets: BTreeMap<String, Reach>,
+    pub(super) looked: Nanos,
+    pub(super) problems: ProblemReporter,
+}
 
-    /// Notes that a majority has come to a term, with so many bytes of this copy. Returns whether that is news.
-    pub(super) fn confirm(&mut self, term: Term, len: u64) -> bool {
-        let (before, len) = ((self.confirmed, self.majority()), len.min(self.copy.history.len()));
-        self.listing.iter_mut().for_each(|listing| listing.majority = before.1.max(len));
-        self.confirmed = term;
-        before != (term, self.majority())
-    }
-
-    /// Returns whether the copy has a durable record.
-    pub(super) fn has_record(&self) -> bool {
-        self.number > 0
-    }
-
-    /// Notes that readers may see bytes up to here, which the engine appended at `at`.
-    pub(super) fn marked(&mut self, len: u64, at: Nanos) {
-        if self.marks.len() == TAIL_MARKS_MAX {
-            // Without the second half, some bytes look older than they are.
-            let mut place = 0;
-            self.marks.retain(|_| {
-                place += 1;
-                place % 2 == 0
-            });
-        }
-        self.marks.push_back((len, at));
-        self.end = self.end.max(len);
-    }
-
-    /// Notes that the bytes after this length are gone.
-    pub(super) fn truncated_to(&mut self, len: u64) {
-        self.marks.retain(|(mark, _)| *mark <= len);
-        self.end = len;
-        self.listing.iter_mut().for_each(|listing| listing.majority = listing.majority.min(len));
-    }
-
-    /// Returns the bytes that a reader at this offset lacks, and for how long it has lacked the first of them.
-    pub(super) fn lag(&self, offset: u64, now: Nanos) -> (u64, Nanos) {
-        let bytes = self.end.max(self.copy.history.len()).saturating_sub(offset);
-        let first = self.marks.get(self.marks.partition_point(|(len, _)| *len <= offset));
-        let since = first.map(|(_, at)| *at).or(self.heard).filter(|_| bytes > 0);
-        (bytes, since.map_or(Nanos::default(), |since| now.since(since)))
-    }
+/// Result of comparing the ids.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Folder {
+    /// The node has never taken a step for a listed file, so there is no id.
+    #[default]
+    Unnamed,
+    /// The ids are being written.
+    Naming,
+    Named,
+    /// Records may be missing.
+    Lost,
 }
 
 impl Tails {
@@ -322,141 +235,6 @@ impl Tails {
         // Another task may have created it meanwhile.
         let mut all = self.all.borrow_mut();
         Ok(Rc::clone(all.entry(path.as_str().to_owned()).or_insert(tail)))
-    }
-}
-
-impl Tail {
-    pub(super) fn new(replica: &Replica, path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
-        Rc::new(Self {
-            path,
-            name,
-            folder,
-            turn: Semaphore::new(1),
-            state: RefCell::default(),
-            writing: RefCell::default(),
-            changed: Notify::default(),
-            is_gone: Cell::new(false),
-            candidates: Cell::new(0),
-            refused_for: Cell::new(0),
-            stays_with_engine: Cell::new(false),
-            is_dated: Cell::new(false),
-            doubt: RefCell::default(),
-            shard: replica.id,
-            failing: Cell::new(None),
-            problems: replica.problems.reporter(),
-            gap: replica.problems.reporter(),
-            damage: replica.problems.reporter(),
-        })
-    }
-
-    /// Makes a failure a problem, until the same work succeeds or the copy ends. `work` completes "cannot be".
-    pub(super) fn note<T, E: std::fmt::Display>(&self, work: &'static str, result: &Result<T, E>) {
-        match result {
-            Err(error) if !self.is_gone.get() => {
-                let message = format!("the copy of a growing file cannot be {work}: {error}");
-                let remedy = match self.state.borrow().has_failed {
-                    true => "check the disk, and restart the node",
-                    false => "check the disk",
-                };
-                let problem = Problem::new(ProblemKind::FileBlocked, message, remedy);
-                self.problems.set([problem.in_shard(self.shard).at_path(self.path.as_str())]);
-                self.failing.set(Some(work));
-            }
-            Ok(_) if self.failing.get() == Some(work) => {
-                self.failing.set(None);
-                self.problems.clear();
-            }
-            Ok(_) | Err(_) => {}
-        }
-    }
-
-    /// Returns the name of the copy in the private folder.
-    pub(super) fn data(&self) -> String {
-        format!("{}.data", self.name)
-    }
-
-    /// Waits until no other task changes the copy.
-    pub(super) async fn turn(&self) -> Permit {
-        self.turn.until(|| self.turn.has_room().then(|| self.turn.take())).await
-    }
-
-    /// Asserts that a task has the turn, which every change of the copy's files needs.
-    pub(super) fn assert_turn(&self) {
-        debug_assert!(!self.turn.has_room(), "the copy of {} changes without its turn", self.path);
-    }
-
-    /// Returns the place at the end of the copy.
-    pub(super) fn place(&self) -> TailPlace {
-        let state = self.state.borrow();
-        state.copy.history.place(state.copy.history.len())
-    }
-
-    /// Returns the id of the file, if it is listed.
-    pub(super) fn id(&self) -> Option<LogIndex> {
-        self.state.borrow().listing.map(|listing| listing.id)
-    }
-
-    /// Returns whether Ringway owns the file, so that no engine reads or writes it.
-    pub(super) fn is_owned(&self) -> bool {
-        self.state.borrow().listing.is_some_and(|listing| listing.is_owned)
-    }
-
-    /// Returns whether this copy is the file of the last engine, and can stay so with another copy's history. That
-    /// engine then finds the bytes again that only its own file has.
-    pub(super) fn serves_as(&self, other: &History) -> bool {
-        let state = self.state.borrow();
-        state.is_writer && state.file.is_some() && state.copy.history.is_continued_by(other)
-    }
-
-    /// Returns the writer on this node that began in this epoch, if it still may write.
-    pub(super) fn writer(&self, epoch: u64) -> Result<Rc<Writing>, TailError> {
-        let writing = self.writing.borrow().clone().ok_or(TailError::Stopped)?;
-        let ended = writing.ended.borrow().clone();
-        match writing.engine_epoch == epoch {
-            true => ended.map_or(Ok(writing), Err),
-            false => Err(TailError::Stopped),
-        }
-    }
-
-    /// Returns the writer on this node, unless it has ended.
-    pub(super) fn live_writer(&self) -> Option<Rc<Writing>> {
-        self.writing.borrow().clone().filter(|writing| !writing.is_over())
-    }
-
-    /// Returns whether this node writes the file, or is about to.
-    pub(super) fn writes(&self) -> bool {
-        self.live_writer().is_some() || self.candidates.get() > 0
-    }
-
-    /// Returns whether a writer on another node was heard lately.
-    pub(super) fn is_heard(&self) -> bool {
-        self.state.borrow().heard.is_some_and(|at| Core::current().now().since(at) < TAIL_SILENCE)
-    }
-
-    /// Returns the epoch of this node's engine if the claim is that of a completion. The engine then keeps its file,
-    /// and opens it again by itself.
-    pub(super) fn keeps_engine_from(&self, claim: &Claim) -> Option<u64> {
-        let writing =
-            self.live_writer().filter(|writing| claim.is_completion && !writing.claim.get().is_completion)?;
-        writing.is_outbid_by(claim.ballot.epoch);
-        Some(writing.claim.get().ballot.epoch)
-    }
-
-    /// Ends the writer on this node, unless this epoch is its own.
-    pub(super) fn end_writer(&self, epoch: u64) {
-        let is_other = |writing: &Rc<Writing>| {
-            writing.claim.get().ballot.epoch != epoch && writing.next_epoch.get() != epoch
-        };
-        if let Some(writing) = self.live_writer().filter(is_other) {
-            writing.end(TailError::Superseded { epoch });
-        }
-        self.changed.notify();
-    }
-
-    /// Ends a writer, and tells the tasks that wait for it.
-    pub(super) fn end(&self, writing: &Writing, why: TailError) {
-        writing.end(why);
-        self.changed.notify();
     }
 }
 

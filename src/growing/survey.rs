@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use super::elect::no_quorum;
-use super::folder::Folder;
-use super::state::{Tail, Tails};
+use super::state::{Folder, Tails};
+use super::tail::Tail;
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_LISTED_MAX};
 use crate::manifest::GrowingFile;

@@ -10,14 +10,14 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
-use super::state::Tails;
+use super::state::{Tails, WaitingChange};
 use super::survey::{ANSWER, Copies, Survey, ask};
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_MAX};
 use crate::manifest::{GrowingFile, Voters};
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::problems::{Problem, ProblemKind};
 use crate::raft::VotersGuard;
 use crate::tail::{Reach, Spread};
 use crate::types::tail::TailError;
@@ -30,23 +30,6 @@ pub(super) const FORGOTTEN: Nanos = Nanos::from_secs(5);
 const MOVED_WITHIN: Nanos = Nanos::from_secs(1);
 /// Time for which an accepted loss counts. A later change of the voters needs the operator's word again.
 const ACCEPTED_FOR: Nanos = Nanos::from_secs(600);
-
-/// Changes of the voters that wait, and the losses that an operator has accepted.
-#[derive(Default)]
-pub(super) struct Changes {
-    /// Changes by their future voters.
-    waiting: BTreeMap<BTreeSet<NodeId>, Waiting>,
-    /// Latest epoch whose bytes may be lost and the time of the acceptance, by path.
-    accepted: BTreeMap<String, (u64, Nanos)>,
-}
-
-/// Change of the voters that waits for growing files.
-struct Waiting {
-    /// Reach of each file when the change began. A busy writer is always ahead of its replicas.
-    targets: BTreeMap<String, Reach>,
-    looked: Nanos,
-    problems: ProblemReporter,
-}
 
 /// Answers of the present and the future voters.
 struct Asked<'a> {
@@ -230,7 +213,7 @@ impl Tails {
         self.replica.spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone(), looked));
         let reporter = before.map_or_else(|| self.replica.problems.reporter(), |before| before.problems);
         reporter.set(problems);
-        let waiting = Waiting { targets, looked, problems: reporter };
+        let waiting = WaitingChange { targets, looked, problems: reporter };
         self.changes.borrow_mut().waiting.insert(future.clone(), waiting);
         false
     }

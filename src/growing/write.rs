@@ -1,136 +1,22 @@
 //! Writer of a growing file: takes the engine's lengths, keeps a stream to each member, and knows what is durable.
 
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::advanced::{Advanced, MayWrite};
-use super::append::Appends;
-use super::elect::Claim;
-use super::entry::Placing;
-use super::state::{Tail, Tails, disk};
+use super::state::{Tails, disk};
+use super::tail::Tail;
+use super::writing::{Claim, Placing, Writing};
 use crate::broken::{self, Broken};
-use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::ids::{Nanos, NodeId};
 use crate::limits::{TAIL_BEAT, TAIL_MARKS_MAX};
 use crate::manifest::Voters;
-use crate::tail::{History, Progress, TailPlace, Term, VoterSet};
+use crate::tail::{History, VoterSet};
 use crate::types::tail::TailError;
-use crate::uring::{Core, Notify, Priority, Task, sleep, timeout};
+use crate::uring::{Core, Priority, Task, sleep, timeout};
 
 /// Time after which the writer asks for a flush of bytes that no majority has flushed by itself.
 const UNAWAITED: Nanos = Nanos::from_secs(1);
-
-/// Writer of a tail on this node.
-pub(super) struct Writing {
-    /// Claim of the last election that the writer has won.
-    pub(super) claim: Cell<Claim>,
-    /// Epoch of its first election, by which the engine knows the writer.
-    pub(super) engine_epoch: u64,
-    /// Epoch with which the writer opens the file again, or 0.
-    pub(super) next_epoch: Cell<u64>,
-    /// Highest epoch that a replica is known to have promised.
-    pub(super) outbid: Cell<u64>,
-    /// Notified when the entry may need the writer's attention.
-    pub(super) nudged: Notify,
-    /// Place at which the writer has begun.
-    pub(super) start: TailPlace,
-    pub(super) survives_on: Option<u32>,
-    /// Voters of a listed file. Other files count on the voters of the group.
-    pub(super) placing: RefCell<Option<Placing>>,
-    /// Whether the writer has ended by its own seal. Its streams then still send the last bytes.
-    pub(super) is_sealed: Cell<bool>,
-    pub(super) advanced: Arc<Advanced>,
-    pub(super) progress: RefCell<Progress>,
-    /// Latest term to which a majority has come, and the number of bytes that it has durably.
-    pub(super) majority: Cell<(Term, u64)>,
-    pub(super) appends: Appends,
-    /// Number of bytes that a caller wants to be durable.
-    pub(super) wanted: Cell<u64>,
-    /// Reason why this node no longer writes.
-    pub(super) ended: RefCell<Option<TailError>>,
-    /// Number of seals that are under way. They need the writer, also after its engine has dropped it.
-    pub(super) seals: Cell<u32>,
-    /// Lengths that the engine has given, with their times.
-    appended: RefCell<VecDeque<(u64, Nanos)>>,
-    /// Incarnation in which each replica has answered last.
-    pub(super) met: RefCell<BTreeMap<NodeId, Incarnation>>,
-    may_write: MayWrite,
-}
-
-impl Writing {
-    pub(super) fn new(
-        claim: Claim,
-        start: TailPlace,
-        may_write: MayWrite,
-        survives_on: Option<u32>,
-    ) -> Rc<Self> {
-        Rc::new(Self {
-            claim: Cell::new(claim),
-            engine_epoch: claim.ballot.epoch,
-            next_epoch: Cell::default(),
-            outbid: Cell::default(),
-            nudged: Notify::default(),
-            start,
-            survives_on,
-            placing: RefCell::default(),
-            is_sealed: Cell::default(),
-            advanced: Advanced::at(start.offset),
-            progress: RefCell::default(),
-            majority: Cell::default(),
-            appends: Appends::default(),
-            wanted: Cell::default(),
-            ended: RefCell::default(),
-            seals: Cell::default(),
-            appended: RefCell::default(),
-            met: RefCell::default(),
-            may_write,
-        })
-    }
-
-    /// Ends the writer. The first reason stays.
-    pub(super) fn end(&self, why: TailError) {
-        self.advanced.ended.get_or_init(|| why.clone());
-        self.ended.borrow_mut().get_or_insert(why);
-        self.appends.wake();
-        self.nudged.notify();
-    }
-
-    /// Returns whether later elections obey the writer's `survives_on`. Until then, only a majority is safe.
-    pub(super) fn is_obeyed(&self) -> bool {
-        let placing = self.placing.borrow();
-        self.survives_on.is_none()
-            || placing.as_ref().is_none_or(|placing| placing.survives_on == self.survives_on)
-    }
-
-    /// Notes that a replica has promised this epoch.
-    pub(super) fn is_outbid_by(&self, epoch: u64) {
-        if epoch > self.claim.get().ballot.epoch {
-            self.outbid.set(self.outbid.get().max(epoch));
-            self.nudged.notify();
-        }
-    }
-
-    pub(super) fn is_over(&self) -> bool {
-        self.ended.borrow().is_some()
-    }
-
-    /// Notes that the engine has truncated its file.
-    pub(super) fn truncated_to(&self, len: u64) {
-        self.advanced.set(len);
-        self.appended.borrow_mut().retain(|(given, _)| *given <= len);
-        if let Some(future) = self.placing.borrow_mut().as_mut().and_then(|placing| placing.future.as_mut()) {
-            future.due = future.due.min(len);
-        }
-    }
-
-    /// Returns the time at which the engine gave a length that covers the offset.
-    pub(super) fn appended_at(&self, offset: u64) -> Nanos {
-        let appended = self.appended.borrow();
-        let first = appended.get(appended.partition_point(|(len, _)| *len < offset));
-        first.map_or_else(|| Core::current().now(), |(_, at)| *at)
-    }
-}
 
 impl Tail {
     /// Takes over the length that the engine has given since.
