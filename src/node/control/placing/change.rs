@@ -1,7 +1,9 @@
 //! Changes the rules of placement.
 //!
 //! A cluster that has never had rules gets its *first rules* from the leader's configuration, a moment after it has
-//! reached level 6. An operator's change may come earlier. It is then made to the first rules, so that neither is lost.
+//! reached level 6. An operator's change may come earlier. It is then made to the configured number of copies.
+
+use std::cell::Cell;
 
 use crate::cluster::{ClusterState, CommandV6, Level, PlacementRules};
 use crate::ids::{LogIndex, Nanos};
@@ -42,18 +44,27 @@ pub(crate) async fn set_rules(
     until: Nanos,
 ) -> Result<(), DutyError> {
     reach_level(control, Level::PLACEMENT, until).await?;
-    commit_change(control, change, until).await?;
     let unrecorded = CommandV6::SetRules { rules: PlacementRules::default(), seen: NEVER };
-    if change.copies.is_none() || rules_command(control, change) != unrecorded {
+    let is_unrecorded = Cell::new(false);
+    let asked = || {
+        // The command that was sent decides. The first rules may be applied before its answer is read.
+        let command = rules_command(control, change);
+        is_unrecorded.set(command == unrecorded);
+        command
+    };
+    commit_rules(control, &asked, until).await?;
+    if change.copies.is_none() || !is_unrecorded.get() {
         return Ok(());
     }
     // "A copy on every node" equals the rules of a cluster without any, so the state has not recorded the choice. A
-    // leader would replace it with its first rules. Two changes that cancel each other leave a record.
-    let usual = PlacementRules::default().replace_after;
-    for seconds in [usual + 1, usual] {
-        commit_change(control, PlacementChange { replace_after_seconds: Some(seconds), ..change }, until)
-            .await?;
-    }
+    // leader would replace it with its first rules. Two changes that cancel each other leave a record, and keep a time
+    // that another operator sets meanwhile. After a crash between them, a silent node is replaced a second later.
+    let (usual, rules) =
+        (PlacementRules::default().replace_after, || control.group.state().placements().rules());
+    let with =
+        |replace_after_seconds| rules_command(control, PlacementChange { replace_after_seconds, ..change });
+    commit_rules(control, &|| with((rules().1 == NEVER).then_some(usual + 1)), until).await?;
+    commit_rules(control, &|| with((rules().0.replace_after == usual + 1).then_some(usual)), until).await?;
     // The caller's next report should not show the first of the two changes.
     let _committed_anyway = control.group.read_barrier(until.since(Core::current().now())).await;
     Ok(())
@@ -72,7 +83,10 @@ pub(super) fn rules_command(control: &Control, change: PlacementChange) -> Comma
     CommandV6::SetRules { rules, seen }
 }
 
-async fn commit_change(control: &Control, change: PlacementChange, until: Nanos) -> Result<(), DutyError> {
-    commit_current(&control.group, &|| (CommandFormat::V6, rules_command(control, change).encode()), until)
-        .await
+async fn commit_rules(
+    control: &Control,
+    make: &dyn Fn() -> CommandV6,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    commit_current(&control.group, &|| (CommandFormat::V6, make().encode()), until).await
 }
