@@ -278,7 +278,7 @@ fn any_commands_give_each_new_holder_of_a_shard_a_higher_epoch_and_then_every_sh
 fn the_archived_leases_of_shards_keep_their_sizes() {
     let sizes = [
         size_of::<rkyv::Archived<LeaseChange>>(),
-        size_of::<rkyv::Archived<(LeaseId, grants::ShardLease)>>(),
+        size_of::<rkyv::Archived<(LeaseId, duties::ShardLease)>>(),
     ];
     assert_eq!(sizes, [40, 112]);
 }

@@ -356,7 +356,8 @@ fn a_reader_of_records_knows_the_end_of_a_log_only_from_a_pair_of_steps() {
         records.extend(tree.next(
             &patterns,
             steps(&None),
-            (vec![("c".to_owned(), earlier.clone())], ends),
+            vec![("c".to_owned(), earlier.clone())],
+            ends,
             &mut || chance.id(),
         ));
         let mut replica = Tree::default();

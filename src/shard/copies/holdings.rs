@@ -90,7 +90,7 @@ impl Copies {
 
     /// Notes that this node has taken a change.
     pub(crate) fn begin_change(&self) -> ChangeUnderWay {
-        ChangeUnderWay::begin(&self)
+        ChangeUnderWay::begin(self)
     }
 
     /// Returns the files of a node, this one included, or `None` if it does not answer.
