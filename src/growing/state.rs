@@ -32,7 +32,6 @@ pub struct Tails {
     pub(super) serving: Pacer,
     /// Reports a registered segment that was not obtained because the copy at its path was in doubt.
     pub(super) on_sealed: OnSealed,
-
     pub(super) all: RefCell<BTreeMap<String, Rc<Tail>>>,
     pub(super) folder: RefCell<Option<Dir>>,
     pub(super) folder_state: Cell<Folder>,

@@ -18,7 +18,6 @@ pub struct Copies {
     pub(super) health: Rc<Health>,
     /// Latest comparison of each learner with the voters, while this node leads and has stuck segments.
     pub(super) learners: RefCell<BTreeMap<NodeId, Comparison>>,
-
     /// Returns whether this node refuses new changes because it gives its copy up, and has none queued.
     pub(super) refuses_changes: OnceCell<Box<dyn Fn() -> bool>>,
     /// Number of changes that this node has taken and not answered yet.

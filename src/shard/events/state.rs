@@ -30,7 +30,6 @@ pub(crate) enum EventWriter {
 pub struct Events {
     pub(super) replica: Rc<Replica>,
     pub(super) replication: Rc<Replication>,
-
     pub(super) log: RefCell<EventLog>,
     pub(super) files: EventFiles,
     pub(super) writer: Cell<EventWriter>,

@@ -104,7 +104,6 @@ pub struct Health {
     pub(super) replica: Rc<Replica>,
     pub(super) replication: Rc<Replication>,
     pub(super) events: Rc<Events>,
-
     pub(super) options: HealthOptions,
     pub(super) schedule: Option<ScrubSchedule>,
     pub(super) times: RefCell<VerifiedTimes>,

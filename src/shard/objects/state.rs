@@ -19,7 +19,6 @@ pub struct Objects {
     pub(super) replication: Rc<Replication>,
     pub(super) commits: Rc<Commits>,
     pub(super) copies: Rc<Copies>,
-
     /// Hidden paths that a call may still rename.
     pub(super) claimed: RefCell<BTreeSet<String>>,
     /// Notified when a call gives up its hidden paths.

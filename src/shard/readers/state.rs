@@ -23,7 +23,6 @@ pub struct Readers {
     pub(super) versions: RefCell<ReadableVersions>,
     /// Version that the record on this disk has. `None` until this process has written one.
     pub(super) stored: RefCell<Option<StoredMark>>,
-
     /// Listings that have further pages. Some of them may have been dropped.
     pub(super) listings: RefCell<Vec<OpenListing>>,
     pub(super) turns: Rc<Turns>,

@@ -28,7 +28,7 @@ use crate::manifest::{Batch, Command, Operation, Outcome, Refusal};
 use crate::replica::{Answered, Encoded, ProposalId};
 use crate::shard::commits::Drafts;
 use crate::types::change::ChangeError;
-use crate::uring::{Core, Priority, timeout};
+use crate::uring::{Core, Errno, Priority, timeout};
 use crate::wire::ValueBytes;
 
 /// Batch of queued changes that are proposed together.
@@ -187,12 +187,8 @@ impl Registrar {
             self.proposals.finish(session, number);
             return BatchOutcome::Refused;
         }
-        let mut rest = REGISTRAR_BACKOFF_FIRST;
-        while let Err(errno) = self.queue.send(Sent { last, session, number }).await {
-            self.failed(format!("the queue's file cannot be written: {errno}"));
-            if !self.rest(&mut rest).await {
-                return BatchOutcome::Stopped;
-            }
+        if !self.record(async || self.queue.send(Sent { last, session, number }).await).await {
+            return BatchOutcome::Stopped;
         }
         let before = self.number.replace(Some((session, number)));
         before.into_iter().for_each(|(session, number)| self.proposals.finish(session, number));
@@ -253,8 +249,13 @@ impl Registrar {
     /// Only after this record may the manifest forget the outcome of the last number. A restart would otherwise take a
     /// forgotten number for an applied one.
     async fn note_idle(&self) -> bool {
+        self.record(async || self.queue.note_idle().await).await
+    }
+
+    /// Writes to the queue's file until the disk takes it. Returns false if the shard stops first.
+    async fn record(&self, write: impl AsyncFn() -> Result<(), Errno>) -> bool {
         let mut rest = REGISTRAR_BACKOFF_FIRST;
-        while let Err(errno) = self.queue.note_idle().await {
+        while let Err(errno) = write().await {
             self.failed(format!("the queue's file cannot be written: {errno}"));
             if !self.rest(&mut rest).await {
                 return false;

@@ -21,7 +21,6 @@ pub struct Registrar {
     pub(super) commits: Rc<Commits>,
     /// Number of the last change that was queued when this node lost the right to write.
     pub(super) fenced_to: Cell<u64>,
-
     pub(super) queue: Queue,
     /// Prepared changes, from the first that is not settled.
     pub(super) ready: RefCell<VecDeque<Item>>,

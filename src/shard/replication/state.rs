@@ -33,7 +33,6 @@ pub struct Replication {
     pub(super) repairing: RefCell<BTreeSet<SegmentId>>,
     /// Size at which the table of readers' pins is cleared of the released ones.
     pub(super) pins_cleared_at: Cell<usize>,
-
     pub(super) driver: OnceCell<Rc<Driver>>,
     pub(super) stats: Rc<TransferStats>,
     pub(super) installed: RefCell<Installed>,
