@@ -114,14 +114,14 @@ impl FilePlacer {
         wanted: Wanted,
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
-        SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
-        let (above, name) = split(path);
-        match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
-            Ok(found) => return self.compare(File::from(found), above, wanted.root),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(refused(error)),
+        if let Some(placed) = self.look_at(path, wanted.root)? {
+            return Ok(placed);
         }
-        self.write_and_name(path, wanted, content, false)
+        match self.write_and_name(path, wanted, content, false) {
+            // A running node may have landed the same content while this copy was written.
+            Err(PlaceError::Occupied) => self.look_at(path, wanted.root)?.ok_or(PlaceError::Occupied),
+            placed => placed,
+        }
     }
 
     /// Gives `path` the content like `place`, and replaces the file that has the path.
@@ -131,9 +131,10 @@ impl FilePlacer {
         wanted: Wanted,
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
-        match self.place_with(path, wanted, content) {
-            Err(PlaceError::Occupied) => self.write_and_name(path, wanted, content, true),
-            placed => placed,
+        match self.look_at(path, wanted.root) {
+            Ok(Some(placed)) => Ok(placed),
+            Ok(None) | Err(PlaceError::Occupied) => self.write_and_name(path, wanted, content, true),
+            Err(error) => Err(error),
         }
     }
 
@@ -265,6 +266,17 @@ impl FilePlacer {
     pub fn flush(&mut self) -> io::Result<()> {
         let changed = std::mem::take(&mut self.changed);
         changed.iter().try_for_each(|path| flush_folder(&self.folder(path, false)?))
+    }
+
+    /// Returns `None` if nothing has the path, and `Placed::Present` if the path has this content.
+    fn look_at(&mut self, path: &str, root: Digest) -> Result<Option<Placed>, PlaceError> {
+        SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
+        let (above, name) = split(path);
+        match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
+            Ok(found) => self.compare(File::from(found), above, root).map(Some),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(refused(error)),
+        }
     }
 
     /// Compares an existing file with the content that it should have. An interrupted run may not have flushed it.
@@ -455,5 +467,44 @@ fn refused(error: io::Error) -> PlaceError {
     match Errno::from_io_error(&error) {
         Some(Errno::EXIST | Errno::NOTDIR | Errno::LOOP) => PlaceError::Occupied,
         _ => PlaceError::Write(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Content during whose first read another writer puts a file at the path.
+    struct Raced<'a> {
+        content: &'a [u8],
+        other: Option<(&'a Path, &'a [u8])>,
+    }
+
+    impl Read for Raced<'_> {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            self.other.take().map_or(Ok(()), |(path, bytes)| std::fs::write(path, bytes))?;
+            self.content.read(buffer)
+        }
+    }
+
+    /// A repeated restore called an object occupied that the node had landed during its write. With `replace`, the
+    /// content was then read a second time, and counted as damaged.
+    #[test]
+    fn a_file_that_appears_during_the_write_counts_by_its_content() {
+        let root = tree_digest_of(&b"ours"[..]).expect("it is in memory").0;
+        let outcome = |other: &[u8], replaces: bool| {
+            let dir = tempfile::tempdir().expect("made");
+            let (path, wanted) = (dir.path().join("a"), Wanted { root, attributes: None });
+            let mut placer = FilePlacer::open(dir.path()).expect("it exists");
+            let mut content = Raced { content: b"ours", other: Some((&path, other)) };
+            let placed = match replaces {
+                true => placer.replace("a", wanted, &mut content),
+                false => placer.place_with("a", wanted, &mut content),
+            };
+            (placed.map_err(|error| error.to_string()), std::fs::read_to_string(&path).expect("it is there"))
+        };
+        assert_eq!(outcome(b"ours", false), (Ok(Placed::Present), "ours".to_owned()));
+        assert_eq!(outcome(b"theirs", false), (Err(PlaceError::Occupied.to_string()), "theirs".to_owned()));
+        assert_eq!(outcome(b"theirs", true), (Ok(Placed::Written), "ours".to_owned()));
     }
 }
