@@ -27,7 +27,7 @@ const MOVED: &str = "
     cli::verify=cli::offline::verify  daemon::file=daemon::config  daemon::file_members=daemon::config::members
     daemon::elsewhere=daemon::admin::elsewhere  daemon::connection_table=daemon::http::connection_table
     raft::serve_log=raft::serve  shard::tail=growing  shard::proposals=replica::proposals
-    shard::fencing=replica::proposals::fencing";
+    shard::fencing=replica::proposals::fencing  shard::objects::request=types::content";
 /// Other crates that log.
 const CRATES: [&str; 2] = ["openraft", "glommio"];
 const EXAMPLE: &str = "such as `info` or `warn,ringway::raft=debug`";
