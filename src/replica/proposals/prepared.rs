@@ -47,7 +47,7 @@ pub(crate) type FileIdentity = (u64, UnixNanos);
 
 impl Prepared {
     /// Returns the bytes of one attempt. The operations and files are lent to the command, which saves their copy.
-    pub(super) fn encode(&mut self, id: ProposalId, name: Option<BatchName>) -> (ValueBytes, CommandFormat) {
+    pub(crate) fn encode(&mut self, id: ProposalId, name: Option<BatchName>) -> (ValueBytes, CommandFormat) {
         debug_assert!(self.files.is_sorted_by(|one, next| one.ordinal < next.ordinal));
         debug_assert!(self.files.last().is_none_or(|file| (file.ordinal as usize) < self.operations.len()));
         let (ProposalId { session, number, low_water }, proposed_at) = (id, Core::current().wall());

@@ -24,8 +24,8 @@ use crate::journal::Sent;
 use crate::limits::{
     ENTRY_BYTES_MAX, PROPOSE_TIMEOUT, REGISTRAR_BACKOFF_FIRST, REGISTRAR_BATCH_BYTES_MAX, REGISTRAR_BATCH_MAX,
 };
-use crate::manifest::{Batch, Command, Operation, Outcome, Refusal};
-use crate::replica::{Answered, Encoded, ProposalId};
+use crate::manifest::{Operation, Outcome, Refusal};
+use crate::replica::{Answered, Encoded, Prepared, ProposalId};
 use crate::shard::commits::Drafts;
 use crate::types::change::ChangeError;
 use crate::uring::{Core, Errno, Priority, timeout};
@@ -135,7 +135,7 @@ impl Registrar {
             return true;
         };
         let Sent { last, session, number } = sent;
-        let bytes = batch(session, number, number, Vec::new());
+        let bytes = batch(ProposalId { session, number, low_water: number }, Vec::new());
         let Some(answered) = self.propose_until_known(&bytes).await else { return false };
         let answered = self.before_fence(session, number, Answered { is_first: false, ..answered }).await;
         match answered.outcome {
@@ -173,7 +173,7 @@ impl Registrar {
             return BatchOutcome::Refused;
         }
         let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-        let ProposalId { session, number, low_water } = match self.proposals.ticket_for(false, until).await {
+        let id @ ProposalId { session, number, .. } = match self.proposals.ticket_for(false, until).await {
             Ok(ticket) => ticket,
             Err(ChangeError::NotHolder { .. }) => {
                 self.refuse_fenced(&numbers, true).await;
@@ -182,7 +182,7 @@ impl Registrar {
             Err(ChangeError::Stopped) => return BatchOutcome::Stopped,
             Err(error) => return BatchOutcome::Again(why(&error)),
         };
-        let bytes = batch(session, number, low_water, operations);
+        let bytes = batch(id, operations);
         if bytes.len() > ENTRY_BYTES_MAX && count > 1 {
             self.proposals.finish(session, number);
             return BatchOutcome::Refused;
@@ -343,9 +343,9 @@ impl Registrar {
     }
 }
 
-fn batch(session: SessionId, number: u64, low_water: u64, operations: Vec<Operation>) -> ValueBytes {
-    let proposed_at = Core::current().wall();
-    Command::Batch(Batch { session, number, low_water, proposed_at, operations }).encode()
+/// Returns the bytes of a batch. The registrar sends them by itself, because it records their number first.
+fn batch(id: ProposalId, operations: Vec<Operation>) -> ValueBytes {
+    Prepared { operations, ..Prepared::default() }.encode(id, None).0
 }
 
 /// Returns the reason for which a proposal is repeated.
