@@ -4,6 +4,8 @@ Each engine deletes unneeded files at once, which is harder on a replica than th
 The imports are in the methods, so a run needs only the packages of its engines.
 """
 
+import fcntl
+import os
 from datetime import timedelta
 
 
@@ -152,7 +154,14 @@ class RocksDb(Engine):
         options = rocksdict.Options()
         # A small limit makes RocksDB replace `MANIFEST` and `CURRENT` during the run.
         options.set_max_manifest_file_size(1000)
-        return rocksdict.Rdict(self.path, options, access_type=getattr(rocksdict.AccessType, access)())
+        # Each opening truncates and rewrites rocksdict's configuration. Another opening that reads it meanwhile fails,
+        # also without Ringway. So the reader and the writer of one host take turns.
+        host = os.open(self.directory.parent, os.O_RDONLY)
+        try:
+            fcntl.flock(host, fcntl.LOCK_EX)
+            return rocksdict.Rdict(self.path, options, access_type=getattr(rocksdict.AccessType, access)())
+        finally:
+            os.close(host)
 
     def read(self):
         return list(map(int, self.connect("read_only").values()))
