@@ -10,7 +10,9 @@ use support::wait::until;
 #[test]
 fn verify_names_an_overwritten_file_before_and_after_restarts_until_it_is_right_again() {
     let Place { root, source, .. } = &Place::new();
-    write(source, "file", b"registered");
+    // A smaller file may travel in the log, from which the node would get its content back.
+    let registered = &[7; 20_000];
+    write(source, "file", registered);
     let import = source.to_str().expect("utf-8");
     succeeded(&up(root, &["--nodes", "1", "--shards", "1", "--import", import]));
     let file = root.join("node-1/shard-0000/segments/file");
@@ -35,7 +37,7 @@ fn verify_names_an_overwritten_file_before_and_after_restarts_until_it_is_right_
         assert_eq!((verify().status.code(), damaged()), (Some(1), before.clone()));
     }
 
-    fs::write(&file, b"registered").expect("written");
+    fs::write(&file, registered).expect("written");
     restart(0);
     assert_eq!((verify().status.code(), damaged()), (Some(0), serde_json::json!([])));
 }
