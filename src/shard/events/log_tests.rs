@@ -199,7 +199,7 @@ fn a_segment_held_before_its_entry_is_applied_is_reported_with_that_entry() {
     let mut log = EventLog::new(2, None);
     log.manifest_is_at(LogIndex(2));
     log.change_here(&entry, Local::Held);
-    assert!(!log.is_unwritten(), "whoever begins has walked the manifest");
+    assert!(!log.is_unwritten(), "a new consumer walks the manifest first");
 }
 
 #[test]
