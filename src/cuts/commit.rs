@@ -10,39 +10,36 @@ use super::files::{have_folder, present};
 use super::format::{Basis, Content, Entry, Head, Id, Keeping, Record, Step};
 use super::garbage::{Cause, REPLACED};
 use super::host::{At, Disk, Host, Kind};
-use super::keeper::{Keeper, RETRY, TICK};
+use super::keeper::{Keeper, RETRY};
 use super::kept::{Losses, is_lost};
 use super::memory::Known;
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{CLUSTER, IN_PLACE, Trouble, on, on_memory};
+use super::trouble::{CLUSTER, IN_PLACE, Trouble, on, on_memory, on_path};
 use crate::broken::{self, Broken};
 use crate::host::paths::parent;
 use crate::ids::Nanos;
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::segment::CUTS_FOLDER;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
+use crate::types::change::{Change, ChangeError, Durability, NewSegment};
 use crate::types::condition::Condition;
-use crate::types::error::LocateError;
 use crate::wire::encode_value;
 
 /// Changes of one entry of the log. A larger entry could keep a core from its heartbeats.
 pub(super) const BATCH_MAX: usize = 256;
-/// Time after which content that has reached no majority is registered again.
-const LANDING_TIME: Nanos = Nanos::from_secs(600);
 /// Time for which a large file has to rest before it is sent. The engine may only have paused in writing it.
 const REST: Nanos = Nanos::from_millis(25);
 
 /// Cut on its way.
-struct Draft {
-    captured: BTreeMap<String, Captured>,
+pub(super) struct Draft {
+    pub(super) captured: BTreeMap<String, Captured>,
     /// Steps without content: deletions, and times of folders.
     others: BTreeMap<String, Option<Entry>>,
     /// Last states of the deleted logs.
     ends: BTreeMap<String, Captured>,
-    losses: Losses,
+    pub(super) losses: Losses,
     /// Segments that no majority has yet, with their sizes.
-    unsent: BTreeMap<String, (NewSegment, u64)>,
+    pub(super) unsent: BTreeMap<String, (NewSegment, u64)>,
     /// Engine's path of each piece that is a link.
     links: BTreeMap<String, String>,
 }
@@ -163,18 +160,16 @@ impl<H: Host> Keeper<H> {
     /// for the engine's next one. Also notes the times of the folders.
     fn flush(&mut self, draft: &mut Draft) -> Result<(), Trouble> {
         let disk = self.host.disk();
-        for (path, _) in
-            draft.captured.iter().filter(|(_, one)| one.stat.kind == Kind::File && !one.is_linked)
-        {
-            present(disk.sync(At::Directory(path))).map_err(on(path))?;
-        }
+        let copied = draft.captured.iter().filter(|(_, one)| one.stat.kind == Kind::File && !one.is_linked);
+        disk.sync_all(&Vec::from_iter(copied.map(|(path, _)| path.clone()))).map_err(on_path)?;
+        let mut folders = Vec::new();
         let paths = draft.captured.keys().chain(draft.others.keys());
         for folder in BTreeSet::from_iter(paths.map(|path| parent(path).to_owned())) {
             let found = present(disk.stat(At::Directory(&folder))).map_err(on(&folder))?;
             let Some(modified) = found.filter(|stat| stat.is_folder()).map(|stat| stat.modified) else {
                 continue;
             };
-            present(disk.sync(At::Directory(&folder))).map_err(on(&folder))?;
+            folders.push(folder.clone());
             let is_older = |entry: &&Entry| entry.content == Content::Folder && entry.modified != modified;
             if let Some(one) = draft.captured.get_mut(&folder) {
                 one.entry.modified = if one.stat.is_folder() { modified } else { one.entry.modified };
@@ -182,7 +177,7 @@ impl<H: Host> Keeper<H> {
                 draft.others.entry(folder).or_insert_with(|| Some(Entry { modified, ..entry.clone() }));
             }
         }
-        Ok(())
+        disk.sync_all(&folders).map_err(on_path)
     }
 
     pub(super) fn create(&mut self, tenure: &mut Tenure, path: &str, bytes: &[u8]) -> Result<(), Trouble> {
@@ -191,7 +186,11 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Leaves the data to a later cut that the engine has written to since its capture. No captured marker names it.
-    fn drop_written(&mut self, draft: &mut Draft, pieces: &[String]) -> Result<Vec<String>, Trouble> {
+    pub(super) fn drop_written(
+        &mut self,
+        draft: &mut Draft,
+        pieces: &[String],
+    ) -> Result<Vec<String>, Trouble> {
         let mut dropped = Vec::new();
         for piece in pieces {
             let Some(path) = draft.links.get(piece).cloned() else { continue };
@@ -214,45 +213,6 @@ impl<H: Host> Keeper<H> {
             }
         }
         Ok(dropped)
-    }
-
-    /// Registers some of the content, and waits until a majority has it.
-    async fn send(&mut self, tenure: &mut Tenure, draft: &mut Draft) -> Result<(), Trouble> {
-        let paths = Vec::from_iter(draft.unsent.keys().take(BATCH_MAX).cloned());
-        let changes = paths.iter().map(|path| Change::Register(draft.unsent[path].0.clone()));
-        let mut reply =
-            self.shard.apply(changes, ChangeOptions::durable(Durability::LandedQuorum).within(LANDING_TIME));
-        let mut spoilt = Vec::new();
-        let sent = loop {
-            if let Some(sent) = self.within(TICK, &mut reply).await {
-                break sent;
-            }
-            self.check_lease(tenure)?;
-            self.report(Some(&Trouble::of_shard("no majority has the files of the next cut yet")));
-            // The replicas may wait for this space.
-            let takes_kept = |one: &Captured| one.new.is_none() && !one.entry.pieces().is_empty();
-            // The segments of an earlier cut that this one keeps are still garbage.
-            let is_earlier =
-                |segment: &String| Keeping::parse(segment).map(|(_, head)| head) != self.tree.head;
-            if !draft.losses.segments.iter().any(is_earlier) || self.shard.lacks_space().await {
-                let _repeated_later =
-                    self.collect_garbage(tenure, !draft.captured.values().any(takes_kept)).await;
-            }
-            self.open_next_logs();
-            // No node can fetch such a piece any more, so only its deletion ends the wait.
-            spoilt.extend(self.drop_written(draft, &paths)?);
-            if let Some(first) = spoilt.first()
-                && self.shard.locate(first.as_str().into()).await.err() != Some(LocateError::NotFound)
-            {
-                self.delete(spoilt.drain(..).map(|piece| Change::delete(piece, REPLACED)).collect()).await?;
-            }
-        };
-        match sent {
-            Ok(done) => paths.iter().filter(|_| done.reached).for_each(|path| _ = draft.unsent.remove(path)),
-            Err(_) if !spoilt.is_empty() || !self.drop_written(draft, &paths)?.is_empty() => {}
-            Err(error) => self.pause_after(tenure, &error).await?,
-        }
-        Ok(())
     }
 
     /// Replaces the head, together with the unsent content. Returns false if a file has left the draft instead.
@@ -288,7 +248,11 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Waits before a change is repeated, or returns why it must not be.
-    async fn pause_after(&mut self, tenure: &mut Tenure, error: &ChangeError) -> Result<(), Trouble> {
+    pub(super) async fn pause_after(
+        &mut self,
+        tenure: &mut Tenure,
+        error: &ChangeError,
+    ) -> Result<(), Trouble> {
         if !error.is_retryable() {
             return Err(refused(error));
         }
@@ -397,7 +361,7 @@ impl<H: Host> Keeper<H> {
     }
 }
 
-fn refused(error: &ChangeError) -> Trouble {
+pub(super) fn refused(error: &ChangeError) -> Trouble {
     use ChangeError::{ConditionFailed, Elsewhere, NotHolder, Stopped};
     let ends_tenure = matches!(error, ConditionFailed { .. } | NotHolder { .. } | Elsewhere(_) | Stopped);
     if ends_tenure { Trouble::Outdated } else { Trouble::of_shard(error) }

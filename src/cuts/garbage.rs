@@ -113,6 +113,7 @@ impl<H: Host> Keeper<H> {
     /// Deletes the segments that no cut needs. A head and a record of an unfinished cut go before its pieces.
     pub(super) async fn collect(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         self.read_kept().await?;
+        tenure.note_abandoned();
         tenure.useless.retain(|path| !self.kept.needs(path));
         while !tenure.useless.is_empty() {
             let paths = Vec::from_iter(tenure.useless.iter().rev().take(BATCH_MAX).cloned());

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use super::files::present;
 use crate::copy::path_filter::PathFilter;
 use crate::ids::Nanos;
 
@@ -48,7 +49,10 @@ pub struct Stat {
     pub mode: u32,
 }
 
-/// Blocking calls of a file system. Only `sync` makes anything durable. Each call fails as its system call does.
+/// Error of a call, after the path that it is about.
+pub(super) type PathError<'a> = (&'a str, io::Error);
+
+/// Blocking calls of a file system. Only the flushes make anything durable. Each call fails as its system call does.
 pub trait Disk {
     /// Regular file that is open for reading.
     type File;
@@ -81,10 +85,26 @@ pub trait Disk {
     fn remove(&mut self, at: At<'_>) -> io::Result<()>;
     /// Flushes a file or a folder.
     fn sync(&mut self, at: At<'_>) -> io::Result<()>;
+    /// Flushes the files and folders of the directory that still exist at these paths, in any order. An error has
+    /// its path, which is empty if the disk names none.
+    fn sync_all<'a>(&mut self, paths: &'a [String]) -> Result<(), PathError<'a>> {
+        sync_each(self, paths)
+    }
     /// Sets space aside for a full disk, if there is room.
     fn fill_ballast(&mut self) {}
     /// Says whether `append` may use that space.
     fn use_ballast(&mut self, _is_used: bool) {}
+}
+
+/// Implements `Disk::sync_all` with one flush for each path.
+pub(super) fn sync_each<'a>(
+    disk: &mut (impl Disk + ?Sized),
+    paths: &'a [String],
+) -> Result<(), PathError<'a>> {
+    for path in paths {
+        present(disk.sync(At::Directory(path))).map_err(|error| (path.as_str(), error))?;
+    }
+    Ok(())
 }
 
 /// Changes of a directory since the last question.

@@ -13,8 +13,8 @@ use super::keeper::Keeper;
 use super::memory::Position;
 use super::order::Order;
 use super::rules::{Class, Rank};
-use super::stage::{Staged, seal, staged_path};
-use super::trouble::{Trouble, on, on_memory};
+use super::stage::{Staged, give_attributes, seal, staged_path};
+use super::trouble::{Trouble, on, on_memory, on_path};
 use crate::broken::{self, Broken};
 use crate::host::paths::{below, parent};
 use crate::types::lookup::SegmentInfo;
@@ -258,15 +258,17 @@ impl<H: Host> Keeper<H> {
 
     /// Gives folders their times again, and makes their names durable.
     pub(super) fn settle(&mut self, folders: BTreeSet<String>) -> Result<(), Trouble> {
-        for folder in folders.into_iter().filter(|_| !broken::is(Broken::CutUnflushed)) {
-            let (disk, at) = (self.host.disk(), At::Directory(&folder));
-            let settled =
-                match self.tree.entries.get(&folder).filter(|entry| entry.content == Content::Folder) {
-                    Some(entry) => seal(disk, at, entry),
-                    None => disk.sync(at),
-                };
-            present(settled).map_err(on(&folder))?;
+        if broken::is(Broken::CutUnflushed) {
+            return Ok(());
         }
-        Ok(())
+        let (disk, folders) = (self.host.disk(), Vec::from_iter(folders));
+        for folder in &folders {
+            if let Some(entry) =
+                self.tree.entries.get(folder).filter(|entry| entry.content == Content::Folder)
+            {
+                present(give_attributes(disk, At::Directory(folder), entry)).map_err(on(folder))?;
+            }
+        }
+        disk.sync_all(&folders).map_err(on_path)
     }
 }

@@ -9,18 +9,23 @@ use std::os::unix::fs::{FileExt, fchown};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
-    self, AtFlags, CWD, Dir, FileType, Mode, OFlags, StatxAttributes, StatxFlags, Timespec, Timestamps,
+    self, AtFlags, CWD, Dir, FileType, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, Timespec,
+    Timestamps,
 };
 use rustix::io::Errno;
 
 use super::ballast;
-use super::host::{At, Disk, Kind, Stat};
+use super::files::present;
+use super::host::{At, Disk, Kind, PathError, Stat, sync_each};
 use crate::host::paths::split;
 use crate::root::layout::beside;
 use crate::segment::PRIVATE_FOLDER;
-use crate::uring::{DESCRIPTORS, Owner};
+use crate::uring::{DESCRIPTORS, Owner, sync_together};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
+/// Fewest and most paths that share a flush (kernel-notes/syncfs.md). Each takes a descriptor.
+const SHARED_FLUSH_MIN: usize = 8;
+const SHARED_FLUSH_MAX: usize = 64;
 
 /// Directory of a shard, with its private folder.
 #[derive(Debug)]
@@ -67,13 +72,9 @@ impl LocalDisk {
 
     /// Returns the folder of a path, and the name in it.
     fn resolve<'a>(&self, at: At<'a>) -> io::Result<(OwnedFd, &'a str)> {
-        let ((top, path), flags) = (self.split(at), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC);
+        let (top, path) = self.split(at);
         let (above, name) = split(path);
-        let mut folder = fs::open(top, flags, Mode::empty())?;
-        for name in above.split('/').filter(|name| !name.is_empty()) {
-            folder = fs::openat(&folder, name, flags | OFlags::NOFOLLOW, Mode::empty())?;
-        }
-        Ok((folder, if name.is_empty() { "." } else { name }))
+        Ok((open_below(top, above)?, if name.is_empty() { "." } else { name }))
     }
 
     fn open_with(&self, at: At<'_>, flags: OFlags) -> io::Result<File> {
@@ -85,6 +86,23 @@ impl LocalDisk {
             opened => Ok(opened?.into()),
         }
     }
+}
+
+/// Opens a folder as a place for further calls. Only `top` may have links (kernel-notes/openat2.md).
+fn open_below(top: &Path, path: &str) -> io::Result<OwnedFd> {
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    if !path.is_empty() {
+        // One call is enough if no part at all is a link. The walk below decides every other case.
+        let whole = top.join(path.trim_start_matches('/'));
+        if let Ok(folder) = fs::openat2(CWD, whole, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS) {
+            return Ok(folder);
+        }
+    }
+    let mut folder = fs::open(top, flags, Mode::empty())?;
+    for name in path.split('/').filter(|name| !name.is_empty()) {
+        folder = fs::openat(&folder, name, flags | OFlags::NOFOLLOW, Mode::empty())?;
+    }
+    Ok(folder)
 }
 
 fn stat_at(folder: impl AsFd, name: &str) -> io::Result<Stat> {
@@ -218,6 +236,20 @@ impl Disk for LocalDisk {
         self.open_with(at, OFlags::RDONLY)?.sync_all()
     }
 
+    fn sync_all<'a>(&mut self, paths: &'a [String]) -> Result<(), PathError<'a>> {
+        paths.chunks(SHARED_FLUSH_MAX).try_for_each(|some| {
+            if some.len() < SHARED_FLUSH_MIN {
+                return sync_each(self, some);
+            }
+            let mut files = Vec::new();
+            for path in some {
+                let opened = present(self.open_with(At::Directory(path), OFlags::RDONLY));
+                files.extend(opened.map_err(|error| (path.as_str(), error))?);
+            }
+            sync_together(&files).map_err(|error| ("", error))
+        })
+    }
+
     fn fill_ballast(&mut self) {
         if let Err(error) = ballast::fill(&self.private) {
             tracing::debug!(%error, "the ballast of the cuts is not full");
@@ -226,5 +258,42 @@ impl Disk for LocalDisk {
 
     fn use_ballast(&mut self, is_used: bool) {
         self.uses_ballast = is_used;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn only_the_path_of_the_directory_may_have_a_link() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let top = dir.path().canonicalize().expect("there");
+        std::fs::create_dir_all(top.join("real/a/b/c")).expect("made");
+        for (target, link) in [("real", "linked"), ("a", "real/first"), ("b", "real/a/last")] {
+            symlink(target, top.join(link)).expect("made");
+        }
+        for directory in ["real", "linked"] {
+            let mut disk = LocalDisk::new(&top.join(directory), (None, None));
+            assert!(disk.stat(At::Directory("a/b/c")).expect("there").is_folder());
+            for path in ["first/b/c", "a/last/c", "a/none/c"] {
+                assert_eq!(present(disk.stat(At::Directory(path))).expect("no failure"), None, "{path}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_flush_of_many_paths_passes_over_missing_ones_and_names_one_that_fails() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut disk = LocalDisk::new(dir.path(), (None, None));
+        for count in [2, SHARED_FLUSH_MIN, SHARED_FLUSH_MAX + 1] {
+            let mut paths = Vec::from_iter((0..count).map(|number| format!("{count}-{number}")));
+            paths[1..].iter().for_each(|path| disk.make_folder(At::Directory(path)).expect("made"));
+            disk.sync_all(&paths).expect("flushed");
+            paths[count - 1] = "long".repeat(100);
+            assert_eq!(disk.sync_all(&paths).expect_err("no such name").0, paths[count - 1]);
+        }
     }
 }

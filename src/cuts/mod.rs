@@ -4,8 +4,8 @@
 //! never touches a name of the engine. On each node a `keeper` looks after these names:
 //!
 //! - `listing` follows the directory, `tree` follows the cuts, and `memory` knows which file has which content.
-//! - With the writer lease, `tenure` lets `capture` take a cut, `logs` add the ends of deleted logs, and `commit`
-//!   replicate it. `wait` confirms it, and `damage` keeps rot out of it.
+//! - With the writer lease, `tenure` lets `capture` take a cut, `logs` add the ends of deleted logs, and `send` and
+//!   `commit` replicate it. `wait` confirms it, and `damage` keeps rot out of it.
 //! - `kept` keeps the last cut before a large `loss`, and `deletions` brings it back. `hold` does that job below the
 //!   level of kept cuts. `garbage` deletes the segments of the other former cuts.
 //! - Without the lease, `stage` prepares the files of the last cut, `land` gives them their names in the right `order`,
@@ -38,6 +38,7 @@ mod plan;
 mod recovery;
 mod rules;
 pub(crate) mod saved;
+mod send;
 mod stage;
 mod stored;
 mod tenure;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::{io, mem};
 
 use super::capture::COPIED_BYTES_MAX;
+use super::commit::BATCH_MAX;
 use super::files::{
     STAGING, clear_private, empty_private, have_folder, make_private, present, remove_private,
 };
@@ -12,6 +13,7 @@ use super::host::{At, Disk, Host, Stat};
 use super::keeper::Keeper;
 use super::memory::Known;
 use super::rules::Class;
+use super::stored::{Locations, Stored};
 use super::trouble::{Trouble, on};
 use crate::host::paths::parent;
 
@@ -76,17 +78,26 @@ impl<H: Host> Keeper<H> {
         }
         let mut paths = Vec::from_iter(wanted.keys().filter(|path| !all.contains_key(*path)).cloned());
         paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
-        let mut folder = String::new();
-        for path in paths {
-            let to = staged_path(&path);
+        let (mut folder, mut located) = (String::new(), Locations::new());
+        for (index, path) in paths.iter().enumerate() {
+            if index.is_multiple_of(BATCH_MAX) {
+                let whole = |path: &String| match wanted[path].pieces() {
+                    [piece] if piece.merges.is_none() => Some(piece.path(path)),
+                    _ => None,
+                };
+                located = self
+                    .locate_ahead(paths[index..].iter().take(BATCH_MAX).filter_map(whole).collect())
+                    .await;
+            }
+            let to = staged_path(path);
             if parent(&to) != folder {
                 parent(&to).clone_into(&mut folder);
-                make_private(self.host.disk(), &folder).map_err(on(&path))?;
+                make_private(self.host.disk(), &folder).map_err(on(path))?;
             }
-            match self.stage(head, &path, wanted[&path].clone(), may_append).await {
+            match self.stage(head, path, wanted[path].clone(), may_append, &located).await {
                 Err(Trouble::Outdated) => {
                     // A first copy takes longer than the writer keeps a cut, so the next attempt goes on from here.
-                    remove_private(self.host.disk(), &to).map_err(on(&path))?;
+                    remove_private(self.host.disk(), &to).map_err(on(path))?;
                     self.staged = all;
                     self.report(Some(&Trouble::new(
                         "it is too far behind",
@@ -94,7 +105,7 @@ impl<H: Host> Keeper<H> {
                     )));
                     return Err(Trouble::Outdated);
                 }
-                staged => all.extend(staged?.map(|staged| (path, staged))),
+                staged => all.extend(staged?.map(|staged| (path.clone(), staged))),
             }
         }
         self.staged = all;
@@ -107,6 +118,7 @@ impl<H: Host> Keeper<H> {
         path: &str,
         entry: Entry,
         may_append: bool,
+        located: &Locations,
     ) -> Result<Option<Staged>, Trouble> {
         let (to, class) = (staged_path(path), self.rules.class(path));
         let (to, is_optional) = (At::Private(&to), !self.tree.entries.contains_key(path));
@@ -125,16 +137,21 @@ impl<H: Host> Keeper<H> {
             if from == piece.bytes {
                 continue;
             }
-            let Some(stored) = self.await_segment(head, &piece.path(path), is_optional).await? else {
-                return present(self.host.disk().remove(to)).map(|_| None).map_err(on(path));
-            };
-            is_linked = piece.merges.is_none()
+            let hidden = piece.path(path);
+            let may_link = piece.merges.is_none()
                 && entry.pieces().len() == 1
                 && (class == Class::Data || piece.bytes > COPIED_BYTES_MAX)
                 && !self.rules.is_rewritten(path)
-                && self.unlinked.as_deref() != Some(path)
-                && stored.stat.modified == entry.modified
-                && self.host.disk().link(&stored.file, to).is_ok();
+                && self.unlinked.as_deref() != Some(path);
+            let ahead = located.get(&hidden).filter(|_| may_link).and_then(|one| self.open_located(one).ok());
+            is_linked = ahead.is_some_and(|stored| link(self.host.disk(), &stored, &entry, to));
+            if is_linked {
+                continue;
+            }
+            let Some(stored) = self.await_segment(head, &hidden, is_optional).await? else {
+                return present(self.host.disk().remove(to)).map(|_| None).map_err(on(path));
+            };
+            is_linked = may_link && link(self.host.disk(), &stored, &entry, to);
             if !is_linked {
                 self.read_stored(&stored, from..piece.bytes, &mut |disk, bytes| disk.append(to, bytes))
                     .await?;
@@ -160,9 +177,18 @@ impl<H: Host> Keeper<H> {
     }
 }
 
+/// Gives a piece a further name, if it has the time of its entry. Returns whether that has succeeded.
+fn link<D: Disk>(disk: &mut D, stored: &Stored<D>, entry: &Entry, to: At<'_>) -> bool {
+    stored.stat.modified == entry.modified && disk.link(&stored.file, to).is_ok()
+}
+
 /// Gives a file or a folder the attributes of its entry, and flushes it.
 pub(super) fn seal(disk: &mut impl Disk, at: At<'_>, entry: &Entry) -> io::Result<()> {
-    let own = if entry.content == Content::Folder { 0o700 } else { 0o400 };
-    disk.set_attributes(at, entry.mode | own, entry.modified)?;
+    give_attributes(disk, at, entry)?;
     disk.sync(at)
+}
+
+pub(super) fn give_attributes(disk: &mut impl Disk, at: At<'_>, entry: &Entry) -> io::Result<()> {
+    let own = if entry.content == Content::Folder { 0o700 } else { 0o400 };
+    disk.set_attributes(at, entry.mode | own, entry.modified)
 }

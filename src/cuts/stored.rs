@@ -1,6 +1,6 @@
 //! Reads the hidden segments of a cut from the shard's store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::ops::Range;
 
@@ -14,9 +14,16 @@ use crate::cluster::OfferedDirectory;
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::Facts;
 use crate::limits::ENTRY_BYTES_MAX;
+use crate::node::calls::find::Located;
 use crate::problems::{Problem, ProblemKind};
 use crate::types::error::LocateError;
 use crate::types::lookup::{SegmentFilter, SegmentInfo};
+
+/// Fewest segments that are located together. A small cut would often ask for pieces that are still on their way.
+const LOCATED_MIN: usize = 16;
+
+/// Locations of segments by their paths, as they were a while ago.
+pub(super) type Locations = BTreeMap<String, Located>;
 
 /// Open file of a segment.
 pub(super) struct Stored<D: Disk> {
@@ -39,6 +46,24 @@ impl<H: Host> Keeper<H> {
     /// Opens the file that the store has verified.
     pub(super) async fn open_segment(&mut self, path: &str) -> Result<Stored<H::Disk>, LocateError> {
         let located = self.shard.locate(path.into()).await?;
+        match self.open_located(&located) {
+            Ok(stored) => Ok(stored),
+            Err(why) => self.shard.look_again(located.id).await.and(Err(LocateError::File { why })),
+        }
+    }
+
+    /// Locates many segments with one call of the core. Leaves out those whose files a later open could not recognise.
+    pub(super) async fn locate_ahead(&self, paths: Vec<String>) -> Locations {
+        if paths.len() < LOCATED_MIN {
+            return Locations::new();
+        }
+        // `await_segment` meets the same error, and reports it.
+        let all = self.shard.locate_all(paths).await.unwrap_or_default();
+        all.into_iter().filter(|one| one.identity.is_some()).map(|one| (one.path.clone(), one)).collect()
+    }
+
+    /// Opens the first place of a segment that has the verified file.
+    pub(super) fn open_located(&mut self, located: &Located) -> Result<Stored<H::Disk>, String> {
         let mut why = "it is not the verified file".to_owned();
         for place in &located.places {
             let is_verified = |stat: &Stat| {
@@ -46,14 +71,13 @@ impl<H: Host> Keeper<H> {
             };
             match self.host.disk().open_stored(place) {
                 Ok((file, stat)) if is_verified(&stat) => {
-                    return Ok(Stored { id: located.id, path: located.path, file, stat });
+                    return Ok(Stored { id: located.id, path: located.path.clone(), file, stat });
                 }
                 Ok(_) => {}
                 Err(error) => why = error.to_string(),
             }
         }
-        self.shard.look_again(located.id).await?;
-        Err(LocateError::File { why })
+        Err(why)
     }
 
     /// Waits for a segment of a cut, also while later cuts come: a slow replica would otherwise never land one. Returns

@@ -11,6 +11,7 @@ use super::keeper::{Keeper, RETRY, TICK};
 use super::listing::{UNREADABLE, shown};
 use super::logs::EndedLogs;
 use super::rules::Class;
+use super::send::Flight;
 use super::trouble::{CLUSTER, EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
 use crate::broken::{self, Broken};
 use crate::cluster::LeaseId;
@@ -45,6 +46,8 @@ pub(super) struct Tenure {
     pub(super) full_since: Nanos,
     /// Hidden files that no replica can use. They may be registered.
     pub(super) useless: BTreeSet<String>,
+    /// Batches that were on their way when their cut failed.
+    pub(super) abandoned: Vec<Flight>,
     /// Times of the last change in the directory, and of the last cut that has left no data out.
     pub(super) changed_at: Nanos,
     whole_at: Nanos,
@@ -123,6 +126,7 @@ impl<H: Host> Keeper<H> {
             gone: Outline::default(),
             full_since: now,
             useless: BTreeSet::new(),
+            abandoned: Vec::new(),
             changed_at: now,
             whole_at: now,
             vanished: 0,

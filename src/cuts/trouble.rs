@@ -3,6 +3,7 @@
 use std::fmt::{self, Display};
 use std::io::{self, ErrorKind};
 
+use super::host::PathError;
 use crate::problems::{Problem, ProblemKind};
 
 /// Remedy for a path that no cut can have.
@@ -77,4 +78,9 @@ pub(super) fn on(path: &str) -> impl Fn(io::Error) -> Trouble {
 /// Returns the trouble for an error of the keeper's own files.
 pub(super) fn on_memory(error: io::Error) -> Trouble {
     on(".ringway/cuts")(error)
+}
+
+/// Converts an error that comes with its path.
+pub(super) fn on_path(failed: PathError<'_>) -> Trouble {
+    on(failed.0)(failed.1)
 }

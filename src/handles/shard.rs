@@ -178,6 +178,13 @@ impl Shard {
         self.ask(async move |shard| locate(shard, &which))
     }
 
+    /// Returns the locations of those segments among these paths whose files this node has verified.
+    pub(crate) fn locate_all(&self, paths: Vec<String>) -> Reply<Vec<Located>, LocateError> {
+        self.ask(async move |shard| {
+            Ok(paths.into_iter().filter_map(|path| locate(shard, &path.into()).ok()).collect())
+        })
+    }
+
     /// Opens a file whose location `locate` returns.
     pub(super) fn open_located(
         &self,

@@ -188,6 +188,32 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
     assert_eq!(set_aside(&fleet, 2), BTreeMap::new());
 }
 
+/// The cut has more batches than are on their way at a time, and more folders than share a flush.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_cut_of_many_files_lands_whole_while_the_engine_appends_to_some() {
+    let Place { root, dir, .. } = &Place::new();
+    let fleet = pinned(with_sections(root, SECTION));
+    let (prepared, data) = (dir.path().join("prepared"), fleet.segments(1).join("data"));
+    let path = |number: u32| format!("{}/{number}", number % 70);
+    (0..2200).for_each(|number| write(&prepared, &path(number), path(number).as_bytes()));
+    fs::rename(prepared, &data).expect("moved");
+    replace_marker(&fleet, 1, "1");
+    let hidden = fleet.segments(1).join(".ringway-cuts");
+    fleet.wait("the cut is on its way", |_| fs::read_dir(&hidden).is_ok_and(|all| all.count() > 2200));
+    for number in (1..2200).step_by(271) {
+        let opened = File::options().append(true).open(data.join(path(number)));
+        opened.and_then(|mut file| file.write_all(b" and more")).expect("written");
+    }
+    commit(&fleet, 1, "2");
+    until_same(&fleet, 1);
+    for node in fleet.others(1) {
+        let links = fs::metadata(fleet.segments(node).join("data").join(path(0))).expect("there").nlink();
+        assert!(links > 1, "data is stored once");
+        assert_eq!(set_aside(&fleet, node), BTreeMap::new());
+    }
+}
+
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
