@@ -1,9 +1,9 @@
 //! Digest kernels, and the choice of one.
 //!
 //! A kernel hashes whole leaves. These are independent messages of one length, which SIMD lanes can hash together.
-//! `ring` hashes everything else in one stream: the levels above the leaves, parts of a leaf, and the flat digest. The
-//! upper levels are short, with 16 digests for each chunk, and 32 bytes for each chunk in the root. See
-//! kernel-notes/sha256-lanes.md.
+//! The flat digests of several segments share lanes in the same way. `ring` hashes everything else in one stream: the
+//! levels above the leaves, parts of a leaf, and a single flat digest. The upper levels are short, with 16 digests for
+//! each chunk, and 32 bytes for each chunk in the root. See kernel-notes/sha256-lanes.md.
 
 use std::fmt;
 use std::str::FromStr;
@@ -20,7 +20,7 @@ use crate::digest::lanes_avx512::Avx512;
 use crate::digest::lanes_sha_ni::ShaNi;
 #[cfg(target_arch = "x86_64")]
 use crate::digest::lanes_wide::{in_eights, in_sixteens};
-use crate::digest::tree::one_by_one;
+use crate::digest::tree::{Prefix, one_by_one};
 use crate::ids::{Digest, Nanos};
 use crate::limits::{CHUNK_LEAVES, LEAF_BYTES};
 
@@ -152,30 +152,35 @@ impl Kernel {
         for leaf in leaves {
             assert!((1..=LEAF_BYTES).contains(&leaf.len()), "a leaf of {} bytes", leaf.len());
         }
+        self.hash(Prefix::Leaf, leaves, out);
+    }
+
+    /// Hashes messages of any lengths, and writes their digests to `out` in the same order.
+    pub(in crate::digest) fn hash(self, prefix: Prefix, messages: &[&[u8]], out: &mut [Digest]) {
         match self {
             Self::Ring => {}
             #[cfg(target_arch = "x86_64")]
             Self::ShaNi => {
                 if let Some(lanes) = ShaNi::detect() {
-                    return in_pairs(lanes, leaves, out);
+                    return in_pairs(lanes, prefix, messages, out);
                 }
             }
             #[cfg(target_arch = "x86_64")]
             Self::Avx2 => {
                 if let Some(lanes) = Avx2::detect() {
-                    return in_eights(lanes, leaves, out);
+                    return in_eights(lanes, prefix, messages, out);
                 }
             }
             #[cfg(target_arch = "x86_64")]
             Self::Avx512 => {
                 if let Some(lanes) = Avx512::detect() {
-                    return in_sixteens(lanes, leaves, out);
+                    return in_sixteens(lanes, prefix, messages, out);
                 }
             }
             #[cfg(target_arch = "aarch64")]
             Self::ArmSha2 => {
                 if let Some(lanes) = ArmSha2::detect() {
-                    return in_pairs(lanes, leaves, out);
+                    return in_pairs(lanes, prefix, messages, out);
                 }
             }
             #[cfg(not(target_arch = "x86_64"))]
@@ -183,7 +188,7 @@ impl Kernel {
             #[cfg(not(target_arch = "aarch64"))]
             Self::ArmSha2 => {}
         }
-        one_by_one(leaves, out);
+        one_by_one(prefix, messages, out);
     }
 }
 

@@ -12,7 +12,7 @@
 use crate::digest::lanes_aarch64::ArmSha2 as Pairs;
 #[cfg(target_arch = "x86_64")]
 use crate::digest::lanes_sha_ni::ShaNi as Pairs;
-use crate::digest::tree::{BLOCK_BYTES, Role, domain_block, one_by_one};
+use crate::digest::tree::{BLOCK_BYTES, Prefix, Role, domain_block, one_by_one};
 use crate::ids::Digest;
 
 /// Bytes of one block of a message.
@@ -37,7 +37,16 @@ const START: State =
     [0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a, 0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19];
 
 /// State after the domain block of a leaf. The compiler computes the state, so that no kernel has to hash that block.
-pub(in crate::digest) const LEAF_START: State = compress(START, &domain_block(Role::Leaf));
+const LEAF_START: State = compress(START, &domain_block(Role::Leaf));
+
+/// Returns the state after a prefix, and the size of that prefix in bytes.
+#[inline]
+pub(in crate::digest) fn state_after(prefix: Prefix) -> (State, usize) {
+    match prefix {
+        Prefix::Leaf => (LEAF_START, BLOCK_BYTES),
+        Prefix::Empty => (START, 0),
+    }
+}
 
 /// Portable compression function, which the compiler evaluates.
 const fn compress(state: State, block: &BlockBytes) -> State {
@@ -113,9 +122,10 @@ pub(in crate::digest) fn digest_of(state: State) -> Digest {
 }
 
 /// Hashes two leaves of any lengths. Both are hashed together up to the length of the shorter one.
-fn pair(lanes: Pairs, leaves: [&[u8]; 2]) -> [Digest; 2] {
-    let mut states = [LEAF_START; 2];
-    let tails = leaves.map(|leaf| Tail::new(BLOCK_BYTES, leaf));
+fn pair(lanes: Pairs, prefix: Prefix, leaves: [&[u8]; 2]) -> [Digest; 2] {
+    let (start, before) = state_after(prefix);
+    let mut states = [start; 2];
+    let tails = leaves.map(|leaf| Tail::new(before, leaf));
     let whole = leaves.map(|leaf| leaf.as_chunks::<BLOCK_BYTES>().0);
     let both = whole[0].len().min(whole[1].len());
     lanes.compress(&mut states, &whole.map(|blocks| &blocks[..both]));
@@ -134,13 +144,13 @@ fn pair(lanes: Pairs, leaves: [&[u8]; 2]) -> [Digest; 2] {
 }
 
 /// Hashes leaves in pairs. If their number is odd, `ring` hashes the last one.
-pub(in crate::digest) fn in_pairs(lanes: Pairs, leaves: &[&[u8]], out: &mut [Digest]) {
+pub(in crate::digest) fn in_pairs(lanes: Pairs, prefix: Prefix, leaves: &[&[u8]], out: &mut [Digest]) {
     let (pairs, odd) = leaves.as_chunks::<2>();
     let (pairs_out, odd_out) = out.as_chunks_mut::<2>();
     for (two, digests) in pairs.iter().zip(pairs_out) {
-        *digests = pair(lanes, *two);
+        *digests = pair(lanes, prefix, *two);
     }
-    one_by_one(odd, odd_out);
+    one_by_one(prefix, odd, odd_out);
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ pub(in crate::digest) fn content(len: usize) -> Vec<u8> {
 /// Returns the digests by definition: `ring` over a leaf's domain block and bytes.
 pub(in crate::digest) fn expected(leaves: &[&[u8]]) -> Vec<Digest> {
     let mut out = vec![Digest::default(); leaves.len()];
-    one_by_one(leaves, &mut out);
+    one_by_one(Prefix::Leaf, leaves, &mut out);
     out
 }
 
@@ -194,7 +194,7 @@ fn check_two_lanes(lengths: impl Iterator<Item = usize> + Clone) {
 fn an_empty_message_is_padding_alone_in_both_lanes() {
     let Some(lanes) = Pairs::detect() else { return eprintln!("not tried: this machine lacks two lanes") };
     let (empty, mut found): ([&[u8]; 2], _) = ([&[]; 2], [Digest::default(); 2]);
-    in_pairs(lanes, &empty, &mut found);
+    in_pairs(lanes, Prefix::Leaf, &empty, &mut found);
     assert_eq!(found, *expected(&empty));
 }
 

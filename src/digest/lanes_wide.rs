@@ -3,11 +3,11 @@
 //!
 //! This file contains safe code only. The compression functions are in `lanes_avx512.rs` and `lanes_avx2.rs`.
 
-use crate::digest::lanes::{BlockBytes, LEAF_START, Tail, digest_of, in_pairs};
+use crate::digest::lanes::{BlockBytes, Tail, digest_of, in_pairs, state_after};
 use crate::digest::lanes_avx2::{Avx2, EIGHT};
 use crate::digest::lanes_avx512::{Avx512, WIDE};
 use crate::digest::lanes_sha_ni::ShaNi;
-use crate::digest::tree::{BLOCK_BYTES, one_by_one};
+use crate::digest::tree::{BLOCK_BYTES, Prefix, one_by_one};
 use crate::ids::Digest;
 
 /// Fewest leaves for which sixteen lanes are faster than pairs. The number counts leaves as long as the longest one.
@@ -21,13 +21,15 @@ const WIDE_LEAVES_MIN_ALONE: usize = 3;
 /// unfinished leaf. A lane that has finished, or has no leaf, repeats the work of another lane.
 pub(in crate::digest) fn wide<const N: usize>(
     compress: impl Fn(&mut [[u32; N]; 8], &[&[BlockBytes]; N]),
+    prefix: Prefix,
     leaves: &[&[u8]],
     out: &mut [Digest],
 ) {
     assert!(leaves.len() <= N && leaves.len() == out.len(), "{} leaves in {N} lanes", leaves.len());
     let leaf = |lane: usize| leaves.get(lane).copied().unwrap_or_default();
-    let tails: [Tail; N] = std::array::from_fn(|lane| Tail::new(BLOCK_BYTES, leaf(lane)));
-    let mut states = LEAF_START.map(|word| [word; N]);
+    let (start, before) = state_after(prefix);
+    let tails: [Tail; N] = std::array::from_fn(|lane| Tail::new(before, leaf(lane)));
+    let mut states = start.map(|word| [word; N]);
     let mut rest: [&[BlockBytes]; N] = std::array::from_fn(|lane| leaf(lane).as_chunks().0);
     let mut in_tail = [false; N];
     let mut left = leaves.len();
@@ -62,7 +64,8 @@ pub(in crate::digest) fn wide<const N: usize>(
 fn in_wide<const N: usize>(
     compress: impl Fn(&mut [[u32; N]; 8], &[&[BlockBytes]; N]),
     enough: usize,
-    narrow: impl Fn(&[&[u8]], &mut [Digest]),
+    narrow: impl Fn(Prefix, &[&[u8]], &mut [Digest]),
+    prefix: Prefix,
     leaves: &[&[u8]],
     out: &mut [Digest],
 ) {
@@ -75,32 +78,33 @@ fn in_wide<const N: usize>(
             at += 1;
             continue;
         }
-        narrow(&leaves[left..at], &mut out[left..at]);
-        wide(&compress, window, &mut out[at..at + window.len()]);
+        narrow(prefix, &leaves[left..at], &mut out[left..at]);
+        wide(&compress, prefix, window, &mut out[at..at + window.len()]);
         at += window.len();
         left = at;
     }
-    narrow(&leaves[left..], &mut out[left..]);
+    narrow(prefix, &leaves[left..], &mut out[left..]);
 }
 
 /// Hashes leaves in sixteen lanes as `in_wide` does, and the others in pairs or one by one.
-pub(in crate::digest) fn in_sixteens(lanes: Avx512, leaves: &[&[u8]], out: &mut [Digest]) {
+pub(in crate::digest) fn in_sixteens(lanes: Avx512, prefix: Prefix, leaves: &[&[u8]], out: &mut [Digest]) {
     let compress =
         |states: &mut [[u32; WIDE]; 8], blocks: &[&[BlockBytes]; WIDE]| lanes.compress(states, blocks);
     match ShaNi::detect() {
         Some(pairs) => {
-            let narrow = |leaves: &[&[u8]], out: &mut [Digest]| in_pairs(pairs, leaves, out);
-            in_wide(compress, WIDE_LEAVES_MIN, narrow, leaves, out);
+            let narrow =
+                |prefix: Prefix, leaves: &[&[u8]], out: &mut [Digest]| in_pairs(pairs, prefix, leaves, out);
+            in_wide(compress, WIDE_LEAVES_MIN, narrow, prefix, leaves, out);
         }
-        None => in_wide(compress, WIDE_LEAVES_MIN_ALONE, one_by_one, leaves, out),
+        None => in_wide(compress, WIDE_LEAVES_MIN_ALONE, one_by_one, prefix, leaves, out),
     }
 }
 
 /// Hashes leaves in eight lanes as `in_wide` does, and the others one by one.
-pub(in crate::digest) fn in_eights(lanes: Avx2, leaves: &[&[u8]], out: &mut [Digest]) {
+pub(in crate::digest) fn in_eights(lanes: Avx2, prefix: Prefix, leaves: &[&[u8]], out: &mut [Digest]) {
     let compress =
         |states: &mut [[u32; EIGHT]; 8], blocks: &[&[BlockBytes]; EIGHT]| lanes.compress(states, blocks);
-    in_wide(compress, WIDE_LEAVES_MIN_ALONE, one_by_one, leaves, out);
+    in_wide(compress, WIDE_LEAVES_MIN_ALONE, one_by_one, prefix, leaves, out);
 }
 
 #[cfg(test)]

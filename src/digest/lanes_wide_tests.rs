@@ -74,11 +74,11 @@ fn ends_each_lane_where_it_ends<const N: usize>(compress: Compress<'_, N>) {
         };
         let leaves: Vec<&[u8]> = (0..count).map(|_| leaf()).collect();
         let mut found = vec![Digest::default(); count];
-        wide(compress, &leaves, &mut found);
+        wide(compress, Prefix::Leaf, &leaves, &mut found);
         assert_eq!(found, expected(&leaves), "round {round}, {count} of {N} lanes");
     }
     let (empty, mut found): ([&[u8]; N], _) = ([&[]; N], [Digest::default(); N]);
-    wide(compress, &empty, &mut found);
+    wide(compress, Prefix::Leaf, &empty, &mut found);
     assert_eq!(found, *expected(&empty), "empty");
 }
 
@@ -96,11 +96,11 @@ fn dealt(lens: &[usize]) -> (usize, Vec<usize>) {
     let compress = |_: &mut [[u32; WIDE]; 8], lanes: &[&[BlockBytes]; WIDE]| {
         *blocks.borrow_mut() += lanes[0].len();
     };
-    let narrowly = |leaves: &[&[u8]], _: &mut [Digest]| {
+    let narrowly = |_: Prefix, leaves: &[&[u8]], _: &mut [Digest]| {
         narrow.borrow_mut().extend(leaves.iter().map(|leaf| leaf.len()));
     };
     let mut out = vec![Digest::default(); lens.len()];
-    in_wide(compress, WIDE_LEAVES_MIN, narrowly, &leaves, &mut out);
+    in_wide(compress, WIDE_LEAVES_MIN, narrowly, Prefix::Leaf, &leaves, &mut out);
     (blocks.into_inner(), narrow.into_inner())
 }
 

@@ -3,13 +3,14 @@
 //! A segment is hashed in three levels: leaves of 64 KiB, chunks of 16 leaves, and the root.
 //! - `tree` defines the levels and hashes whole buffers or a stream, and `flat` computes the plain SHA-256 in the same
 //!   pass.
+//! - `together` computes both digests for several small segments at once.
 //! - `kernel` chooses how leaves are hashed. `lanes`, `lanes_wide` and the files for each instruction set hash several
 //!   leaves at once.
 //! - `chunks` checks a chunk list against its root, and `sidecar` stores the list on disk.
 //!
 //! A segment's root depends on its length and on every byte. A [`VerifiedChunks`] exists only after its list was
-//! checked against a root. Hashing allocates nothing except for the chunk list. The module is pure: it uses no I/O, no
-//! clock and no randomness. docs/formats.md specifies the bytes of every digest and of the sidecar.
+//! checked against a root. Hashing allocates nothing except for lists of digests. The module is pure: it uses no I/O,
+//! no clock and no randomness. docs/formats.md specifies the bytes of every digest and of the sidecar.
 
 mod chunks;
 mod flat;
@@ -27,6 +28,7 @@ mod lanes_sha_ni;
 #[cfg(target_arch = "x86_64")]
 mod lanes_wide;
 mod sidecar;
+mod together;
 mod tree;
 
 pub use chunks::{
@@ -35,4 +37,5 @@ pub use chunks::{
 pub use flat::{FlatHasher, TreeAndFlat};
 pub use kernel::{AbsentKernel, Kernel, UnknownKernel};
 pub use sidecar::{SidecarError, sidecar_bytes, sidecar_decode, sidecar_encode};
+pub use together::{flat_digests, root_digests};
 pub use tree::{ChunkHasher, Tree, TreeHasher, chunk_digest, chunk_digests, root_digest, zeros_digest};

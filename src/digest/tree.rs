@@ -75,10 +75,22 @@ pub(in crate::digest) fn end(context: Context) -> Digest {
     Digest(digest.as_ref().try_into().expect("SHA-256 gives 32 bytes"))
 }
 
+/// Bytes that are hashed before each message of a kernel.
+#[derive(Clone, Copy)]
+pub(in crate::digest) enum Prefix {
+    /// The domain block of a leaf.
+    Leaf,
+    /// No bytes: the digest is the plain SHA-256.
+    Empty,
+}
+
 /// Hashes each leaf in one stream of `ring`.
-pub(in crate::digest) fn one_by_one(leaves: &[&[u8]], out: &mut [Digest]) {
+pub(in crate::digest) fn one_by_one(prefix: Prefix, leaves: &[&[u8]], out: &mut [Digest]) {
     for (leaf, digest) in leaves.iter().zip(out) {
-        let mut context = begin(Role::Leaf);
+        let mut context = match prefix {
+            Prefix::Leaf => begin(Role::Leaf),
+            Prefix::Empty => Context::new(&SHA256),
+        };
         context.update(leaf);
         *digest = end(context);
     }
