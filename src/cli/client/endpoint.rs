@@ -1,6 +1,7 @@
 //! HTTP client for the admin endpoint of a running node.
 
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -242,7 +243,10 @@ impl Endpoint {
                     asking.request(Agent::post, &path).content_type("application/json").send(&body[..])
                 }
             }?;
-            let content = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
+            // A buffer that grows would be copied, and would get new pages from the kernel each time.
+            let announced = answer.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX);
+            let mut content = Vec::with_capacity(announced as usize);
+            answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).reader().read_to_end(&mut content)?;
             Ok((answer.status().as_u16(), content))
         };
         // A node that stops closes its listener first, and then answers the requests that it has.

@@ -201,12 +201,16 @@ fn converse(
     if !permit.enter(Phase::Sending(Instant::now())) {
         return;
     }
-    let mut bytes = response(&answer);
+    let (mut start, mut content) = (response(&answer), &answer.bytes[..]);
     if received.trim_ascii_start().starts_with(b"HEAD ") {
-        bytes.truncate(bytes.len() - answer.text.len() - answer.bytes.len());
+        start.truncate(start.len() - answer.text.len());
+        content = &[];
     }
+    // Only the first part of the content is copied, so that the head needs no packet of its own.
+    let (first, rest) = content.split_at(content.len().min(PART_BYTES.saturating_sub(start.len())));
+    start.extend_from_slice(first);
     let mut until = Instant::now() + STALL_TIME;
-    for part in bytes.chunks(PART_BYTES) {
+    for part in start.chunks(PART_BYTES).chain(rest.chunks(PART_BYTES)) {
         if let Err(error) = stream.send(part, until) {
             tracing::debug!(%error, "an asker has gone away, or reads too slowly");
             return;
@@ -402,6 +406,7 @@ fn is_address(host: &str) -> bool {
     is_named && (port.is_empty() || port.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok()))
 }
 
+/// Returns the head and the text of an answer. Its bytes follow these; a refusal has none.
 fn response(Answer { code, content_type, text, bytes, allow }: &Answer) -> Vec<u8> {
     let reason = match code {
         200 => "OK",
@@ -436,7 +441,7 @@ fn response(Answer { code, content_type, text, bytes, allow }: &Answer) -> Vec<u
         "HTTP/1.1 {code} {reason}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
          Date: {date}\r\n{more}Connection: close\r\n\r\n{text}"
     );
-    [head.as_bytes(), bytes].concat()
+    head.into_bytes()
 }
 
 #[cfg(test)]
