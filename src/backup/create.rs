@@ -2,7 +2,6 @@
 //! segment is verified by its digest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -12,6 +11,7 @@ use std::{fmt, thread};
 
 use time::UtcDateTime;
 
+use super::copier::{Copier, entry, groups};
 use super::directory::{Backups, Catalog};
 use super::document::{Document, Entry, ShardPart, VERSION, name_of};
 use super::error::{BackupError, NodeError};
@@ -21,16 +21,10 @@ use super::report::{BackupGap, BackupReport, GapKind, GrowingFile};
 use super::rules::Keep;
 use super::source::{BackupSource, HeldShard, SourceFile, SourceVersion};
 use super::writer::{COPIERS, HOLDERS, Writer};
-use crate::digest::TreeAndFlat;
-use crate::host::digests::kernel;
-use crate::host::new_file::create_anew;
 use crate::ids::{Digest, ShardId};
-use crate::limits::CHUNK_BYTES;
 
 /// Number of versions of a shard that are tried while its growing files are truncated or removed.
 const VERSIONS: u32 = 8;
-/// Number of attempts at a file whose content arrives damaged.
-const ATTEMPTS: u32 = 3;
 /// Interval at which the held versions are used, so that they do not end.
 pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
@@ -91,21 +85,18 @@ impl fmt::Debug for BackupOptions {
 }
 
 /// Shard that the source holds for this backup.
-struct Held<'a> {
-    shard: u32,
+pub(super) struct Held<'a> {
+    pub(super) shard: u32,
     version: SourceVersion,
     is_stale: bool,
-    handle: Box<dyn HeldShard + 'a>,
+    pub(super) handle: Box<dyn HeldShard + 'a>,
     /// Reason why the source no longer holds the version.
-    ended: OnceLock<String>,
+    pub(super) ended: OnceLock<String>,
     /// Growing files that were copied.
     grown: Vec<Entry>,
     /// Growing files that the backup lacks.
     lacking: Vec<BackupGap>,
 }
-
-/// Result of copying a file: its entry, or the reason why the backup lacks it.
-type Copied = Result<Entry, (GapKind, String)>;
 
 /// Content for a backup.
 #[derive(Default)]
@@ -339,63 +330,25 @@ fn gather(
         }
     }
     let (done, total) = (AtomicU64::new(0), wanted.iter().map(|(_, file)| file.bytes).sum());
-    let results = in_parallel(wanted.len(), COPIERS, |copier, at| {
-        let (held, file) = wanted[at];
-        let copied = copy(writer, copier, held, file);
-        if !matches!(copied, Ok(Ok(_))) {
-            writer.discard(copier);
-        }
-        let done = done.fetch_add(file.bytes, Ordering::Relaxed) + file.bytes;
+    let groups = groups(wanted);
+    let results = in_parallel(groups.len(), COPIERS, |number, at| {
+        let (held, files) = &groups[at];
+        let copied = Copier { writer, number, held }.copy_group(files);
+        let bytes: u64 = files.iter().map(|file| file.bytes).sum();
+        let done = done.fetch_add(bytes, Ordering::Relaxed) + bytes;
         options.progress.iter().for_each(|progress| progress(done, total));
         copied
     })?;
-    for ((_, file), copied) in wanted.into_iter().zip(results) {
+    for (root, copied) in results.into_iter().flatten() {
         match copied {
             Ok(entry) => {
-                content.stored.insert(file.root, entry.sha256.clone());
+                content.stored.insert(root, entry.sha256.clone());
                 content.copied.push(entry);
             }
-            Err(why) => drop(content.failed.insert(file.root, why)),
+            Err(why) => drop(content.failed.insert(root, why)),
         }
     }
     Ok(content)
-}
-
-/// Copies a file into the directory.
-fn copy(writer: &Writer, copier: usize, held: &Held<'_>, file: &SourceFile) -> Result<Copied, BackupError> {
-    if let Some(why) = file.absent.as_ref().or(held.ended.get()) {
-        return Ok(Err((GapKind::Unavailable, why.clone())));
-    }
-    let path = writer.unfinished(copier);
-    for _ in 0..ATTEMPTS {
-        let mut new = create_anew(&path, 0o666).map_err(BackupError::disk(&path))?;
-        let mut hasher = TreeAndFlat::new(kernel());
-        for chunk in 0..u32::try_from(file.bytes.div_ceil(CHUNK_BYTES as u64)).unwrap_or(u32::MAX) {
-            let bytes = match held.handle.chunk(file, chunk) {
-                Ok(bytes) => bytes,
-                Err(error) => {
-                    let why = error.limited()?;
-                    if let Err(error) = held.handle.keep_alive() {
-                        let _first_reason = held.ended.set(error.limited()?);
-                    }
-                    return Ok(Err((GapKind::Unavailable, why)));
-                }
-            };
-            hasher.update(&bytes);
-            new.write_all(&bytes).map_err(BackupError::disk(&path))?;
-        }
-        let (tree, sha256) = hasher.finish();
-        if tree.root == file.root {
-            let entry = entry(file, sha256.to_string());
-            return writer.store(copier, new, &entry).map(|()| Ok(entry));
-        }
-    }
-    Ok(Err((GapKind::Damaged, "it arrives damaged; run `ringway scrub` on the node".to_owned())))
-}
-
-fn entry(file: &SourceFile, sha256: String) -> Entry {
-    let SourceFile { path, bytes, root, tier, labels, put_at, .. } = file.clone();
-    Entry { path, bytes, sha256, root: root.to_string(), tier, labels, growing: false, put_at, made: None }
 }
 
 fn add_shard(document: &mut Document, held: &Held<'_>, content: &Content) {

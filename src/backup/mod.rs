@@ -1,21 +1,24 @@
 //! Backups as plain files, and their restoration (decision D35). The command line and embedders share this code.
 //!
 //! - [`directory`] reads a directory of backups, and [`document`] is the list of one backup.
-//! - [`create`] holds a version of each shard at a [`source`], and stores the content through a [`writer`].
+//! - [`create`] holds a version of each shard at a [`source`]. A [`copier`] stores the content through a [`writer`].
 //! - [`growing`] reads the growing files of such a version.
 //! - [`rules`] decides which backups go, and is pure. [`prune`] removes them.
 //! - [`restore`] fills a plain directory, or the shards of a [`target`]. There [`reopen`] lets files grow again.
+//! - [`placing`] writes the files of a restore in groups.
 //! - [`settings`] are the cluster's leases and pins, which a backup records and a restore compares.
 //! - [`claims`] replaces file locks where a file system has none.
 //!
 //! All calls block, and use ordinary system calls: a directory of backups is often on a network file system.
 
 mod claims;
+mod copier;
 mod create;
 mod directory;
 mod document;
 mod error;
 mod growing;
+mod placing;
 mod prune;
 mod reopen;
 mod report;

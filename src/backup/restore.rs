@@ -3,15 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::Write;
 use std::path::Path;
 
-use rustix::io::Errno;
-
 use super::claims::Claim;
-use super::directory::{Backups, Catalog, other_content};
+use super::directory::{Backups, Catalog};
 use super::document::{Backup, Document, Entry, ShardPart};
 use super::error::{BackupError, NodeError};
+use super::placing::{Destination, groups};
 use super::report::{BackupGap, BackupNote, GapKind, GrowingFile, RestoreReport, ShardLeft};
 use super::settings::Settings;
 use super::target::RestoreTarget;
@@ -23,7 +22,8 @@ use crate::host::digests::open_regular;
 use crate::host::new_file::replace_flushed;
 use crate::host::outline::Shape;
 use crate::host::paths::with_folders;
-use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged, Wanted};
+use crate::host::placer::{FilePlacer, GROUP_FILES_MAX, PlaceError, Placed};
+use crate::host::staging::Staged;
 use crate::ids::ShardId;
 use crate::manifest::RESERVED_COMPONENT;
 use crate::segment::{Attributes, is_cut_file};
@@ -35,8 +35,6 @@ const SUMS: &str = "SHA256SUMS";
 const SUMS_UNFINISHED: &str = "SHA256SUMS.new";
 /// Number of files that are registered at once.
 const BATCH: usize = 256;
-/// Number of objects that are put at once. Each has two descriptors until then.
-const STAGED_MAX: usize = 64;
 
 /// Options of a restore. By default it brings all files of the newest backup that has any.
 #[derive(Clone, Debug, Default)]
@@ -104,9 +102,9 @@ impl RestoreOptions {
 }
 
 /// Restore in progress. No run removes its backup meanwhile.
-struct Restore<'a> {
-    backups: &'a Backups,
-    report: RestoreReport,
+pub(super) struct Restore<'a> {
+    pub(super) backups: &'a Backups,
+    pub(super) report: RestoreReport,
     /// Paths that the present shard had before this restore.
     present: BTreeSet<String>,
     _lock: File,
@@ -222,7 +220,7 @@ impl<'a> Restore<'a> {
         document: &Document,
         options: &RestoreOptions,
     ) -> Result<(), BackupError> {
-        let named = |part: &ShardPart, entry: &Entry| format!("shard-{:04}/{}", part.shard, entry.path);
+        let named = |part: &ShardPart, entry: &Entry| folder_of(part.shard) + &entry.path;
         let end = |entry: &Entry| if matches!(entry.shape(), Some(Shape::Folder(_))) { "/" } else { "" };
         let all = document
             .shards
@@ -235,11 +233,7 @@ impl<'a> Restore<'a> {
         let earlier = fs::read_to_string(dir.join(SUMS)).unwrap_or_default();
         let mut sums: BTreeSet<String> = earlier.lines().map(|line| format!("{line}\n")).collect();
         for part in &document.shards {
-            for entry in options.files(part) {
-                let path = named(part, entry);
-                let Some(sha256) = self.bring(&mut placer, dir, part.shard, &path, entry)? else {
-                    continue;
-                };
+            for (path, sha256) in self.bring(&mut placer, dir, part.shard, &options.files(part))? {
                 // A backslash begins the line of a name with signs that had to be escaped.
                 let escaped = path.replace('\\', "\\\\").replace('\n', "\\n");
                 sums.insert(format!("{}{}  {escaped}\n", if escaped == path { "" } else { "\\" }, sha256));
@@ -264,32 +258,46 @@ impl<'a> Restore<'a> {
         flush_path(dir)
     }
 
-    /// Puts an entry of an unfolded document into a directory. Returns the SHA-256 of a file, if that is known.
+    /// Puts entries of an unfolded document into a directory. Returns the path and the SHA-256 of each file for which
+    /// that is known.
     fn bring(
         &mut self,
         placer: &mut FilePlacer,
         dir: &Path,
         shard: u32,
-        path: &str,
-        entry: &Entry,
-    ) -> Result<Option<String>, BackupError> {
-        if let Some(shape) = entry.shape() {
-            if let Err(error) = placer.place_shape(path, shape, &|_| false) {
+        entries: &[&Entry],
+    ) -> Result<Vec<(String, String)>, BackupError> {
+        let (folder, failed_before) = (folder_of(shard), self.report.failed.len());
+        let (mut files, mut sums) = (Vec::new(), Vec::new());
+        for entry in entries {
+            let Some(shape) = entry.shape() else {
+                files.push(*entry);
+                continue;
+            };
+            if let Err(error) = placer.place_shape(&format!("{folder}{}", entry.path), shape, &|_| false) {
                 let kind =
                     if matches!(error, PlaceError::Occupied) { GapKind::Occupied } else { GapKind::Refused };
                 self.fail(shard, entry, kind, format!("in {}, {error}", dir.display()));
             }
-            return Ok(None);
         }
-        let digested =
-            self.backups.digested(entry).map_err(|why| self.fail(shard, entry, GapKind::Damaged, why));
-        let Ok(entry) = digested else { return Ok(None) };
-        let placed = self.write(shard, dir, path, &entry, |of, from| placer.place_with(path, of, from))?;
-        if let Some(placed) = placed {
-            self.report.files_present += usize::from(placed == Placed::Present);
-            self.count(shard, &entry);
+        // A file of pieces is read for its digests just before it is written, so that the page cache still has it.
+        for group in groups(&files) {
+            let mut digested = Vec::new();
+            for entry in group {
+                match self.backups.digested(entry) {
+                    Ok(entry) => digested.push(entry),
+                    Err(why) => self.fail(shard, entry, GapKind::Damaged, why),
+                }
+            }
+            let to = Destination { shard, dir, folder: &folder };
+            for (entry, placed) in self.place(placer, to, &Vec::from_iter(&digested))? {
+                self.report.files_present += usize::from(placed == Placed::Present);
+                self.count(shard, entry);
+            }
+            sums.extend(digested.into_iter().map(|entry| (format!("{folder}{}", entry.path), entry.sha256)));
         }
-        Ok(Some(entry.sha256))
+        self.sort_failed(failed_before, entries);
+        Ok(sums)
     }
 
     /// Restores a shard if the node holds it. Otherwise notes it as left, unless another node has restored it.
@@ -402,8 +410,11 @@ impl<'a> Restore<'a> {
         let nothing = RestoredFiles { shard: shard.0, ..RestoredFiles::default() };
         let makes_objects =
             sealed.iter().any(|entry| entry.put_at.is_some()) && target.finish_restore(&nothing)?;
-        for batch in sealed.chunks(if makes_objects { STAGED_MAX } else { BATCH }) {
-            let (mut placed, mut staged, growing) = (Vec::new(), Vec::new(), target.growing(shard)?);
+        let to = Destination { shard: shard.0, dir: &dir, folder: "" };
+        // An object has a descriptor until it is put.
+        for batch in sealed.chunks(if makes_objects { GROUP_FILES_MAX } else { BATCH }) {
+            let (mut plain, mut objects, growing) = (Vec::new(), Vec::new(), target.growing(shard)?);
+            let failed_before = self.report.failed.len();
             for entry in batch {
                 if known.get(&entry.path).is_some_and(|root| *root != entry.root) {
                     let why = "the shard has other content under this path; delete that first, or restore elsewhere";
@@ -412,13 +423,15 @@ impl<'a> Restore<'a> {
                     let why = "the shard has a growing file under this path; restore elsewhere";
                     self.fail(shard.0, entry, GapKind::Occupied, why);
                 } else if makes_objects && entry.put_at.is_some() && !known.contains_key(&entry.path) {
-                    let file =
-                        self.write(shard.0, &dir, &entry.path, entry, |of, from| placer.stage(of, from))?;
-                    staged.extend(file.map(|file| (*entry, file)));
-                } else if self.place(&mut placer, &dir, shard.0, &entry.path, entry)? {
-                    placed.push(*entry);
+                    objects.push(*entry);
+                } else {
+                    plain.push(*entry);
                 }
             }
+            let placed =
+                Vec::from_iter(self.place(&mut placer, to, &plain)?.into_iter().map(|(entry, _)| entry));
+            let staged = self.stage(&mut placer, to, &objects)?;
+            self.sort_failed(failed_before, batch);
             placer.flush().map_err(BackupError::disk(&dir))?;
             let registered = placed.iter().map(|entry| entry.path.clone()).collect();
             // The node takes the file of a listed object by itself.
@@ -434,23 +447,33 @@ impl<'a> Restore<'a> {
             })?;
             target.finish_restore(&RestoredFiles { registered, ..nothing.clone() })?;
         }
-        for entry in growing {
-            if !target.growing(shard)?.contains(&entry.path) {
-                if !self.place(&mut placer, &dir, shard.0, &entry.path, entry)? {
-                    continue;
-                }
-                placer.flush().map_err(BackupError::disk(&dir))?;
+        growing.into_iter().try_for_each(|entry| self.fill_growing(target, &mut placer, to, entry))
+    }
+
+    /// Puts a growing file into the directory of a shard, unless the path has one, and lets it grow again.
+    fn fill_growing(
+        &mut self,
+        target: &dyn RestoreTarget,
+        placer: &mut FilePlacer,
+        to: Destination<'_>,
+        entry: &Entry,
+    ) -> Result<(), BackupError> {
+        let shard = ShardId(to.shard);
+        if !target.growing(shard)?.contains(&entry.path) {
+            if self.place(placer, to, &[entry])?.is_empty() {
+                return Ok(());
             }
-            match reopen(target, shard, entry) {
-                Ok(true) => self.count(shard.0, entry),
-                Ok(false) => {
-                    let why = "the shard has a growing file with other content under this path; remove that first \
-                               (`ringway cluster remove-growing`), or restore elsewhere";
-                    self.fail(shard.0, entry, GapKind::Occupied, why);
-                }
-                Err(NodeError::Refused(why)) => self.refused(shard, entry, why)?,
-                Err(error) => return Err(error.into()),
+            placer.flush().map_err(BackupError::disk(to.dir))?;
+        }
+        match reopen(target, shard, entry) {
+            Ok(true) => self.count(shard.0, entry),
+            Ok(false) => {
+                let why = "the shard has a growing file with other content under this path; remove that first \
+                           (`ringway cluster remove-growing`), or restore elsewhere";
+                self.fail(shard.0, entry, GapKind::Occupied, why);
             }
+            Err(NodeError::Refused(why)) => self.refused(shard, entry, why)?,
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
@@ -489,51 +512,6 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// Gives a path the content of an entry. Returns whether the path has it, and notes the reason otherwise.
-    fn place(
-        &mut self,
-        placer: &mut FilePlacer,
-        dir: &Path,
-        shard: u32,
-        path: &str,
-        entry: &Entry,
-    ) -> Result<bool, BackupError> {
-        let placed =
-            self.write(shard, dir, path, entry, |wanted, from| placer.place_with(path, wanted, from));
-        Ok(placed?.is_some())
-    }
-
-    /// Has the content of an entry written for a path. Returns `None` after it has noted a failure.
-    fn write<T>(
-        &mut self,
-        shard: u32,
-        dir: &Path,
-        path: &str,
-        entry: &Entry,
-        write: impl FnOnce(Wanted, &mut dyn Read) -> Result<T, PlaceError>,
-    ) -> Result<Option<T>, BackupError> {
-        let Ok(root) = entry.root.parse() else {
-            self.fail(shard, entry, GapKind::Damaged, "the document has no valid digest for it");
-            return Ok(None);
-        };
-        let (mut stored, attributes) = (self.backups.content(entry), Attributes::among(&entry.labels));
-        let (kind, why) = match write(Wanted { root, attributes }, &mut stored) {
-            Ok(written) => return Ok(Some(written)),
-            Err(PlaceError::Damaged) => (GapKind::Damaged, self.backups.note_damage(entry, &other_content())),
-            Err(PlaceError::Read(error)) => (GapKind::Damaged, self.backups.note_damage(entry, &error)),
-            Err(PlaceError::Write(error)) if stops_every_file(&error) => {
-                return Err(BackupError::Disk { path: dir.join(path), error });
-            }
-            Err(error @ PlaceError::Path { .. }) => (GapKind::Damaged, error.to_string()),
-            Err(error @ PlaceError::Occupied) => {
-                (GapKind::Occupied, format!("in {}, {error}", dir.display()))
-            }
-            Err(error @ PlaceError::Write(_)) => (GapKind::Refused, format!("in {}, {error}", dir.display())),
-        };
-        self.fail(shard, entry, kind, why);
-        Ok(None)
-    }
-
     fn count(&mut self, shard: u32, entry: &Entry) {
         if entry.growing {
             self.report.growing_included.push(GrowingFile { shard, path: entry.path.clone() });
@@ -543,9 +521,14 @@ impl<'a> Restore<'a> {
         self.report.bytes = self.report.bytes.saturating_add(entry.bytes);
     }
 
-    fn fail(&mut self, shard: u32, entry: &Entry, kind: GapKind, why: impl std::fmt::Display) {
+    pub(super) fn fail(&mut self, shard: u32, entry: &Entry, kind: GapKind, why: impl std::fmt::Display) {
         self.report.failed.push(BackupGap::new(shard, Some(&entry.path), kind, why));
     }
+}
+
+/// Returns the folder of a shard in a plain directory, with a slash at its end.
+fn folder_of(shard: u32) -> String {
+    format!("shard-{shard:04}/")
 }
 
 fn new_segment(entry: &Entry) -> NewSegment {
@@ -569,10 +552,6 @@ fn reopen(target: &dyn RestoreTarget, shard: ShardId, entry: &Entry) -> Result<b
     let root = entry.root.parse();
     let root = root.map_err(|_| NodeError::Refused("the document has no valid digest for it".to_owned()))?;
     target.reopen_restored(shard, &entry.path, entry.bytes, root)
-}
-
-fn stops_every_file(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS))
 }
 
 /// Returns the backup to restore, and a report with the remarks about that choice.

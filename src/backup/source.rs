@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use super::error::NodeError;
 use super::settings::Settings;
 use crate::handles::engine::Engine;
-use crate::handles::view::View;
+use crate::handles::view::{View, append_segments};
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::limits::CHUNK_BYTES;
 use crate::tail::TailPlace;
@@ -55,6 +55,16 @@ pub trait HeldShard: Send + Sync {
     /// # Errors
     /// The node cannot serve the file.
     fn chunk(&self, file: &SourceFile, chunk: u32) -> Result<Vec<u8>, NodeError>;
+
+    /// Returns the contents of files of one chunk each, one after the other. The answer has the first file, and may end
+    /// after any file. The caller verifies the contents.
+    ///
+    /// # Errors
+    /// The node cannot serve the first file.
+    #[doc(hidden)]
+    fn small_files(&self, files: &[&SourceFile]) -> Result<Vec<u8>, NodeError> {
+        files.first().map_or(Ok(Vec::new()), |first| self.chunk(first, 0))
+    }
 
     /// Tells the node that the version is still needed.
     ///
@@ -200,6 +210,14 @@ impl HeldShard for View {
         let offset = u64::from(chunk) * CHUNK_BYTES as u64;
         let mut content = vec![0; file.bytes.saturating_sub(offset).min(CHUNK_BYTES as u64) as usize];
         opened.file.read_exact_at(&mut content, offset).map_err(unavailable)?;
+        Ok(content)
+    }
+
+    #[doc(hidden)]
+    fn small_files(&self, files: &[&SourceFile]) -> Result<Vec<u8>, NodeError> {
+        let Some((first, further)) = files.split_first() else { return Ok(Vec::new()) };
+        let mut content = self.chunk(first, 0)?;
+        append_segments(self, further.iter().map(|file| file.id).collect(), &mut content);
         Ok(content)
     }
 

@@ -18,7 +18,7 @@ use super::document::{Document, Entry, VERSION};
 use super::error::BackupError;
 use crate::backup::claims;
 use crate::host::digests::open_regular;
-use crate::host::new_file::replace_flushed;
+use crate::host::new_file::{replace_flushed, write_anew};
 use crate::host::placer::flush_folder;
 
 /// File of the ledger. Its lock is that of the directory, also for versions without a mark.
@@ -88,6 +88,22 @@ impl Writer {
 
     /// Gives a copier's complete file the name of its content.
     pub(super) fn store(&self, copier: usize, file: File, entry: &Entry) -> Result<(), BackupError> {
+        self.note([entry])?;
+        self.name(copier, file, entry)
+    }
+
+    /// Writes verified contents, and gives each file the name of its content.
+    pub(super) fn store_all(&self, copier: usize, files: &[(Entry, &[u8])]) -> Result<(), BackupError> {
+        self.note(files.iter().map(|(entry, _)| entry))?;
+        let unfinished = self.unfinished(copier);
+        files.iter().try_for_each(|(entry, content)| {
+            let file = write_anew(&unfinished, content, 0o666).map_err(BackupError::disk(&unfinished))?;
+            self.name(copier, file, entry)
+        })
+    }
+
+    /// Renames a copier's file, whose entry is in the ledger.
+    fn name(&self, copier: usize, file: File, entry: &Entry) -> Result<(), BackupError> {
         let unfinished = self.unfinished(copier);
         let path = self.backups.stored(&entry.sha256).map_err(BackupError::disk(&unfinished))?;
         // A network file system reports a failed write only once, and a close would swallow it. A file that is
@@ -96,11 +112,14 @@ impl Writer {
             file.sync_all().map_err(BackupError::disk(&unfinished))?;
         }
         drop(file);
-        self.note([entry])?;
         let folder = path.parent().expect("a stored file has a folder");
-        fs::create_dir_all(folder)
-            .and_then(|()| fs::rename(&unfinished, &path))
-            .map_err(BackupError::disk(&path))
+        let renamed = match fs::rename(&unfinished, &path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                fs::create_dir_all(folder).and_then(|()| fs::rename(&unfinished, &path))
+            }
+            renamed => renamed,
+        };
+        renamed.map_err(BackupError::disk(&path))
     }
 
     /// Makes the newly stored files durable, and then writes the document of a backup.

@@ -1,13 +1,16 @@
 //! Views: complete versions of a shard's manifest, whose files are all on this node. A partial view may lack files
 //! that are lost or blocked, and names them.
 
+use std::io::Read;
 use std::sync::Arc;
 
 use super::admin::ShardAdmin;
 use super::listing::Listing;
 use super::object::Object;
+use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
-use crate::ids::{LogIndex, Nanos};
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::limits::FRAME_BODY_BYTES_MAX;
 use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
 use crate::node::calls::read::Scope;
 use crate::node::state::request::from_now;
@@ -22,6 +25,10 @@ use crate::types::tail::GrowingEnd;
 const LEADER_TIME: Nanos = Nanos::from_secs(5);
 /// Time in which the node gets the files that are on their way, for a backup.
 const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
+/// Size up to which `append_segments` lets a buffer grow. The answer of another node has to fit into one frame.
+pub(crate) const APPENDED_BYTES_MAX: usize = FRAME_BODY_BYTES_MAX / 2;
+/// Largest number of segments that `append_segments` has the shard's core locate at once.
+pub(crate) const APPENDED_SEGMENTS_MAX: usize = 256;
 
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
 /// later changes do not appear in it. Only a view from [`ShardAdmin::partial_view_from`] or
@@ -161,5 +168,33 @@ impl View {
                 locate_in(shard, &version, &which)
             })
         })
+    }
+}
+
+/// Appends the contents of a view's segments to a buffer, in order and not verified. The call blocks. It ends before
+/// the first segment that exceeds a limit or cannot be read. [`View::open`] tells the reason for the latter.
+pub fn append_segments(view: &View, ids: Vec<SegmentId>, into: &mut Vec<u8>) {
+    if ids.is_empty() {
+        return;
+    }
+    let (version, mut room) =
+        (Arc::clone(&view.version), APPENDED_BYTES_MAX.saturating_sub(into.len()) as u64);
+    let located = view.shard.ask(async move |shard| {
+        find_replaced(shard).await;
+        let fitting = ids.into_iter().take(APPENDED_SEGMENTS_MAX).map_while(|id| {
+            let located = locate_in(shard, &version, &SegmentRef::Id(id)).ok()?;
+            room = room.checked_sub(located.bytes)?;
+            Some(located)
+        });
+        Ok::<_, LocateError>(Vec::from_iter(fitting))
+    });
+    let located = located.wait().unwrap_or_default();
+    into.reserve_exact(located.iter().map(|one| one.bytes as usize).sum());
+    for one in &located {
+        let before = into.len();
+        let read = open_verified(one).ok().and_then(|file| file.take(one.bytes).read_to_end(into).ok());
+        if read != Some(one.bytes as usize) {
+            return into.truncate(before);
+        }
     }
 }

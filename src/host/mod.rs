@@ -4,6 +4,7 @@
 //! - `run_core` drives a core on the calling thread.
 //! - `digests` hashes files, and `segment_chunks` verifies parts of them.
 //! - `placer` puts restored files into a directory, with the folders and links of an `outline`.
+//! - `staging` writes, verifies and flushes these files in groups.
 //! - `new_file` creates and replaces files durably, and `paths` takes relative paths apart.
 //! - `file_owners` checks that the process can give files away.
 
@@ -19,3 +20,4 @@ pub(crate) mod placer;
 pub(crate) mod random;
 pub(crate) mod run_core;
 pub(crate) mod segment_chunks;
+pub(crate) mod staging;

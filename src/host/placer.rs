@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{File, Metadata, Permissions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
@@ -15,18 +15,20 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::digests::{kernel, tree_digest_of};
+use super::digests::tree_digest_of;
 use super::outline::Shape;
 use super::paths::{parent, split};
 use super::random::new_cluster_id;
-use crate::digest::TreeHasher;
+use super::staging::{BUFFER_BYTES, Staged};
 use crate::ids::{Digest, Nanos};
-use crate::limits::CHUNK_BYTES;
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
 use crate::segment::{Attributes, CUTS_FOLDER};
+use crate::uring::sync_each;
 
+/// Largest number of files or folders that share a flush. Each has a descriptor until then.
+pub(crate) const GROUP_FILES_MAX: usize = 128;
 /// Beginning of the name of a file that is being written.
-const UNFINISHED: &str = "restoring-";
+pub(super) const UNFINISHED: &str = "restoring-";
 /// Flags that open a file for reading. Opening a FIFO would otherwise wait for a writer.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
 
@@ -38,15 +40,25 @@ pub(crate) struct Wanted {
     pub(crate) attributes: Option<Attributes>,
 }
 
+/// File that a path is to get.
+pub(crate) struct Incoming<R> {
+    pub(crate) path: String,
+    pub(crate) wanted: Wanted,
+    pub(crate) content: R,
+}
+
+/// Folder that was opened last, with its path. The files of a group are mostly in the same folder.
+type LastFolder = Option<(String, File)>;
+
 /// Writer of restored files into one directory. New files and folders get the owner, the group and the permissions of
 /// that directory, as far as this process and the file system can give them. The calls block.
 #[derive(Debug)]
 pub struct FilePlacer {
-    top: File,
-    facts: Metadata,
+    pub(super) top: File,
+    pub(super) facts: Metadata,
     /// Folders with new names since the last flush. The empty path is the directory itself.
     changed: BTreeSet<String>,
-    buffer: Vec<u8>,
+    pub(super) buffer: Vec<u8>,
 }
 
 /// Result of placing a file.
@@ -92,7 +104,7 @@ impl FilePlacer {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let top = File::from(rustix::fs::open(directory, flags, Mode::empty())?);
         let placer =
-            Self { facts: top.metadata()?, top, changed: BTreeSet::new(), buffer: vec![0; CHUNK_BYTES] };
+            Self { facts: top.metadata()?, top, changed: BTreeSet::new(), buffer: vec![0; BUFFER_BYTES] };
         if let Ok(private) = open_folder(&placer.top, RESERVED_COMPONENT) {
             remove_unfinished(&private)?;
         }
@@ -114,14 +126,8 @@ impl FilePlacer {
         wanted: Wanted,
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
-        if let Some(placed) = self.look_at(path, wanted.root)? {
-            return Ok(placed);
-        }
-        match self.write_and_name(path, wanted, content, false) {
-            // A running node may have landed the same content while this copy was written.
-            Err(PlaceError::Occupied) => self.look_at(path, wanted.root)?.ok_or(PlaceError::Occupied),
-            placed => placed,
-        }
+        let file = Incoming { path: path.to_owned(), wanted, content };
+        self.place_group(vec![file], false).remove(0)
     }
 
     /// Gives `path` the content like `place`, and replaces the file that has the path.
@@ -131,11 +137,35 @@ impl FilePlacer {
         wanted: Wanted,
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
-        match self.look_at(path, wanted.root) {
-            Ok(Some(placed)) => Ok(placed),
-            Ok(None) | Err(PlaceError::Occupied) => self.write_and_name(path, wanted, content, true),
-            Err(error) => Err(error),
+        let file = Incoming { path: path.to_owned(), wanted, content };
+        self.place_group(vec![file], true).remove(0)
+    }
+
+    /// Places files like `place_with`, or like `replace` with `replaces`, and returns the result of each. The files are
+    /// staged as one group, and get their names after that.
+    pub(crate) fn place_group(
+        &mut self,
+        files: Vec<Incoming<impl Read>>,
+        replaces: bool,
+    ) -> Vec<Result<Placed, PlaceError>> {
+        let (mut results, mut paths, mut contents, mut last) = (Vec::new(), Vec::new(), Vec::new(), None);
+        for (at, Incoming { path, wanted, content }) in files.into_iter().enumerate() {
+            let found = match self.look_at(&mut last, &path, wanted.root) {
+                Err(PlaceError::Occupied) if replaces => None,
+                found => found.transpose(),
+            };
+            if found.is_none() {
+                paths.push((at, path));
+                contents.push((wanted, content));
+            }
+            results.push(found);
         }
+        // The folder may have been moved away while the files were written.
+        last = None;
+        for ((at, path), staged) in paths.into_iter().zip(self.stage_group(contents)) {
+            results[at] = Some(staged.and_then(|staged| self.name(&mut last, staged, &path, replaces)));
+        }
+        results.into_iter().map(|result| result.expect("each file was found or staged")).collect()
     }
 
     /// Returns whether `path` names something that `replace` can replace: no folder, and nothing below a file.
@@ -147,31 +177,32 @@ impl FilePlacer {
         found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) != FileType::Directory)
     }
 
-    /// Writes and verifies a content as `place` does, and gives it no path.
-    pub(crate) fn stage(&mut self, wanted: Wanted, content: &mut dyn Read) -> Result<Staged, PlaceError> {
-        let folder = self.make_folder(&self.top, RESERVED_COMPONENT).map_err(PlaceError::Write)?;
-        let mut staged = Staged { name: format!("{UNFINISHED}{}", new_cluster_id()), folder, lock: None };
-        staged.lock = Some(self.write(&staged.folder, &staged.name, wanted, content)?);
-        Ok(staged)
-    }
-
-    fn write_and_name(
+    /// Gives a staged file its path.
+    fn name(
         &mut self,
+        last: &mut LastFolder,
+        staged: Staged,
         path: &str,
-        wanted: Wanted,
-        content: &mut dyn Read,
         replaces: bool,
     ) -> Result<Placed, PlaceError> {
-        let (above, name) = split(path);
-        let staged = self.stage(wanted, content)?;
-        let folder = self.folder(above, true).map_err(refused)?;
-        match replaces {
-            true => renameat(&staged.folder, &staged.name, &folder, name)
-                .map_err(|errno| refused(errno.into()))?,
-            false => rename_new(&staged.folder, &staged.name, &folder, name).map_err(refused)?,
+        let ((above, name), root) = (split(path), staged.wanted.root);
+        let renamed = self.folder_again(last, above, true).and_then(|folder| {
+            staged.rename(|private, staged| match replaces {
+                true => Ok(renameat(private, staged, folder, name)?),
+                false => rename_new(private, staged, folder, name),
+            })
+        });
+        match renamed.map_err(refused) {
+            Ok(()) => {
+                self.note_changed(above);
+                Ok(Placed::Written)
+            }
+            // A running node may have landed the same content while this copy was written.
+            Err(PlaceError::Occupied) if !replaces => {
+                self.look_at(last, path, root)?.ok_or(PlaceError::Occupied)
+            }
+            Err(error) => Err(error),
         }
-        self.note_changed(above);
-        Ok(Placed::Written)
     }
 
     /// Gives `path` a folder or a link. An entry for which `is_outdated` holds gets the new mode or target.
@@ -265,14 +296,24 @@ impl FilePlacer {
     /// A folder cannot be flushed.
     pub fn flush(&mut self) -> io::Result<()> {
         let changed = std::mem::take(&mut self.changed);
-        changed.iter().try_for_each(|path| flush_folder(&self.folder(path, false)?))
+        Vec::from_iter(changed).chunks(GROUP_FILES_MAX).try_for_each(|paths| {
+            let folders =
+                paths.iter().map(|path| self.folder(path, false)).collect::<io::Result<Vec<_>>>()?;
+            sync_each(&Vec::from_iter(&folders), 0).into_iter().try_for_each(unless_unsupported)
+        })
     }
 
     /// Returns `None` if nothing has the path, and `Placed::Present` if the path has this content.
-    fn look_at(&mut self, path: &str, root: Digest) -> Result<Option<Placed>, PlaceError> {
+    fn look_at(
+        &mut self,
+        last: &mut LastFolder,
+        path: &str,
+        root: Digest,
+    ) -> Result<Option<Placed>, PlaceError> {
         SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
         let (above, name) = split(path);
-        match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
+        let folder = self.folder_again(last, above, false);
+        match folder.and_then(|folder| Ok(openat(folder, name, READ, Mode::empty())?)) {
             Ok(found) => self.compare(File::from(found), above, root).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(refused(error)),
@@ -295,42 +336,6 @@ impl FilePlacer {
         }
     }
 
-    /// Writes a new file, and returns it. Its lock keeps other placers from removing it.
-    fn write(
-        &mut self,
-        folder: &File,
-        name: &str,
-        Wanted { root, attributes }: Wanted,
-        content: &mut dyn Read,
-    ) -> Result<File, PlaceError> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let mode = attributes.map_or(self.facts.mode() & 0o664, Attributes::mode_of_copy);
-        let created = openat(folder, name, flags, Mode::from_raw_mode(mode));
-        let mut file = File::from(created.map_err(|errno| PlaceError::Write(errno.into()))?);
-        // Without locks another placer may remove the file. The rename then fails, which is safe.
-        let _unsupported = file.try_lock();
-        let mut hasher = TreeHasher::new(kernel());
-        loop {
-            let bytes = match content.read(&mut self.buffer) {
-                Ok(0) => break,
-                Ok(count) => &self.buffer[..count],
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) => return Err(PlaceError::Read(error)),
-            };
-            hasher.update(bytes);
-            file.write_all(bytes).map_err(PlaceError::Write)?;
-        }
-        if hasher.finish().root != root {
-            return Err(PlaceError::Damaged);
-        }
-        self.hand_over(&file, mode);
-        if let Some(Attributes { modified, .. }) = attributes {
-            set_modified(&file, modified).map_err(PlaceError::Write)?;
-        }
-        file.sync_all().map_err(PlaceError::Write)?;
-        Ok(file)
-    }
-
     /// Opens a folder below the directory.
     fn folder(&self, path: &str, creates: bool) -> io::Result<File> {
         let mut names = path.split('/').filter(|name| !name.is_empty());
@@ -340,7 +345,16 @@ impl FilePlacer {
         })
     }
 
-    fn make_folder(&self, above: &File, name: &str) -> io::Result<File> {
+    /// Opens a folder like `folder`, unless it is the last one.
+    fn folder_again<'a>(&self, last: &'a mut LastFolder, path: &str, creates: bool) -> io::Result<&'a File> {
+        let folder = match last.take().filter(|(known, _)| known == path) {
+            Some(known) => known,
+            None => (path.to_owned(), self.folder(path, creates)?),
+        };
+        Ok(&last.insert(folder).1)
+    }
+
+    pub(super) fn make_folder(&self, above: &File, name: &str) -> io::Result<File> {
         let mode = if name == CUTS_FOLDER { 0o700 } else { self.facts.mode() & 0o3777 };
         let is_new = match mkdirat(above, name, Mode::from_raw_mode(mode)) {
             Ok(()) => true,
@@ -356,25 +370,10 @@ impl FilePlacer {
 
     /// Gives a new file the owner of the directory. Only root may do that, and some file systems have neither owners
     /// nor permissions. A node that cannot read the file refuses its registration.
-    fn hand_over(&self, file: &File, mode: u32) {
+    pub(super) fn hand_over(&self, file: &File, mode: u32) {
         let (user, group) = (Some(self.facts.uid()), Some(self.facts.gid()));
         let _refused = fchown(file, user, group).or_else(|_| fchown(file, None, group));
         let _refused = file.set_permissions(Permissions::from_mode(mode));
-    }
-}
-
-/// Verified file in the private folder of a placer's directory. Dropping the value removes that name.
-#[derive(Debug)]
-pub(crate) struct Staged {
-    pub(crate) name: String,
-    folder: File,
-    /// The file, whose lock keeps other placers from removing it.
-    lock: Option<File>,
-}
-
-impl Drop for Staged {
-    fn drop(&mut self) {
-        let _renamed_or_removed_by_the_next_placer = unlinkat(&self.folder, &self.name, AtFlags::empty());
     }
 }
 
@@ -404,7 +403,7 @@ fn shape_at(folder: &File, name: &str) -> io::Result<Option<Shape>> {
 }
 
 /// Sets the time of a file, if its file system lets this process.
-fn set_modified(file: &File, nanos: i128) -> io::Result<()> {
+pub(super) fn set_modified(file: &File, nanos: i128) -> io::Result<()> {
     let second = i128::from(Nanos::SECOND.0);
     let last_modification = Timespec {
         tv_sec: nanos.div_euclid(second).try_into().map_err(io::Error::other)?,
@@ -453,9 +452,14 @@ fn rename_new(from: &File, old: &str, to: &File, new: &str) -> io::Result<()> {
     }
 }
 
-/// Flushes a folder. Some network file systems have no such call, because their server stores each name at once.
 pub(crate) fn flush_folder(folder: &File) -> io::Result<()> {
-    match folder.sync_all() {
+    unless_unsupported(folder.sync_all())
+}
+
+/// Returns the result of a folder's flush. Some network file systems have no such call, because their server stores
+/// each name at once.
+fn unless_unsupported(flushed: io::Result<()>) -> io::Result<()> {
+    match flushed {
         Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
             Ok(())
         }
@@ -506,5 +510,43 @@ mod tests {
         assert_eq!(outcome(b"ours", false), (Ok(Placed::Present), "ours".to_owned()));
         assert_eq!(outcome(b"theirs", false), (Err(PlaceError::Occupied.to_string()), "theirs".to_owned()));
         assert_eq!(outcome(b"theirs", true), (Ok(Placed::Written), "ours".to_owned()));
+    }
+
+    #[test]
+    fn each_file_of_a_group_has_its_own_result() {
+        let dir = tempfile::tempdir().expect("made");
+        // The files fill the buffer more than once, and two of them are verified as streams.
+        let sizes = [0, 5, 700_000, 700_000, 1 << 20, 1_100_000, 900].into_iter().chain(100..130);
+        let contents = Vec::from_iter(sizes.zip(1_u8..).map(|(bytes, value)| vec![value; bytes]));
+        let path = |at: usize| format!("{}/{at}", at / 4);
+        let (damaged, unreadable, occupied, present) = ([2, 5, 20], 9, 12, 13);
+        std::fs::create_dir(dir.path().join("3")).expect("made");
+        std::fs::write(dir.path().join(path(occupied)), b"other").expect("written");
+        std::fs::write(dir.path().join(path(present)), &contents[present]).expect("written");
+        let files = contents.iter().enumerate().map(|(at, bytes)| {
+            let wanted =
+                Wanted { root: tree_digest_of(&bytes[..]).expect("it is in memory").0, attributes: None };
+            let content: Box<dyn Read> = match at == unreadable {
+                true => Box::new(File::open(dir.path()).expect("a folder can be opened, and not read")),
+                false => Box::new(io::Cursor::new(bytes[usize::from(damaged.contains(&at))..].to_vec())),
+            };
+            Incoming { path: path(at), wanted, content }
+        });
+        let results = FilePlacer::open(dir.path()).expect("it exists").place_group(files.collect(), false);
+        assert_eq!(results.len(), contents.len());
+        for (at, result) in results.into_iter().enumerate() {
+            let found = std::fs::read(dir.path().join(path(at))).ok();
+            let is_right = match &result {
+                Ok(placed) => {
+                    (*placed == Placed::Present) == (at == present) && found.as_ref() == Some(&contents[at])
+                }
+                Err(PlaceError::Damaged) => damaged.contains(&at) && found.is_none(),
+                Err(PlaceError::Read(_)) => at == unreadable && found.is_none(),
+                Err(PlaceError::Occupied) => at == occupied && found == Some(b"other".to_vec()),
+                Err(PlaceError::Path { .. } | PlaceError::Write(_)) => false,
+            };
+            assert!(is_right, "file {at}: {result:?}");
+        }
+        assert!(!dir.path().join(RESERVED_COMPONENT).exists(), "no staged file stays");
     }
 }

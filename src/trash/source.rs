@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
 use super::shapes::{deleted_shapes, is_outline, place_shapes};
-use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged, Wanted};
+use crate::host::placer::{FilePlacer, PlaceError, Placed, Wanted};
+use crate::host::staging::Staged;
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::segment::Attributes;
 use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};

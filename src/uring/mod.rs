@@ -67,7 +67,9 @@ pub use host::{CoreThread, HostError, block_on, run, spawn_core};
 pub use join::join_in_groups;
 #[cfg(feature = "backup")]
 pub(crate) use kernel::syncfs_reports_errors;
-pub(crate) use kernel::{AccessRules, Acl, Inheritance, flush_mappings, has_journal, is_on_plain_disk};
+pub(crate) use kernel::{
+    AccessRules, Acl, Inheritance, flush_mappings, has_journal, is_on_plain_disk, sync_each,
+};
 pub use kernel::{
     FirstName, Foreground, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
     ignore_terminal_stops, open_ring, project_of, raise_open_files, sync_together, take_over_access,

@@ -6,9 +6,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
+use ringway::Batch;
+use ringway::engine::{BackupOptions, Backups};
 use ringway::internal::sync_together;
-use support::binary::{content, errors, pull, same, secret, serve, write};
-use support::wait::until;
+use ringway::testing::TestCluster;
+use support::binary::{content, errors, files, program, pull, same, secret, serve, succeeded, write};
+use support::wait::{PATIENCE, until};
 
 use crate::disk::Disk;
 
@@ -56,6 +59,34 @@ fn slow_a_pull_of_small_files_in_many_folders_needs_few_flushes_and_at_most_1024
         same(&source, &dest);
         fs::remove_dir_all(&dest).expect("the copy");
         (1..FILES / 5).contains(&count)
+    });
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_restore_of_small_files_in_many_folders_needs_few_flushes_and_at_most_1024_descriptors() {
+    const FILES: u64 = 1200;
+    let dir = tempfile::tempdir().expect("a directory");
+    let (backups, at) = (dir.path().join("backups"), dir.path().join("disk"));
+    let Some(_disk) = Disk::mount(&at, 64) else { return };
+    let (nodes, dest) = (TestCluster::new(1), at.join("copy"));
+    let put =
+        |batch: Batch, number: u64| batch.put(format!("{}/{number}", number % 200), content(number, 100));
+    for first in (0..FILES).step_by(100) {
+        let batch = (first..first + 100).fold(Batch::new(), put);
+        nodes.shard(1).within(PATIENCE).commit(batch).wait().expect("committed");
+    }
+    Backups::create(&backups, nodes.engine(1), &BackupOptions::default()).expect("backed up");
+    until("a restore shares its flushes", || {
+        write_out();
+        let (before, mut limited) = (flushes(&at), Command::new("sh"));
+        limited.args(["-c", r#"ulimit -n 1024 && exec "$0" "$@""#]).arg(program());
+        limited.args(["backup", "restore"]).arg(&backups).arg("--to").arg(&dest);
+        succeeded(&limited.output().expect("sh runs"));
+        let count = flushes(&at) - before;
+        assert_eq!(files(&dest.join("shard-0000")).len() as u64, FILES);
+        fs::remove_dir_all(&dest).expect("the copy");
+        (1..=FILES / 10).contains(&count)
     });
 }
 

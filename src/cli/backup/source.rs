@@ -143,13 +143,11 @@ fn file_of(row: ViewRow) -> Result<SourceFile, NodeError> {
 
 impl HeldShard for HeldView<'_> {
     fn chunk(&self, file: &SourceFile, chunk: u32) -> Result<Vec<u8>, NodeError> {
-        let body = ContentBody {
-            shard: self.shard,
-            segment: file.id.to_string(),
-            chunk,
-            view: Some(self.view.clone()),
-        };
-        Ok(repeated(|| self.source.endpoint.post_for_bytes("/v1/content", &body))?)
+        self.content(file, chunk, &[])
+    }
+
+    fn small_files(&self, files: &[&SourceFile]) -> Result<Vec<u8>, NodeError> {
+        files.split_first().map_or(Ok(Vec::new()), |(first, further)| self.content(first, 0, further))
     }
 
     fn keep_alive(&self) -> Result<(), NodeError> {
@@ -165,6 +163,18 @@ impl Drop for HeldView<'_> {
 }
 
 impl HeldView<'_> {
+    /// Returns a chunk of a file, followed by some of the further files.
+    fn content(&self, file: &SourceFile, chunk: u32, further: &[&SourceFile]) -> Result<Vec<u8>, NodeError> {
+        let body = ContentBody {
+            shard: self.shard,
+            segment: file.id.to_string(),
+            chunk,
+            view: Some(self.view.clone()),
+            further: further.iter().map(|file| file.id.to_string()).collect(),
+        };
+        Ok(repeated(|| self.source.endpoint.post_for_bytes("/v1/content", &body))?)
+    }
+
     /// Returns the request for the empty page after the last path.
     fn after_last(&self, last: bool) -> ViewBody {
         let (view, after) = (Some(self.view.clone()), self.last.clone());

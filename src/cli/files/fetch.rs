@@ -84,7 +84,8 @@ fn read(report: &ChunksReport) -> Option<SegmentChunks> {
 
 /// Returns the verified content of a chunk. A damaged answer is asked for again.
 fn chunk_of(endpoint: &Endpoint, chunks: &SegmentChunks, shard: u32, chunk: u32) -> Result<Vec<u8>, Failure> {
-    let body = ContentBody { shard, segment: chunks.id().to_string(), chunk, view: None };
+    let body =
+        ContentBody { shard, segment: chunks.id().to_string(), chunk, view: None, further: Vec::new() };
     for _ in 0..CHUNK_ATTEMPTS {
         let content = again(|| endpoint.post_for_bytes("/v1/content", &body))?;
         if chunks.is_chunk(chunk, &content) {

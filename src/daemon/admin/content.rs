@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ringway::engine::{Engine, LocateError, Problem, ProblemKind, SegmentChunks, SegmentRef, block_on};
 use ringway::ids::{SegmentId, ShardId};
+use ringway::internal::append_segments;
 use serde::{Deserialize, Serialize};
 
 use super::health::at_paths;
@@ -44,6 +45,10 @@ pub(crate) struct ContentBody {
     /// View that has the segment. The present manifest without it.
     #[serde(default)]
     pub(crate) view: Option<String>,
+    /// Segments of the view whose whole contents follow the chunk. The answer may end before any of them, so the answer
+    /// of an older node is a valid one.
+    #[serde(default)]
+    pub(crate) further: Vec<String>,
 }
 
 pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport, Refusal> {
@@ -69,8 +74,12 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let bad = |why: &str| (400, why.to_owned());
     let id: SegmentId = args.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
-    let opened = match &args.view {
-        Some(view) => block_on(views.get(view)?.open(id)),
+    let further: Result<Vec<SegmentId>, _> = args.further.iter().map(|id| id.parse()).collect();
+    let further = further.map_err(|_| bad("further must have ids of segments"))?;
+    let view = args.view.as_deref().map(|name| views.get(name)).transpose()?;
+    let opened = match &view {
+        Some(view) => block_on(view.open(id)),
+        None if !further.is_empty() => return Err(bad("further needs a view")),
         None => block_on(shard.open_segment(SegmentRef::Id(id))),
     };
     let segment = opened.map_err(|error| refused(&error))?;
@@ -79,6 +88,9 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
     let left = left.ok_or_else(|| bad("the segment has fewer chunks"))?;
     let mut content = vec![0; usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES)];
     segment.file.read_exact_at(&mut content, offset).map_err(unavailable)?;
+    if let Some(view) = &view {
+        append_segments(view, further, &mut content);
+    }
     Ok(content)
 }
 

@@ -46,7 +46,7 @@ pub(crate) use mapped::{flush_mappings, is_on_plain_disk};
 pub use process_group::{Foreground, ProcessGroup, ignore_terminal_stops};
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
-pub(crate) use sync_all::has_journal;
+pub(crate) use sync_all::{has_journal, sync_each};
 #[cfg(feature = "backup")]
 pub(crate) use sync_all::syncfs_reports_errors;
 pub use sync_all::{project_of, sync_together};

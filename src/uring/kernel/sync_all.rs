@@ -43,12 +43,18 @@ pub(crate) fn syncfs_reports_errors() -> bool {
 /// # Errors
 /// The first error of a file.
 pub fn sync_together(files: &[File]) -> io::Result<()> {
+    sync_each(&Vec::from_iter(files), 0).into_iter().collect()
+}
+
+/// Makes files durable as `sync_together` does, and returns the result of each. They have `own_bytes` to write.
+pub(crate) fn sync_each(files: &[&File], own_bytes: u64) -> Vec<io::Result<()>> {
     let raw = Vec::from_iter(files.iter().map(|file| (file.as_raw_fd(), None)));
-    let results = sync_all(&raw, files.len() as u64 * FILE_WORTH_BYTES);
-    files
-        .iter()
-        .zip(results)
-        .try_for_each(|(file, result)| result.map_or_else(|| file.sync_all(), |result| Ok(result?)))
+    let results = match files.len() < FILES_MIN {
+        true => vec![None; files.len()],
+        false => sync_all(&raw, own_bytes + files.len() as u64 * FILE_WORTH_BYTES),
+    };
+    let each = files.iter().zip(results);
+    each.map(|(file, result)| result.map_or_else(|| file.sync_all(), |result| Ok(result?))).collect()
 }
 
 /// Makes open files and directories durable, unless the host has more than `unwritten_max` bytes to write.

@@ -7,7 +7,8 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::Duration;
 
-use serde_json::Value;
+use ringway::ids::SegmentId;
+use serde_json::{Value, json};
 
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::processes::{Place, setting};
@@ -125,6 +126,25 @@ fn damage_in_a_backup_is_found_and_never_restored() {
     fs::remove_file(file).expect("removed");
     assert_eq!(create(&fleet, 1, &dir, &[])["files_copied"], 1);
     assert_eq!(on(&dir, "check", &[]).status.code(), Some(0));
+}
+
+/// The contents are pieces of a JSON text, so that the answer is a document.
+#[test]
+fn one_request_brings_further_segments_of_a_view_up_to_one_that_is_missing() {
+    let fleet = Fleet::founded(1);
+    for (name, text) in [("a", "[1"), ("b", ",2"), ("c", "]")] {
+        write(&fleet.segments(1), name, text.as_bytes());
+        fleet.register(1, name, PATIENCE).expect("registered");
+    }
+    let ask =
+        |route: &str, body: Value| fleet.ask(1, route, &body.to_string(), PATIENCE).expect("it answers");
+    let (_, page) = ask("POST /v1/view", json!({ "shard": 0 }));
+    let [a, b, c] = [0_usize, 1, 2].map(|at| &page["segments"][at]["segment"]);
+    let further = json!([b, c, SegmentId::default().to_string(), b]);
+    let body =
+        |view: &Value| json!({ "shard": 0, "view": view, "segment": a, "chunk": 0, "further": further });
+    assert_eq!(ask("POST /v1/content", body(&page["view"])), (200, json!([1, 2])));
+    assert_eq!(ask("POST /v1/content", body(&Value::Null)).0, 400);
 }
 
 /// A restore that was killed left half a file under its name, and the same command then failed for ever.

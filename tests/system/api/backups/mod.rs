@@ -1,6 +1,7 @@
 //! Backups and restores as calls of the library.
 
 mod folders;
+mod groups;
 mod growing;
 mod logs;
 mod pruning;
