@@ -105,6 +105,7 @@ run_part() {
         s3)
             each scripts/s3-clients.sh
             each scripts/s3-clients.sh --faults
+            each cargo test --package ringway-s3-load
             each cargo clippy --package ringway-fuzz -- -D warnings
             each scripts/fuzz-s3.sh 120
             ;;

@@ -389,6 +389,7 @@ fn every_dependency_has_its_reason() {
     for package in [
         ".",
         "benches",
+        "benches/s3-load",
         "examples/fjall",
         "examples/rocksdb",
         "examples/slatedb",
