@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Compares Ringway's endpoint for S3 with MinIO, SeaweedFS and Garage, each on three nodes on loopback.
+#
+#   scripts/bench-s3.sh [--stores "ringway minio seaweedfs garage"] [--cells "PATTERN ..."] [--seconds 5] [--rounds 3]
+#                       [--baseline BINARY] [--keys 10000] [--dir DIR] [--space-gb 13] [--plot FILE.svg]
+#
+# A cell is an operation, a size and a number of clients, such as put-4k-64. --help names the cells and explains the
+# options. The stores take turns in each round of each cell, and the output explains its columns.
+#
+# The script needs Python 3.11, and takes minio, weed and garage from PATH. conda-forge has them as minio-server,
+# seaweedfs and garage. RINGWAY and S3_LOAD name binaries of Ringway and of benches/s3-load, instead of release builds.
+#
+# The exit code is 1 if a request has failed or a store did not start.
+set -euo pipefail
+root=$(realpath "$(dirname "$0")/..")
+target=$(cd "$root" && realpath -m "${CARGO_TARGET_DIR:-target}")
+
+if [[ " $* " != *' --help '* ]]; then
+    [ -n "${RINGWAY-}" ] || (cd "$root" && cargo build --release --quiet --bin ringway)
+    [ -n "${S3_LOAD-}" ] || (cd "$root" && cargo build --release --quiet --package ringway-s3-load)
+fi
+export RINGWAY=${RINGWAY:-$target/release/ringway} S3_LOAD=${S3_LOAD:-$target/release/s3-load}
+export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
+exec python3 "$root/scripts/bench_s3/main.py" "$@"

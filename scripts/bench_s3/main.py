@@ -1,0 +1,171 @@
+"""Command line and output of scripts/bench-s3.sh."""
+
+import argparse
+import os
+import shutil
+import signal
+import sys
+import tempfile
+import time
+from dataclasses import replace
+from fnmatch import fnmatch
+from pathlib import Path
+
+import plot
+from bench import PUT_BYTES_MIN, Bench
+from cells import (
+    CELLS,
+    COLUMNS,
+    LARGE_PUT,
+    LEGEND,
+    READ_SETS,
+    Cell,
+    Row,
+    line,
+    size_text,
+    table_line,
+)
+from machine import Disk, processors
+from processes import Failure, Processes
+from stores import STORES, Store, version
+
+SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+
+
+def words(text: str) -> list[str]:
+    return text.replace(",", " ").split()
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser("scripts/bench-s3.sh", epilog="cells: " + " ".join(cell.name for cell in CELLS))
+    add = parser.add_argument
+    add("--stores", type=words, default=list(STORES), help=f"some of: {' '.join(STORES)}")
+    add("--cells", type=words, default=["*"], help="names or patterns, such as 'put-4k-* list'")
+    add("--seconds", type=float, default=5, help="time in which a measurement begins requests (5)")
+    add("--rounds", type=int, default=3, help="measurements of each store in each cell (3)")
+    add("--baseline", metavar="BINARY", help="second binary of Ringway, which runs as one more store")
+    add("--keys", type=int, default=10_000, help="keys of the list (10000)")
+    add("--dir", type=Path, default=Path(tempfile.gettempdir()), help="folder on the disk to measure")
+    add("--space-gb", type=float, default=13, help="limit of the stores' data, at which all start again empty (13)")
+    add("--plot", type=Path, metavar="FILE.svg", help="file for a picture of the rates")
+    options = parser.parse_args()
+
+    patterns = options.cells
+    options.cells = [cell for cell in CELLS if any(fnmatch(cell.name, pattern) for pattern in patterns)]
+    unknown = [name for name in options.stores if name not in STORES]
+    unknown += [pattern for pattern in patterns if not any(fnmatch(cell.name, pattern) for cell in CELLS)]
+    if unknown or not patterns:
+        parser.error(f"no such store or cell: {' '.join(unknown)}; --help names them")
+    if not 0.01 <= options.seconds <= 600 or options.rounds < 1 or options.keys < 1:
+        parser.error("--seconds must be 0.01 to 600, and --rounds and --keys at least 1")
+    for folder in options.dir, *([options.plot.parent] if options.plot else []):
+        if not folder.is_dir():
+            parser.error(f"no such folder: {folder}")
+    return options
+
+
+def installed(program: str) -> str:
+    """Returns the absolute path of a program, or nothing."""
+    path = shutil.which(program)
+    return os.path.abspath(path) if path else ""
+
+
+def choose(options: argparse.Namespace) -> dict[str, Store]:
+    """Returns the chosen stores that are installed, and names the others."""
+    chosen = {name: store for name, store in STORES.items() if name in options.stores}
+    if "ringway" in chosen:
+        chosen["ringway"] = replace(STORES["ringway"], program=os.environ["RINGWAY"])
+    if options.baseline:
+        chosen["baseline"] = replace(STORES["ringway"], title="baseline", program=options.baseline)
+    stores = {}
+    for name, store in chosen.items():
+        if path := installed(store.program):
+            stores[name] = replace(store, program=path)
+        elif store.start is STORES["ringway"].start:
+            raise Failure(f"no such program: {store.program}")
+        else:
+            print(f"# not installed: {store.title}, as {store.program} is not on PATH")
+    if not stores:
+        raise Failure("none of the stores is installed")
+    os.environ["S3_LOAD"] = installed(os.environ["S3_LOAD"])
+    if not os.environ["S3_LOAD"]:
+        raise Failure("S3_LOAD names no program")
+    return stores
+
+
+def check_space(options: argparse.Namespace, stores: dict[str, Store]) -> None:
+    needed = PUT_BYTES_MIN * sum(store.copies for store in stores.values()) / 1e9
+    if options.space_gb < needed:
+        raise Failure(f"these stores need --space-gb {needed + 0.05:.1f} or more")
+    if shutil.disk_usage(options.dir).free / 1e9 < options.space_gb + 2:
+        raise Failure(f"{options.dir} has less than {options.space_gb + 2:g} GB free; lower --space-gb, or use --dir")
+
+
+def describe(options: argparse.Namespace, stores: dict[str, Store], disk: Disk) -> list[str]:
+    """Prints the head of the output, and returns those of its lines that belong into the plot."""
+    processes = Processes(disk.folder / "versions")
+    facts = [f"{store.title} {version(store, processes)}: {store.durability}" for store in stores.values()]
+    kernel = os.uname().release.partition("-")[0]
+    facts.append(f"{processors()}, Linux {kernel}, {disk.file_system()}")
+    rounds = f"medians of {options.rounds} rounds of {options.seconds:g} s"
+    facts.append(f"HTTP on loopback, unsigned payloads, requests to the nodes in turn; {rounds}")
+    print(*(f"# {fact}" for fact in facts), sep="\n")
+    print(f"# {disk.cache()}; load average at the start: {os.getloadavg()[0]:.1f}")
+    sets = ", ".join(f"{count} of {size_text(size)}" for size, count in READ_SETS.items())
+    print(f"# GETs read objects that were read before: {sets}; the list has {options.keys} empty objects")
+    print(LEGEND)
+    return facts
+
+
+def print_rows(cell: Cell, rows: dict[str, Row]) -> None:
+    print(*(table_line(cell, name, row) for name, row in rows.items()), sep="\n")
+    if cell == LARGE_PUT:
+        limit = rows["disk"].median("whole_seconds")
+        stores = {name: row for name, row in rows.items() if name != "disk" and not row.failure}
+        times = ", ".join(f"{name} {row.median('whole_seconds') / limit:.2f}" for name, row in stores.items())
+        print(f"# disk: three flushed copies of an object by direct writes, without a store, take {limit:.3f} s")
+        print(f"# multiples of that time, until the store is quiet: {times}")
+
+
+def run(options: argparse.Namespace, bench: Bench) -> bool:
+    """Measures all cells, and returns whether nothing has failed."""
+    began = time.monotonic()
+    facts = describe(options, bench.stores, bench.disk)
+    bench.start(options.cells)
+    print(f"# {time.monotonic() - began:.0f} s for the start and the objects for reads")
+    print(line("cell", "store", COLUMNS))
+    results = {}
+    for cell in options.cells:
+        results[cell] = bench.measure(cell, options.rounds)
+        print_rows(cell, results[cell])
+    if options.plot:
+        titles = {name: store.title for name, store in bench.stores.items()}
+        options.plot.write_text(plot.svg(results, titles, options.keys, facts), encoding="utf-8")
+    print(f"# {time.monotonic() - began:.0f} s in all")
+    return not any(row.failure for rows in results.values() for row in rows.values())
+
+
+def main() -> int:
+    options = parse()
+    stores = choose(options)
+    check_space(options, stores)
+    for one in SIGNALS:
+        signal.signal(one, signal.default_int_handler)
+    folder = Path(tempfile.mkdtemp(prefix="bench-s3.", dir=options.dir)).resolve()
+    bench = Bench(stores, Disk(folder), options.seconds, options.keys, options.space_gb * 1e9)
+    try:
+        return 0 if run(options, bench) else 1
+    finally:
+        for one in SIGNALS:
+            signal.signal(one, signal.SIG_IGN)
+        bench.end()
+        bench.disk.remove_folder()
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except Failure as failure:
+        sys.exit(f"bench-s3: {failure}")
+    except KeyboardInterrupt:
+        sys.exit(130)

@@ -1,0 +1,172 @@
+"""Processes of one store, and the client that loads it."""
+
+import json
+import os
+import random
+import signal
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+T = TypeVar("T")
+
+# Dummy keys, in the form that Garage demands.
+KEY_ID = "GK" + "0" * 24
+SECRET = "0123456789abcdef" * 4
+REGION = "us-east-1"
+START_SECONDS_MAX = 90
+COMMAND_SECONDS_MAX = 700
+
+# These ports are below those of `ringway up` and of outgoing connections.
+_ports = iter(range(random.randrange(10_000, 15_000), 20_000))
+
+
+class Failure(Exception):
+    """A store did not start, or did not answer as it should."""
+
+
+def free_ports(count: int) -> list[int]:
+    """Returns free ports of 127.0.0.1. No port is returned twice."""
+    found: list[int] = []
+    for port in _ports:
+        with socket.socket() as probe, suppress(OSError):
+            probe.bind(("127.0.0.1", port))
+            found.append(port)
+        if len(found) == count:
+            return found
+    raise Failure("too few ports below 20000 are free")
+
+
+def last_line(text: str) -> str:
+    return text.strip().rpartition("\n")[2][:300]
+
+
+class Processes:
+    """Starts programs in one folder, and ends exactly those.
+
+    Each program leads a session of its own. So Ctrl-C reaches only the script, and the session identifies the children.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        folder.mkdir()
+        self.folder = folder
+        # No program sees the user's keys, proxies or configuration.
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(folder),
+            "AWS_ACCESS_KEY_ID": KEY_ID,
+            "AWS_SECRET_ACCESS_KEY": SECRET,
+            "AWS_REGION": REGION,
+            "AWS_EC2_METADATA_DISABLED": "true",
+        }
+        # Files outside of the folder that the servers leave behind.
+        self.leftovers: list[Path] = []
+        self._servers: dict[str, subprocess.Popen[str]] = {}
+        self._started: list[subprocess.Popen[str]] = []
+        self._members: list[int] = []
+        self._lock = threading.Lock()
+        self._is_ended = False
+
+    def serve(self, name: str, command: list[str], **variables: str) -> None:
+        """Starts a server, whose output goes to NAME.log."""
+        with (self.folder / f"{name}.log").open("w") as log:
+            self._servers[name] = self._spawn(command, log.fileno(), variables)
+
+    def run(self, *command: str) -> str:
+        """Runs a command, and returns its output."""
+        process = self._spawn(list(command), subprocess.PIPE, {})
+        try:
+            output, errors = process.communicate(timeout=COMMAND_SECONDS_MAX)
+        except subprocess.TimeoutExpired as error:
+            process.kill()
+            raise Failure(str(error)) from error
+        if process.returncode != 0:
+            raise Failure(last_line(errors) or f"{command[0]} has ended with {process.returncode}")
+        return output
+
+    def load(self, operation: str, endpoints: list[str], **options: object) -> dict[str, float]:
+        """Runs the client, and returns its figures. Fails if any request fails."""
+        flags = [word for name, value in options.items() for word in (f"--{name}", str(value))]
+        output = self.run(os.environ["S3_LOAD"], operation, "--endpoints", ",".join(endpoints), *flags)
+        figures: dict[str, float] = json.loads(output)
+        return figures
+
+    def until(self, attempt: Callable[[], T]) -> T:
+        """Repeats a step of the start until it succeeds."""
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while True:
+            try:
+                return attempt()
+            except (Failure, OSError) as error:
+                self.check_servers()
+                if self._is_ended or time.monotonic() > deadline:
+                    raise Failure(f"not ready within {START_SECONDS_MAX} s: {error}") from error
+            time.sleep(0.1)
+
+    def until_listening(self, port: int) -> None:
+        self.until(lambda: socket.create_connection(("127.0.0.1", port), timeout=5).close())
+
+    def check_servers(self) -> None:
+        for name, server in self._servers.items():
+            if server.poll() is not None:
+                log = (self.folder / f"{name}.log").read_text(errors="replace")
+                raise Failure(f"{name} has ended with {server.returncode}: {last_line(log)}")
+
+    def cpu_seconds(self) -> float:
+        """Returns the processor time of the servers, with the children that they had at the first call."""
+        self._members = self._members or _in_sessions(list(self._servers.values()))
+        seconds = 0.0
+        for pid in self._members:
+            # This is the clock of clock_getcpuclockid(3). /proc counts only in steps of 10 ms.
+            with suppress(OSError):
+                seconds += time.clock_gettime(~pid << 3 | 2)
+        return seconds
+
+    def end(self) -> None:
+        """Kills all processes, and refuses further ones. The data is not needed any more."""
+        with self._lock:
+            self._is_ended = True
+        running = [process for process in self._started if process.returncode is None]
+        deadline = time.monotonic() + 30
+        while (pids := _in_sessions(running)) and time.monotonic() < deadline:
+            for pid in pids:
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            time.sleep(0.02)
+        for process in running:
+            process.wait()
+        for path in self.leftovers:
+            path.unlink(missing_ok=True)
+
+    def _spawn(self, command: list[str], output: int, variables: dict[str, str]) -> subprocess.Popen[str]:
+        with self._lock:
+            if self._is_ended:
+                raise Failure("the store was stopped")
+            process = subprocess.Popen(
+                command,
+                cwd=self.folder,
+                env=self.environment | variables,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                text=True,
+                start_new_session=True,
+            )
+            self._started.append(process)
+        return process
+
+
+def _in_sessions(leaders: list[subprocess.Popen[str]]) -> list[int]:
+    """Returns the living processes in the sessions of these leaders."""
+    sessions, found = {leader.pid for leader in leaders}, []
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with suppress(OSError):
+            state, _, _, session = stat.read_bytes().rpartition(b")")[2].split()[:4]
+            if int(session) in sessions and state != b"Z":
+                found.append(int(stat.parent.name))
+    return found
