@@ -132,8 +132,10 @@ impl Disk {
         })
     }
 
-    /// Frees the space that the other methods have used.
+    /// Frees the space that the other methods have used. A removal alone would not do: a process that another test is
+    /// starting may still have the file open.
     pub fn make_room(&self) {
+        File::create(self.filler()).expect("it is emptied");
         fs::remove_file(self.filler()).expect("it was filled");
     }
 
