@@ -13,6 +13,7 @@ mod files;
 mod guests;
 mod hazards;
 mod hosts;
+mod late_trash;
 mod refusals;
 #[path = "../sim/transport/scenes.rs"]
 #[allow(dead_code, reason = "the simulated tests use the rest")]

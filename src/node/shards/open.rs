@@ -149,10 +149,6 @@ async fn try_open(node: &CoreNode, id: ShardId) -> Result<Shard, ShardOpenError>
         let dir = folder(&node.root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
         folder(&dir, "segments").await.map_err(OpenError::disk(&config.segments_dir(id)))?;
     }
-    if let Some(trash) = node.trash.as_ref().filter(|_| node.shards.is_unopened(id)) {
-        let above = text(beside(&config.segments_dir(id)))?;
-        trash.load_late(id, &above).await;
-    }
     let shared = Shared {
         transport: &node.transport,
         addresses: &node.addresses,
@@ -189,6 +185,10 @@ async fn open_shard(
     let dir = folder(root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
     let transport = shards.guard.transport(transport, id).await.map_err(OpenError::disk(&config.root))?;
     let locked = lock_store(parts, id, hooks).await?;
+    // The lock shows that the disk is there. It may have come after the start has looked for the trash.
+    if let Some(trash) = trash {
+        trash.load_late(id, &text(beside(&config.segments_dir(id)))?, shards.is_unopened(id)).await;
+    }
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
     let (incarnation, scheduler) = (transport.incarnation(), Some(parts.scheduler.clone()));

@@ -9,7 +9,7 @@ use crate::ids::ShardId;
 use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
 use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
-use super::index::{Loss, TrashIndex, TrashState};
+use super::index::{Bin, Loss, TrashIndex, TrashState};
 use super::note::{TrashCause, TrashNote};
 use crate::segment::disk::bytes::{create_anew, read_into, write_all};
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -53,13 +53,15 @@ impl Trash {
             Err(error) if (error.doing, error.errno) != (Doing::Open, Errno::NOT_FOUND) => {
                 self.index().lock().report(shard, Loss::Failure(error.to_string()), Core::current().wall());
             }
-            Ok(()) | Err(_) => {}
+            Err(_) => _ = self.index().lock().bins.entry(shard).and_modify(|bin| bin.was_missing = true),
+            Ok(()) => {}
         }
     }
 
-    /// Reads a shard's trash like `load`, unless files of it are known. Its disk may have been missing at the start.
-    pub async fn load_late(&self, shard: ShardId, beside: &str) {
-        let is_unknown = self.index().lock().bins.get(&shard).is_none_or(|bin| bin.items.is_empty());
+    /// Reads a shard's trash again if no files of it are known, and its folder or the whole shard could not be opened.
+    pub async fn load_late(&self, shard: ShardId, beside: &str, was_unopened: bool) {
+        let is_unknown = |bin: &Bin| bin.items.is_empty() && (bin.was_missing || was_unopened);
+        let is_unknown = self.index().lock().bins.get(&shard).is_none_or(is_unknown);
         if is_unknown {
             self.load(shard, beside).await;
         }

@@ -62,6 +62,8 @@ pub(super) struct Bin {
     pub(super) stored: usize,
     /// Whether the file of notes has to be written anew.
     pub(super) is_distrusted: bool,
+    /// Whether the folder of the trash was missing when it was read, as on a disk that is not mounted.
+    pub(super) was_missing: bool,
     trouble: Option<(UnixNanos, u64, Loss)>,
 }
 
