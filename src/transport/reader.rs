@@ -167,7 +167,7 @@ impl Reader {
             return buffer;
         }
         self.connection.shared.stats.payloads_unregistered.count();
-        Buffer::heap(bytes)
+        Buffer::scratch(bytes)
     }
 }
 

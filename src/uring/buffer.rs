@@ -9,11 +9,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::poll_fn;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use crate::limits::IO_ALIGNMENT;
+use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
 
 use super::arena::Arena;
 use super::buffer_parts::{FreeParts, PART_BYTES};
@@ -25,9 +25,15 @@ struct Page([u8; IO_ALIGNMENT]);
 /// Pages that a thread keeps in dropped buffers of one size.
 const KEPT_PAGES_MAX: usize = 1024;
 
+/// Sizes of the buffers that `Buffer::scratch` reuses, and the pages of all that a thread keeps.
+const SCRATCH_PAGES: RangeInclusive<usize> = 8..=CHUNK_BYTES / IO_ALIGNMENT;
+const SCRATCH_PAGES_MAX: usize = (16 << 20) / IO_ALIGNMENT;
+
 thread_local! {
 /// Dropped buffers of one to four pages. The allocator is slow to align them, and small files need many.
     static KEPT: [RefCell<Vec<Box<[Page]>>>; 4] = Default::default();
+    /// Freed memory for `Buffer::scratch`, the oldest first.
+    static SCRATCH: RefCell<VecDeque<Box<[Page]>>> = RefCell::default();
 }
 
 /// Memory for one operation. Its first `filled()` bytes are the content.
@@ -57,6 +63,24 @@ impl Buffer {
             return buffer;
         }
         Self { memory: Memory::Own(vec![Page([0; IO_ALIGNMENT]); pages].into_boxed_slice()), filled: 0 }
+    }
+
+    /// Returns a buffer of at least this size for a caller that overwrites it. It may have the bytes of an earlier use.
+    /// New memory costs a page fault and a write of zeros for each page, which is more than a read costs.
+    #[must_use]
+    pub(crate) fn scratch(bytes: usize) -> Self {
+        let pages = bytes.div_ceil(IO_ALIGNMENT).next_power_of_two();
+        if !SCRATCH_PAGES.contains(&pages) {
+            return Self::heap(bytes);
+        }
+        let kept = SCRATCH.try_with(|kept| {
+            let at = kept.borrow().iter().rposition(|one| one.len() == pages)?;
+            kept.borrow_mut().remove(at)
+        });
+        match kept {
+            Ok(Some(kept)) => Self { memory: Memory::Own(kept), filled: 0 },
+            Ok(None) | Err(_) => Self::heap(pages * IO_ALIGNMENT),
+        }
     }
 
     /// Creates a buffer on the heap with a copy of `bytes`.
@@ -144,7 +168,19 @@ impl Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if let Memory::Own(pages) = &mut self.memory {
+        if let Memory::Own(pages) = &mut self.memory
+            && SCRATCH_PAGES.contains(&pages.len())
+            && pages.len().is_power_of_two()
+        {
+            let _the_thread_ends = SCRATCH.try_with(|kept| {
+                let mut kept = kept.borrow_mut();
+                kept.push_back(std::mem::take(pages));
+                let mut all: usize = kept.iter().map(|one| one.len()).sum();
+                while let Some(oldest) = kept.pop_front_if(|_| all > SCRATCH_PAGES_MAX) {
+                    all -= oldest.len();
+                }
+            });
+        } else if let Memory::Own(pages) = &mut self.memory {
             let _the_thread_ends = KEPT.try_with(|kept| {
                 if let Some(kept) = kept.get(pages.len() - 1)
                     && kept.borrow().len() * pages.len() < KEPT_PAGES_MAX
@@ -361,6 +397,15 @@ impl Drop for Wait<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn scratch_memory_is_reused_up_to_a_limit_and_never_for_a_buffer_of_zeros() {
+        let used = |mut buffer: Buffer| std::mem::replace(&mut buffer.memory_mut()[0], 1) == 1;
+        let round = || Vec::from_iter((0..20).map(|_| Buffer::scratch(CHUNK_BYTES - 1)));
+        let reused = || round().into_iter().map(used).filter(|was_used| *was_used).count();
+        assert_eq!([reused(), reused()], [0, 16]);
+        assert!(!used(Buffer::heap(CHUNK_BYTES)) && !used(Buffer::scratch(CHUNK_BYTES / 2)));
+    }
 
     #[test]
     fn a_slab_refuses_when_empty_and_takes_buffers_back_on_drop() {

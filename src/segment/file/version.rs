@@ -126,7 +126,7 @@ impl VersionFile {
         let unit = if self.file.is_direct() { IO_ALIGNMENT } else { 1 };
         let first = part.start / unit * unit;
         let (span, offset) = (part.end.next_multiple_of(unit) - first, offset + first as u64);
-        let (read, buffer) = self.file.read_at(Buffer::heap(span), 0..span, offset).await;
+        let (read, buffer) = self.file.read_at(Buffer::scratch(span), 0..span, offset).await;
         let count = read.map_err(failed_at(Doing::Read, &self.path, offset))?;
         let found = identity_of(&self.file, self.path.as_str()).await?;
         if found != self.identity || first + count < part.end {

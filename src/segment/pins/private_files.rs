@@ -158,7 +158,7 @@ async fn write_pieces<'a>(
     pieces: impl Iterator<Item = &'a [u8]> + Clone,
 ) -> Result<(), Errno> {
     let mut left: usize = pieces.clone().map(<[u8]>::len).sum();
-    let (mut buffer, mut filled) = (Buffer::heap(left.min(CHUNK_BYTES)), 0);
+    let (mut buffer, mut filled) = (Buffer::scratch(left.min(CHUNK_BYTES)), 0);
     for mut piece in pieces {
         while let Some(part) =
             piece.split_off(..piece.len().min(CHUNK_BYTES - filled)).filter(|part| !part.is_empty())
