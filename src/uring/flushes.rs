@@ -2,6 +2,7 @@
 //! (kernel-notes/syncfs.md). The others use fewer workers than the ring has, so that the log's flush finds one.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
@@ -21,8 +22,8 @@ use super::timer::timeout;
 /// Bytes that a disk writes in about the time of one file's own flush.
 pub(super) const FILE_WORTH_BYTES: u64 = 256 << 10;
 /// Unwritten bytes of the host above which no flush is shared, however many files wait.
-const UNWRITTEN_BYTES_MAX: u64 = 256 << 20;
-/// Time for which further flushes gather behind a shared one. They may be for another disk.
+pub(super) const UNWRITTEN_BYTES_MAX: u64 = 256 << 20;
+/// Time for which further flushes gather behind a shared one. After it, only many for the same disk go on waiting.
 const PATIENCE: Nanos = Nanos::from_millis(50);
 
 type Waiting = (Rc<Handle>, OneshotSender<Synced>);
@@ -33,7 +34,8 @@ pub(super) struct Flushes {
     shared_from: Option<usize>,
     waiting: RefCell<Vec<Waiting>>,
     is_dispatching: Cell<bool>,
-    is_sharing: Cell<bool>,
+    /// Known devices of the shared flush in progress, and the flushes that wait for its end.
+    sharing: RefCell<Option<(BTreeSet<u64>, Vec<Waiting>)>>,
     /// Worth of the flushes that could not be shared since the last one that was. It pays for the next one.
     forgone_bytes: Cell<u64>,
 }
@@ -45,19 +47,16 @@ impl Flushes {
             shared_from: ring.shares_flushes_from(),
             waiting: RefCell::default(),
             is_dispatching: Cell::default(),
-            is_sharing: Cell::default(),
+            sharing: RefCell::default(),
             forgone_bytes: Cell::default(),
         })
     }
 
     /// Makes a file or a directory durable, by a flush that begins after this call.
     pub(super) async fn flush(self: Rc<Self>, file: &Rc<Handle>, data_only: bool) -> Result<(), Errno> {
-        if let Some(least) = self.shared_from.filter(|_| !broken::is(Broken::FlushesSkipped)) {
+        if self.shared_from.is_some() && !broken::is(Broken::FlushesSkipped) {
             let (answer, answered) = oneshot();
-            self.waiting.borrow_mut().push((Rc::clone(file), answer));
-            if !self.is_dispatching.replace(true) {
-                drop(Core::current().spawn(Priority::Urgent, Rc::clone(&self).dispatch(least)));
-            }
+            self.add([(Rc::clone(file), answer)]);
             if let Some(result) = answered.await.flatten() {
                 return result;
             }
@@ -66,15 +65,30 @@ impl Flushes {
         flush(file, data_only).await
     }
 
+    fn add(self: &Rc<Self>, flushes: impl IntoIterator<Item = Waiting>) {
+        self.waiting.borrow_mut().extend(flushes);
+        if !self.waiting.borrow().is_empty() && !self.is_dispatching.replace(true) {
+            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).dispatch()));
+        }
+    }
+
     /// Decides for all waiting flushes. One whose sender is dropped goes on alone.
-    async fn dispatch(self: Rc<Self>, least: usize) {
+    async fn dispatch(self: Rc<Self>) {
         while !self.waiting.borrow().is_empty() {
             self.workers.room().await;
             let waiting = self.waiting.take();
-            if waiting.len() >= least && !self.is_sharing.replace(true) {
-                let shared = Core::current().spawn(Priority::Urgent, Rc::clone(&self).share(waiting));
-                let _goes_on = timeout(PATIENCE, shared).await;
+            if self.shared_from.is_none_or(|least| waiting.len() < least) {
+                continue;
             }
+            if let Some((devices, behind)) = &mut *self.sharing.borrow_mut() {
+                let is_behind = |one: &Waiting| one.0.device.get().is_some_and(|its| devices.contains(&its));
+                behind.extend(waiting.into_iter().filter(is_behind));
+                continue;
+            }
+            let devices = waiting.iter().filter_map(|(file, _)| file.device.get()).collect();
+            self.sharing.replace(Some((devices, Vec::new())));
+            let shared = Core::current().spawn(Priority::Urgent, Rc::clone(&self).share(waiting));
+            let _goes_on = timeout(PATIENCE, shared).await;
         }
         self.is_dispatching.set(false);
     }
@@ -92,6 +106,42 @@ impl Flushes {
             }
             let _given_up = answer.give(result);
         }
-        self.is_sharing.set(false);
+        self.add(self.sharing.take().into_iter().flat_map(|(_, behind)| behind));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::uring::test_ring::{TestRing, core, settle};
+
+    /// On a busy disk a shared flush took longer than the patience, and the next hundred files were flushed one by one.
+    #[test]
+    fn many_flushes_wait_for_a_slow_shared_one_of_their_own_disk_only() {
+        let (core, script, _) = core();
+        let mut flushes = Flushes::new(&TestRing::default());
+        Rc::get_mut(&mut flushes).expect("it is new").shared_from = Some(8);
+        let begin = |device: u64| {
+            let tasks = Vec::from_iter((0..8).map(|_| {
+                let (flushes, file) = (Rc::clone(&flushes), Rc::new(Handle::new(&core, 70)));
+                file.device.set(Some(device));
+                core.spawn(Priority::Urgent, async move { flushes.flush(&file, true).await })
+            }));
+            settle(&core);
+            tasks
+        };
+        let shared =
+            || Vec::from_iter(script.borrow().held.iter().map(|(_, op)| matches!(op, Op::SyncAll { .. })));
+        let first = begin(1);
+        script.borrow_mut().now = Nanos::SECOND;
+        let second = begin(1);
+        assert_eq!(shared(), [true]);
+        script.borrow_mut().answer(Ok(Outcome::Synced(vec![Some(Ok(())); 8])));
+        settle(&core);
+        assert!(first.iter().all(|task| task.is_ended()) && !second.iter().any(|task| task.is_ended()));
+        assert_eq!(shared(), [true], "the second files have a flush of their own");
+        script.borrow_mut().now = Nanos::from_secs(2);
+        let _other_disk = begin(2);
+        assert_eq!(shared()[1..], [false; 8]);
     }
 }

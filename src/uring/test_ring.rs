@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::ids::{Nanos, UnixNanos};
 
 use super::buffer::Slab;
-use super::core::Core;
+use super::core::{Core, Turn};
 use super::errno::Errno;
 use super::op::{Completion, Op, Outcome};
 use super::probe::Probe;
@@ -29,6 +29,7 @@ pub(crate) struct Script {
     pub(crate) obeys_cancel: bool,
 }
 
+#[derive(Default)]
 pub(crate) struct TestRing {
     script: Rc<RefCell<Script>>,
     unparks: Arc<Unparks>,
@@ -50,6 +51,11 @@ pub(crate) fn core() -> (Core, Rc<RefCell<Script>>, Arc<Unparks>) {
     let ring =
         TestRing { script: Rc::clone(&script), unparks: Arc::clone(&unparks), probe: Probe::default() };
     (Core::new(Box::new(ring), 2, 4096), script, unparks)
+}
+
+/// Lets a core work until it has to wait.
+pub(crate) fn settle(core: &Core) {
+    while core.turn() == Turn::Again {}
 }
 
 impl Script {
