@@ -299,7 +299,7 @@ impl FilePlacer {
         Vec::from_iter(changed).chunks(GROUP_FILES_MAX).try_for_each(|paths| {
             let folders =
                 paths.iter().map(|path| self.folder(path, false)).collect::<io::Result<Vec<_>>>()?;
-            sync_each(&Vec::from_iter(&folders), 0).into_iter().try_for_each(unless_unsupported)
+            sync_each(&Vec::from_iter(&folders)).into_iter().try_for_each(unless_unsupported)
         })
     }
 

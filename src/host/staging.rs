@@ -31,7 +31,6 @@ pub(crate) struct Staged {
     folder: Option<Arc<File>>,
     /// The file, whose lock keeps other placers from removing it.
     file: File,
-    bytes: u64,
 }
 
 /// Small file that is written and not verified yet.
@@ -76,7 +75,6 @@ impl Staged {
             }
         }
         self.file.write_all(&buffer[..count]).map_err(PlaceError::Write)?;
-        self.bytes += count as u64;
         Ok(count)
     }
 }
@@ -130,7 +128,7 @@ impl FilePlacer {
         // Without locks another placer may remove the file. The rename then fails, which is safe.
         let _unsupported = file.try_lock();
         *private = Some(Arc::clone(&folder));
-        Ok(Staged { name, wanted, folder: Some(folder), file, bytes: 0 })
+        Ok(Staged { name, wanted, folder: Some(folder), file })
     }
 
     /// Hashes the small files in the buffer together, and removes those with another root.
@@ -160,7 +158,7 @@ impl FilePlacer {
 /// Makes the files of a group durable, and removes those whose flush fails.
 fn flushed(group: Vec<Result<Staged, PlaceError>>) -> Vec<Result<Staged, PlaceError>> {
     let files = Vec::from_iter(group.iter().flatten().map(|staged| &staged.file));
-    let mut results = sync_each(&files, group.iter().flatten().map(|staged| staged.bytes).sum()).into_iter();
+    let mut results = sync_each(&files).into_iter();
     let with_result = |staged: Result<Staged, PlaceError>| {
         let staged = staged?;
         results.next().expect("each file has a result").map(|()| staged).map_err(PlaceError::Write)

@@ -3,15 +3,16 @@
 //! Hard links were rejected, because later changes of the source file would reach a sealed segment. On file systems
 //! that share extents (XFS, btrfs), the copy shares them. Elsewhere a large file is hashed as it is written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufReader, Read, Write};
+use std::mem::replace;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use indicatif::ProgressBar;
-use ringway::internal::{ImportWriter, create_anew, sync_folder, sync_together};
+use ringway::internal::{ImportWriter, create_anew, sync_together};
 use serde::{Deserialize, Serialize};
 
 use super::compared::{Compared, Original};
@@ -23,9 +24,9 @@ use crate::cli::process::open_files;
 
 /// Number of parallel copies, so that their waits for the disk overlap.
 const WORKERS: usize = 4;
-/// Number of small files that share a flush, and the size up to which a file is small.
+/// Number of files or folders that share a flush, and the size from which such a group takes no further file.
 const GROUP_FILES: usize = 128;
-const SMALL_BYTES_MAX: u64 = 256 << 10;
+const GROUP_BYTES: u64 = 16 << 20;
 
 /// File of node 1 that may not be registered yet.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -163,10 +164,11 @@ fn copy_all(
     bar: &ProgressBar,
     stop: &AtomicBool,
 ) -> Result<(), Failure> {
-    let runs = wanted.chunk_by(|(one, _), (other, _)| one.bytes.max(other.bytes) <= SMALL_BYTES_MAX);
-    // The files of a group are open together. All workers take at most an eighth of the descriptors.
-    let room = open_files::limit().and_then(|limit| usize::try_from(limit).ok()).unwrap_or(0) / 8 / WORKERS;
-    let groups = Vec::from_iter(runs.flat_map(|run| run.chunks(room.clamp(1, GROUP_FILES))));
+    let (mut groups, mut rest, most) = (Vec::new(), wanted, group_files());
+    while !rest.is_empty() {
+        let ahead = rest.iter().take(most).scan(0, |sum, (item, _)| Some(replace(sum, *sum + item.bytes)));
+        groups.extend(rest.split_off(..ahead.take_while(|bytes| *bytes < GROUP_BYTES).count()));
+    }
     let next = AtomicUsize::new(0);
     let failed = AtomicBool::new(false);
     let work = |worker: usize| {
@@ -191,6 +193,12 @@ fn copy_all(
     })
 }
 
+/// Returns the number of files in a group. They are open together, and all workers take an eighth of the descriptors.
+fn group_files() -> usize {
+    let room = open_files::limit().and_then(|limit| usize::try_from(limit).ok()).unwrap_or(0) / 8 / WORKERS;
+    room.clamp(1, GROUP_FILES)
+}
+
 /// Writes files under temporary names, syncs them together, and renames them.
 fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
     let named =
@@ -198,7 +206,9 @@ fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
     let files = named().map(|(item, new, to)| write(item, &new, to).map_err(|error| error.at(&item.path)));
     sync_together(&files.collect::<Result<Vec<_>, _>>()?).map_err(at(staging))?;
     named().try_for_each(|(item, new, to)| {
-        let named = fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::rename(new, to));
+        let in_new_folder =
+            |_| fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::rename(&new, to));
+        let named = fs::rename(&new, to).or_else(in_new_folder);
         named.map_err(|error| Failure::from(error).at(&item.path))
     })
 }
@@ -248,7 +258,9 @@ fn fill(item: &Item, file: &File, writer: &mut impl Write) -> Result<(), Failure
 /// Makes the names of all files and new folders durable.
 fn sync_folders(plan: &Plan, wanted: &[(&Item, PathBuf)]) -> Result<(), Failure> {
     let mut folders = BTreeSet::new();
-    for (item, to) in wanted {
+    let by_folder =
+        HashMap::<_, _>::from_iter(wanted.iter().map(|one| (one.1.parent().map(Path::as_os_str), one)));
+    for (item, to) in by_folder.into_values() {
         let segments = plan.segments(item.shard);
         let above = to.ancestors().skip(1).take_while(|folder| folder.starts_with(&segments));
         folders.extend(above.map(Path::to_owned));
@@ -256,7 +268,10 @@ fn sync_folders(plan: &Plan, wanted: &[(&Item, PathBuf)]) -> Result<(), Failure>
     }
     folders.insert(plan.nodes[0].dir.clone());
     // Inner folders come first.
-    folders.iter().rev().try_for_each(|folder| sync_folder(folder).map_err(at(folder)))
+    Vec::from_iter(folders.iter().rev()).chunks(group_files()).try_for_each(|some| {
+        let opened = some.iter().map(|folder| File::open(folder).map_err(at(folder)));
+        sync_together(&opened.collect::<Result<Vec<_>, _>>()?).map_err(at(&plan.nodes[0].dir))
+    })
 }
 
 #[cfg(test)]

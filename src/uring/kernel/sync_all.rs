@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use rustix::fs;
 
 use crate::uring::errno::Errno;
-use crate::uring::flushes::FILE_WORTH_BYTES;
+use crate::uring::flushes::{FILE_WORTH_BYTES, UNWRITTEN_BYTES_MAX};
 use crate::uring::op::Synced;
 
 use super::call::{borrowed, errno};
@@ -20,6 +20,9 @@ use super::{page_cache, sys};
 
 /// Fewest files for which a shared flush is cheaper than their own ones.
 pub(super) const FILES_MIN: usize = 8;
+
+/// Multiple of a group's own bytes that its flush may write. Some other threads are writing their groups too.
+const WRITERS: u64 = 8;
 
 /// FS_IOC_FSGETXATTR, FS_XFLAG_REALTIME and FS_XFLAG_PROJINHERIT of linux/fs.h, which are not in libc.
 const GET_ATTRIBUTES: u32 = 0x801c_581f;
@@ -43,15 +46,17 @@ pub(crate) fn syncfs_reports_errors() -> bool {
 /// # Errors
 /// The first error of a file.
 pub fn sync_together(files: &[File]) -> io::Result<()> {
-    sync_each(&Vec::from_iter(files), 0).into_iter().collect()
+    sync_each(&Vec::from_iter(files)).into_iter().collect()
 }
 
-/// Makes files durable as `sync_together` does, and returns the result of each. They have `own_bytes` to write.
-pub(crate) fn sync_each(files: &[&File], own_bytes: u64) -> Vec<io::Result<()>> {
+/// Makes files durable as `sync_together` does, and returns the result of each.
+pub(crate) fn sync_each(files: &[&File]) -> Vec<io::Result<()>> {
+    let bytes = |file: &&File| file.metadata().map_or(0, |facts| facts.len());
+    let worth = files.iter().map(|file| FILE_WORTH_BYTES.saturating_add(bytes(file).saturating_mul(WRITERS)));
     let raw = Vec::from_iter(files.iter().map(|file| (file.as_raw_fd(), None)));
     let results = match files.len() < FILES_MIN {
         true => vec![None; files.len()],
-        false => sync_all(&raw, own_bytes + files.len() as u64 * FILE_WORTH_BYTES),
+        false => sync_all(&raw, worth.fold(0, u64::saturating_add).min(UNWRITTEN_BYTES_MAX)),
     };
     let each = files.iter().zip(results);
     each.map(|(file, result)| result.map_or_else(|| file.sync_all(), |result| Ok(result?))).collect()
