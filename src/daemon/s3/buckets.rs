@@ -5,8 +5,8 @@ use std::future::ready;
 use std::pin::pin;
 use std::time::{Duration, UNIX_EPOCH};
 
-use futures_util::TryStreamExt;
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
+use futures_util::{FutureExt, TryStreamExt};
 use hyper::StatusCode;
 use ringway::{Batch, ChangeError, Condition, NodeId, Shard, ShardId};
 
@@ -52,7 +52,16 @@ pub(super) async fn within<T>(
     work: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     check_known(shard, bucket).await?;
-    let done = work.await;
+    explained(shard, bucket, work.await).await
+}
+
+/// Reads a key like `within`. A read changes nothing, so it begins beside the look for its bucket.
+pub(super) async fn read<T>(shard: &Shard, bucket: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let ((), done) = try_join(check_known(shard, bucket), work.map(Ok)).await?;
+    explained(shard, bucket, done).await
+}
+
+async fn explained<T>(shard: &Shard, bucket: &str, done: Result<T>) -> Result<T> {
     if done.as_ref().is_err_and(|error| matches!(error.code, Code::NoSuchKey | Code::InvalidArgument)) {
         check(shard, bucket).await?;
     }

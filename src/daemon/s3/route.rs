@@ -155,7 +155,7 @@ async fn operate(call: &Call, body: Body) -> Result<Answer> {
         }
         Operation::PutObject => buckets::within(shard, bucket, Box::pin(put::put(call, shard, body))).await,
         Operation::GetObject | Operation::HeadObject => {
-            buckets::within(shard, bucket, get::get(call, shard)).await
+            buckets::read(shard, bucket, get::get(call, shard)).await
         }
         Operation::DeleteObject => buckets::within(shard, bucket, delete::one(call, shard)).await,
         Operation::DeleteObjects => {
