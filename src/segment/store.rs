@@ -13,13 +13,14 @@ use std::rc::{Rc, Weak};
 use crate::digest::Kernel;
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN, STORE_OPERATIONS_MAX};
-use crate::uring::{Core, Dir, Errno, File, FirstName, Notify, OpenOptions, Reserve, WriteScheduler};
+use crate::uring::{Convoy, Core, Dir, Errno, File, FirstName, Notify, OpenOptions, Reserve, WriteScheduler};
 
 use super::attributes::AttributeSource;
 use super::disk::folder_sync::FolderSync;
 use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
 use super::file::chunked::is_resident;
+use super::file::lanes::Lanes;
 use super::file::stat::absent;
 use super::handover::Handover;
 use super::hooks::Hooks;
@@ -146,6 +147,9 @@ pub(super) struct Inner {
     pub(super) repairs_ended: Cell<bool>,
     /// Value of which each digest of an engine's file holds a clone.
     pub(super) digesting: Rc<()>,
+    /// Files on their way to the flush that makes them drafts.
+    pub(super) drafting: Convoy,
+    pub(super) lanes: Lanes,
     /// Whether an engine writes to the folders here. It may be about to use an empty one.
     pub(super) has_engine: Cell<bool>,
     /// Folders in which an engine has had files, each with a slash at its end.
@@ -484,10 +488,12 @@ impl Inner {
 
     /// Forgets that a folder, the folders above it and the folders below it are durable.
     pub(super) fn forget_durable(&self, folder: &str) {
-        let is_in =
-            |one: &str, other: &str| one.strip_prefix(other).is_some_and(|rest| rest.starts_with('/'));
-        let is_near = |known: &str| known == folder || is_in(known, folder) || is_in(folder, known);
-        self.durable_folders.borrow_mut().retain(|known| !is_near(known));
+        let mut durable = self.durable_folders.borrow_mut();
+        // The sign after the slash is the zero.
+        durable.extract_if(format!("{folder}/")..format!("{folder}0"), |_| true).for_each(drop);
+        for near in folders_above(folder).chain([folder]) {
+            durable.remove(near);
+        }
     }
 
     /// Makes the names in a folder durable, and the folder's own name.

@@ -133,6 +133,10 @@ impl Driver {
                 self.begin_batch(of, wants);
             }
             for start in alone {
+                if start.parts.is_empty() && self.fetcher.is_one_chunk(&start.want) {
+                    self.begin_batch((start.want.work, start.source), vec![start.want]);
+                    continue;
+                }
                 let id = start.want.id;
                 let task = core.spawn(Priority::Bulk, Rc::clone(&self).one(start));
                 self.tasks.borrow_mut().insert(id, task);

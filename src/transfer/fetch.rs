@@ -6,7 +6,7 @@
 //! staged, only the missing ranges are requested.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 use std::pin::pin;
@@ -20,7 +20,7 @@ use crate::limits::{FETCH_RANGES_MAX, HOLES_SKIPPED_BYTES_MIN, LEND_SEGMENTS_MAX
 use crate::segment::{self, ChunkSink, ChunkWriter, DiskError, Landing, Store, WriteError};
 use crate::stats::{LogThrottle, TransferStats};
 use crate::transport::{Peer, Transport};
-use crate::uring::{Core, QuotaPool};
+use crate::uring::{Convoy, Core, QuotaPool};
 use crate::wire::Body;
 
 use super::failure::{Failure, Fetched};
@@ -73,6 +73,8 @@ pub(super) fn lacking(landing: &Landing, within: &Range<u32>) -> u32 {
 pub struct Fetcher {
     pub(super) store: Rc<Store>,
     pub(super) lander: LandingBatcher,
+    /// Batches on their way to their landing: by kind of work, by source, and by whether their segments are small.
+    pub(super) convoys: RefCell<BTreeMap<(Work, NodeId, bool), Convoy>>,
     pub(super) sessions: Sessions,
     pub(super) stats: Rc<TransferStats>,
     pub(super) group: GroupId,
@@ -104,6 +106,7 @@ impl Fetcher {
         Self {
             store,
             lander,
+            convoys: RefCell::default(),
             sessions,
             stats,
             group,

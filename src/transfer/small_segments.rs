@@ -1,8 +1,9 @@
 //! Small segments of one source, which are fetched together. They are requested in one go and digested in the lanes of
 //! one call of the digest kernel. Then they are staged and landed together.
 //!
-//! A segment of one chunk needs no chunk list, because its root follows from the digest of its content. A segment that
-//! is staged already is fetched alone. So is a segment larger than half a chunk, which fills enough lanes alone.
+//! A segment of one chunk needs no chunk list, because its root follows from the digest of its content. The source
+//! would have to hash it for a list. One that is larger than half a chunk fills enough lanes, and is a batch of its
+//! own. A segment that is staged already is fetched like a large one.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::digest::{ChunkList, chunk_digests};
 use crate::ids::{Digest, NodeId, SegmentId};
 use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, INLINE_CHANGES_MAX, LEAF_BYTES};
 use crate::segment::{self, Landing, VerifiedChunk, WholeSegment};
-use crate::uring::{Buffer, join_in_groups, yield_now};
+use crate::uring::{Buffer, Member, join_in_groups, yield_now};
 use crate::wire::Body;
 
 use super::failure::{Failure, Fetched};
@@ -56,9 +57,14 @@ impl IntoIterator for Batches {
 pub type Outcomes = Vec<(SegmentId, Result<Fetched, Failure>)>;
 
 impl Fetcher {
-    /// Whether a segment is fetched together with others.
+    /// Whether a segment is fetched in a batch with others.
     pub(super) fn is_small(&self, want: &Want) -> bool {
-        (1..=SMALL_BYTES_MAX).contains(&want.bytes)
+        want.bytes <= SMALL_BYTES_MAX && self.is_one_chunk(want)
+    }
+
+    /// Whether `fetch_together` can bring a segment.
+    pub(super) fn is_one_chunk(&self, want: &Want) -> bool {
+        (1..=CHUNK_BYTES as u64).contains(&want.bytes)
             && !self.store.is_staged(want.id, want.root)
             // A broken build skips the verification in `Landing::verify` alone.
             && !broken::is(Broken::ChunksUnverified)
@@ -72,6 +78,9 @@ impl Fetcher {
         from: Route,
         is_wanted: &dyn Fn(SegmentId) -> bool,
     ) -> Outcomes {
+        let sizes = wants.iter().map(|want| want.len);
+        let kind = (from.work, from.source, sizes.clone().all(|bytes| bytes <= SMALL_BYTES_MAX));
+        let member = self.convoys.borrow_mut().entry(kind).or_default().join(sizes);
         let mut done = Outcomes::with_capacity(wants.len());
         let mut missing = Vec::with_capacity(wants.len());
         for want in wants {
@@ -89,7 +98,7 @@ impl Fetcher {
                 Err(failure) => done.push((id, Err(failure))),
             }
         }
-        self.land_together(verified, &mut done).await;
+        self.land_together(verified, Some(member), &mut done).await;
         done
     }
 
@@ -234,15 +243,18 @@ impl Fetcher {
                 Err(_) => done.push((want.id, Err(Failure::Corrupt))),
             }
         }
-        self.land_together(verified, &mut done).await;
+        self.land_together(verified, None, &mut done).await;
         done
     }
 
-    /// Stages, writes and lands the verified segments.
-    async fn land_together(&self, verified: Vec<WholeSegment>, done: &mut Outcomes) {
+    /// Stages and writes the verified segments, and lands them with the other batches of their round.
+    async fn land_together(&self, verified: Vec<WholeSegment>, member: Option<Member>, done: &mut Outcomes) {
         let (mut complete, rest) = self.store.stage_whole(verified).await;
         self.stage_named(rest, &mut complete, done).await;
         if !complete.is_empty() {
+            if let Some(member) = member {
+                member.arrive().await;
+            }
             let ids: Vec<SegmentId> = complete.iter().map(|landing| landing.want().id).collect();
             done.extend(ids.into_iter().zip(self.lander.land(complete).await));
         }

@@ -19,6 +19,7 @@ mod ballast;
 mod beside;
 mod buffer;
 mod buffer_parts;
+mod convoy;
 mod core;
 mod depth_beside_log;
 mod depth_without_log;
@@ -53,6 +54,7 @@ mod write_scheduler;
 pub use ballast::Ballast;
 pub use beside::{beside, release_freed_memory};
 pub use buffer::{Buffer, Slab, Span};
+pub(crate) use convoy::{Convoy, Member};
 pub use core::{Core, Turn, WeakCore};
 pub use disk_full::DiskFull;
 pub use errno::Errno;
@@ -68,7 +70,7 @@ pub use join::join_in_groups;
 #[cfg(feature = "backup")]
 pub(crate) use kernel::syncfs_reports_errors;
 pub(crate) use kernel::{
-    AccessRules, Acl, Inheritance, flush_mappings, has_journal, is_on_plain_disk, sync_each,
+    AccessRules, Acl, Inheritance, flush_mappings, has_journal, is_on_plain_disk, open_files_max, sync_each,
 };
 pub use kernel::{
     FirstName, Foreground, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,

@@ -1,11 +1,12 @@
 //! Reads whole files in order, and computes their digests. The next chunk is read while the current one is hashed.
 
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_util::future::join;
 
-use crate::digest::{FlatHasher, Tree, TreeHasher, chunk_count};
+use crate::digest::{FlatHasher, Tree, TreeHasher, chunk_count, root_digest};
 use crate::ids::Digest;
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, SEGMENT_BYTES_MAX};
 use crate::uring::{Buffer, Core, Errno, File, Priority, Task, yield_now};
@@ -13,6 +14,9 @@ use crate::uring::{Buffer, Core, Errno, File, Priority, Task, yield_now};
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
 use crate::segment::store::Inner;
+
+/// Size up to which a file shares the lanes of the digest kernel with others.
+const SHORT_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
 
 /// Calls `look` with every chunk of a file of `len` bytes, in order. If the file ends earlier, so does the scan.
 ///
@@ -25,16 +29,11 @@ pub(in crate::segment) async fn scan(
     len: u64,
     mut look: impl FnMut(&[u8]),
 ) -> Result<(), DiskError> {
-    let read = async |buffer: Buffer, at: u64| {
-        let bytes = usize::try_from((len - at).min(CHUNK_BYTES as u64)).expect("a chunk fits the memory");
-        let span = if direct { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
-        let (result, buffer) = file.read_at(buffer, 0..span, at).await;
-        (result.map(|count| count.min(bytes)).map_err(failed_at(Doing::Read, path, at)), buffer)
-    };
+    let read = |buffer, at| read_chunk(file, direct, path, at..len, buffer);
     if len == 0 {
         return Ok(());
     }
-    let buffer = || Buffer::heap(usize::try_from(len).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES));
+    let buffer = || Buffer::scratch(usize::try_from(len).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES));
     let mut spare = (len > CHUNK_BYTES as u64).then(buffer);
     let (mut current, mut full) = read(buffer(), 0).await;
     let mut at = 0;
@@ -56,6 +55,20 @@ pub(in crate::segment) async fn scan(
     }
 }
 
+/// Reads the first chunk of a range. Returns the number of bytes, which is lower if the file ends earlier.
+async fn read_chunk(
+    file: &File,
+    direct: bool,
+    path: &str,
+    range: Range<u64>,
+    buffer: Buffer,
+) -> (Result<usize, DiskError>, Buffer) {
+    let bytes = (range.end - range.start).min(CHUNK_BYTES as u64) as usize;
+    let span = if direct { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
+    let (result, buffer) = file.read_at(buffer, 0..span, range.start).await;
+    (result.map(|count| count.min(bytes)).map_err(failed_at(Doing::Read, path, range.start)), buffer)
+}
+
 impl Inner {
     /// Returns the digest tree of an open file's content.
     pub(in crate::segment) async fn tree(
@@ -64,10 +77,34 @@ impl Inner {
         path: &str,
         len: u64,
     ) -> Result<Tree, DiskError> {
+        if (1..=SHORT_BYTES_MAX).contains(&len) {
+            return Ok(Box::pin(self.digest_short(file, path, len, false)).await?.0);
+        }
         let chunks = bounded(path, len)?;
         let mut hasher = TreeHasher::with_chunks(self.options.kernel, chunks);
         scan(&file.0, file.1, path, len, |bytes| hasher.update(bytes)).await?;
         Ok(hasher.finish())
+    }
+
+    async fn digest_short(
+        &self,
+        file: &(File, bool),
+        path: &str,
+        len: u64,
+        with_flat: bool,
+    ) -> Result<(Tree, Option<Digest>), DiskError> {
+        let (count, mut content) =
+            read_chunk(&file.0, file.1, path, 0..len, Buffer::scratch(len as usize)).await;
+        content.set_filled(count?);
+        let len = content.filled().len() as u64;
+        let (chunks, flat) = if len == 0 {
+            (Vec::new(), with_flat.then(|| FlatHasher::new().finish()))
+        } else {
+            let digested = self.lanes.digest(self.options.kernel, content, with_flat).await;
+            let (chunk, flat) = digested.ok_or_else(|| failed(Doing::Read, path)(Errno::CANCELED))?;
+            (vec![chunk], flat)
+        };
+        Ok((Tree { len, root: root_digest(len, &chunks), chunks }, flat))
     }
 
     /// Returns the digest tree of an open file, and its flat one if asked. For more than one chunk this runs at bulk
@@ -80,6 +117,9 @@ impl Inner {
         len: u64,
         with_flat: bool,
     ) -> Result<(Tree, Option<Digest>), DiskError> {
+        if (1..=SHORT_BYTES_MAX).contains(&len) {
+            return self.digest_short(&(file, direct), path, len, with_flat).await;
+        }
         let mut tree = TreeHasher::with_chunks(self.options.kernel, bounded(path, len)?);
         let mut flat = with_flat.then(FlatHasher::new);
         let name = path.to_owned();

@@ -40,7 +40,8 @@ impl Store {
             let _name = self.0.names.lock(path.clone()).await;
             self.0.check_ours(path).await?;
         }
-        self.digest_kept(path, self.keep_taken(from).await?, with_flat).await
+        let member = self.0.drafting.join([0]);
+        self.digest_kept(path, self.keep_taken(from).await?, with_flat, member).await
     }
 
     async fn keep_taken(&self, from: &str) -> Result<PinnedFile, DigestError> {

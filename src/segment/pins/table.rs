@@ -12,8 +12,8 @@ use std::rc::Rc;
 use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
-use crate::limits::DRAFTS_OF_FILE_MAX;
-use crate::uring::{Dir, Errno, File, FileKind};
+use crate::limits::{CHUNK_BYTES, DRAFTS_OF_FILE_MAX};
+use crate::uring::{Dir, Errno, File, FileKind, Member};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -67,7 +67,8 @@ impl Store {
     /// # Errors
     /// The errors of `digest_file`.
     pub async fn digest_with(&self, path: &RelativePath, with_flat: bool) -> Result<Digested, DigestError> {
-        self.digest_kept(path, self.keep(path, with_flat).await?, with_flat).await
+        let member = self.0.drafting.join([0]);
+        self.digest_kept(path, self.keep(path, with_flat).await?, with_flat, member).await
     }
 
     /// Returns whether a file of the engine is being read for its digest.
@@ -75,18 +76,27 @@ impl Store {
         Rc::strong_count(&self.0.digesting) > 1
     }
 
-    /// Digests a kept file and makes it a draft.
+    /// Digests a kept file and makes it a draft. A file of one chunk is flushed with the others of its round.
     pub(super) async fn digest_kept(
         &self,
         path: &RelativePath,
         PinnedFile { file, direct, identity, name }: PinnedFile,
         with_flat: bool,
+        member: Member,
     ) -> Result<Digested, DigestError> {
+        let member = (identity.bytes <= CHUNK_BYTES as u64).then_some(member);
         let hashed = async {
             if self.0.is_unflushed(&identity) {
                 Box::pin(self.0.check_unflushed(path, name.as_deref(), identity)).await?;
             }
-            self.hash_kept(&file, direct, path, identity, with_flat).await
+            let digests = self.hash_kept(&file, direct, path, identity, with_flat).await?;
+            if let Some(member) = member {
+                member.arrive().await;
+            }
+            check_unchanged(&file, path, identity).await?;
+            // A registered file has to survive a power cut here, although the engine may not have synced it.
+            self.0.sync_draft(&file, path, (identity, digests.0.root())).await?;
+            Ok(digests)
         };
         let hashed = hashed.await;
         let (chunks, flat) = match hashed {
@@ -262,11 +272,7 @@ impl Store {
         expected: Identity,
         with_flat: bool,
     ) -> Result<(VerifiedChunks, Option<Digest>), DigestError> {
-        let unchanged = async || match identity_of(file, path.as_str()).await? {
-            found if found == expected => Ok(()),
-            found => Err(DigestError::Changed { expected, found }),
-        };
-        unchanged().await?;
+        check_unchanged(file, path, expected).await?;
         let digests = if !with_flat
             && expected.bytes >= IMPORTED_BYTES_MIN
             && let Some(chunks) = Box::pin(self.0.imported_list(file)).await
@@ -280,10 +286,14 @@ impl Store {
             let root = tree.root;
             (ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root"), flat)
         };
-        unchanged().await?;
-        // A registered file has to survive a power cut here, although the engine may not have synced it.
-        self.0.sync_draft(file, path, (expected, digests.0.root())).await?;
         Ok(digests)
+    }
+}
+
+async fn check_unchanged(file: &File, path: &RelativePath, expected: Identity) -> Result<(), DigestError> {
+    match identity_of(file, path.as_str()).await? {
+        found if found == expected => Ok(()),
+        found => Err(DigestError::Changed { expected, found }),
     }
 }
 

@@ -9,11 +9,12 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::ids::{Nanos, SegmentId, ShardId};
 use crate::limits::{LOOK_NAMES_MAX, LOOK_PAGES, LOOK_SAMPLE_SHARE, STORE_LOCK_ATTEMPTS};
-use crate::uring::{Dir, Errno, File, Notify, OpenOptions, sleep};
+use crate::uring::{Convoy, Dir, Errno, File, Notify, OpenOptions, sleep};
 
 use crate::segment::attributes::AttributeSource;
 use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::file::lanes::Lanes;
 use crate::segment::file::stat::Folders;
 use crate::segment::handover::Handover;
 use crate::segment::hooks::{Hooks, Sabotage};
@@ -134,6 +135,8 @@ impl LockedStore {
             repairs_ended: Cell::new(false),
             has_engine: Cell::new(has_many_pins),
             digesting: Rc::default(),
+            drafting: Convoy::default(),
+            lanes: Lanes::default(),
             engine_folders: RefCell::default(),
             unflushed: RefCell::default(),
             leaves_folders: Cell::new(false),

@@ -31,7 +31,7 @@ pub fn raise_open_files() {
 }
 
 /// Returns the process's limit of open files.
-pub(super) fn most() -> usize {
+pub(crate) fn most() -> usize {
     usize::try_from(limits().rlim_cur).unwrap_or(usize::MAX)
 }
 

@@ -40,15 +40,16 @@ mod whole_file;
 pub use access::take_over_access;
 pub(crate) use access::{AccessRules, Acl, Inheritance};
 pub(super) use descriptors::duplicate;
+pub(crate) use descriptors::most as open_files_max;
 pub use descriptors::raise_open_files;
 pub use error::RingError;
 pub(crate) use mapped::{flush_mappings, is_on_plain_disk};
 pub use process_group::{Foreground, ProcessGroup, ignore_terminal_stops};
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
-pub(crate) use sync_all::{has_journal, sync_each};
 #[cfg(feature = "backup")]
 pub(crate) use sync_all::syncfs_reports_errors;
+pub(crate) use sync_all::{has_journal, sync_each};
 pub use sync_all::{project_of, sync_together};
 pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;

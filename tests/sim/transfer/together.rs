@@ -1,13 +1,17 @@
 //! Small segments that are fetched in one batch. A fault of one of them does not affect the others.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::ids::{Nanos, NodeId};
 use ringway::transfer::Failure;
+use ringway::transport::Peer;
 use ringway::uring::Errno;
+use ringway::wire::Body;
 use support::seeds::Seeds;
 
-use super::{Rig, Sample, Target};
+use super::{Rig, Sample, Target, start_source};
 use crate::simulator::{Chance, Fault, OpKind, Rule};
 
 const LEAF: usize = 65_536;
@@ -157,4 +161,37 @@ fn slow_a_segment_without_disk_space_is_fetched_again_when_there_is_space() {
             assert_eq!((target.stats.failed.get(), target.stats.landed.get()), (1, 16), "{kind:?}");
         }
     }
+}
+
+/// For the chunk list of such a segment, the source read and hashed it again for each node that fetched it.
+#[test]
+fn no_chunk_list_is_requested_for_a_segment_of_one_chunk() {
+    let mut rig = Rig::lossless(1, &[600_000, 1 << 20, (1 << 20) + 1]);
+    let lists = Rc::new(RefCell::new(BTreeMap::new()));
+    let noted = Rc::clone(&lists);
+    let address = start_source(&mut rig, NodeId(9), move |mut stream| {
+        let noted = Rc::clone(&noted);
+        async move {
+            while let Ok(message) = stream.receive().await {
+                let Ok(Body::Fetch(fetch)) = message.decode() else { return };
+                noted.borrow_mut().insert(fetch.segment, fetch.want_list);
+            }
+        }
+    });
+    let _target = rig.start_target_from(Peer { node: Some(NodeId(9)), address });
+    let asked = Rc::clone(&lists);
+    rig.sim.run_until(move || asked.borrow().len() == 3, Nanos::from_secs(5));
+    assert_eq!(Vec::from_iter(lists.take().into_values()), [false, false, true]);
+}
+
+/// Each batch of eight such files landed as soon as it had arrived, with two flushes of the inventory.
+#[test]
+fn batches_that_are_requested_together_land_together() {
+    let mut rig = Rig::lossless(1, &[2 * LEAF; 96]);
+    let (node, target) = (rig.target, rig.start_target());
+    let counted = Rule::new(Fault::Slow(Nanos(1))).on(OpKind::Sync).path("inventory").times(u64::MAX);
+    let flushes = rig.sim.fault(node, counted);
+    rig.finish(&target);
+    let count = rig.sim.hits(node, flushes);
+    assert!((2..=8).contains(&count), "{count} flushes");
 }
