@@ -14,12 +14,12 @@ use super::format::Keeping;
 use super::garbage::REPLACED;
 use super::host::Host;
 use super::keeper::{Keeper, TICK};
-use super::tenure::Tenure;
+use super::tenure::{Flight, Tenure};
 use super::trouble::Trouble;
 use crate::ids::Nanos;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Durability};
+use crate::types::change::{Change, ChangeOptions, Durability};
 use crate::types::error::LocateError;
-use crate::types::reply::Reply;
+use crate::uring::open_files_max;
 
 /// Time after which content that has reached no majority is registered again.
 const LANDING_TIME: Nanos = Nanos::from_secs(600);
@@ -27,15 +27,6 @@ const LANDING_TIME: Nanos = Nanos::from_secs(600);
 const FLIGHTS_MAX: usize = 8;
 /// Size of these batches from which on no further one begins. It would spend its `LANDING_TIME` behind them.
 const FLIGHTS_BYTES_MAX: u64 = 512 << 20;
-
-/// Batch of registrations on its way to a majority.
-pub(super) struct Flight {
-    paths: Vec<String>,
-    bytes: u64,
-    reply: Reply<Committed, ChangeError>,
-    /// Pieces that the engine has written to, and that are not deleted yet.
-    spoilt: Vec<String>,
-}
 
 impl Tenure {
     /// Makes the segments of the abandoned batches useless again that have ended. A batch may commit after their first
@@ -62,9 +53,11 @@ impl<H: Host> Keeper<H> {
         flights: &mut VecDeque<Flight>,
     ) -> Result<(), Trouble> {
         let (mut last, mut failure, mut ticks) = (String::new(), None, 0);
+        // Each file of a batch is open until its entry is applied.
+        let most = (open_files_max() / 8 / BATCH_MAX).clamp(1, FLIGHTS_MAX);
         loop {
             while failure.is_none()
-                && flights.len() < FLIGHTS_MAX
+                && flights.len() < most
                 && flights.iter().map(|one| one.bytes).sum::<u64>() < FLIGHTS_BYTES_MAX
                 && let Some(flight) = self.begin_flight(draft, &mut last)
             {

@@ -13,9 +13,9 @@ use super::host::{At, Disk, Host, Stat};
 use super::keeper::Keeper;
 use super::memory::Known;
 use super::rules::Class;
-use super::stored::{Locations, Stored};
 use super::trouble::{Trouble, on};
 use crate::host::paths::parent;
+use crate::node::calls::find::Located;
 
 /// Entry that waits in the staging folder, under its own path.
 pub(super) struct Staged {
@@ -78,7 +78,7 @@ impl<H: Host> Keeper<H> {
         }
         let mut paths = Vec::from_iter(wanted.keys().filter(|path| !all.contains_key(*path)).cloned());
         paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
-        let (mut folder, mut located) = (String::new(), Locations::new());
+        let (mut folder, mut located) = (String::new(), BTreeMap::new());
         for (index, path) in paths.iter().enumerate() {
             if index.is_multiple_of(BATCH_MAX) {
                 let whole = |path: &String| match wanted[path].pieces() {
@@ -118,7 +118,7 @@ impl<H: Host> Keeper<H> {
         path: &str,
         entry: Entry,
         may_append: bool,
-        located: &Locations,
+        located: &BTreeMap<String, Located>,
     ) -> Result<Option<Staged>, Trouble> {
         let (to, class) = (staged_path(path), self.rules.class(path));
         let (to, is_optional) = (At::Private(&to), !self.tree.entries.contains_key(path));
@@ -144,14 +144,14 @@ impl<H: Host> Keeper<H> {
                 && !self.rules.is_rewritten(path)
                 && self.unlinked.as_deref() != Some(path);
             let ahead = located.get(&hidden).filter(|_| may_link).and_then(|one| self.open_located(one).ok());
-            is_linked = ahead.is_some_and(|stored| link(self.host.disk(), &stored, &entry, to));
+            is_linked = ahead.is_some_and(|stored| stored.link(self.host.disk(), &entry, to));
             if is_linked {
                 continue;
             }
             let Some(stored) = self.await_segment(head, &hidden, is_optional).await? else {
                 return present(self.host.disk().remove(to)).map(|_| None).map_err(on(path));
             };
-            is_linked = may_link && link(self.host.disk(), &stored, &entry, to);
+            is_linked = may_link && stored.link(self.host.disk(), &entry, to);
             if !is_linked {
                 self.read_stored(&stored, from..piece.bytes, &mut |disk, bytes| disk.append(to, bytes))
                     .await?;
@@ -175,11 +175,6 @@ impl<H: Host> Keeper<H> {
         let (is_expendable, is_other) = (known.is_some() || is_part, is_ordered && old.is_some() && !is_part);
         Ok(Some(Staged { entry, is_linked, old: listed, is_expendable, is_other, appends }))
     }
-}
-
-/// Gives a piece a further name, if it has the time of its entry. Returns whether that has succeeded.
-fn link<D: Disk>(disk: &mut D, stored: &Stored<D>, entry: &Entry, to: At<'_>) -> bool {
-    stored.stat.modified == entry.modified && disk.link(&stored.file, to).is_ok()
 }
 
 /// Gives a file or a folder the attributes of its entry, and flushes it.

@@ -22,15 +22,19 @@ use crate::types::lookup::{SegmentFilter, SegmentInfo};
 /// Fewest segments that are located together. A small cut would often ask for pieces that are still on their way.
 const LOCATED_MIN: usize = 16;
 
-/// Locations of segments by their paths, as they were a while ago.
-pub(super) type Locations = BTreeMap<String, Located>;
-
 /// Open file of a segment.
 pub(super) struct Stored<D: Disk> {
     id: SegmentId,
     path: String,
     pub(super) file: D::File,
     pub(super) stat: Stat,
+}
+
+impl<D: Disk> Stored<D> {
+    /// Gives a piece a further name, if it has the time of its entry. Returns whether that has succeeded.
+    pub(super) fn link(&self, disk: &mut D, entry: &Entry, to: At<'_>) -> bool {
+        self.stat.modified == entry.modified && disk.link(&self.file, to).is_ok()
+    }
 }
 
 /// Receiver of verified bytes.
@@ -53,9 +57,9 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Locates many segments with one call of the core. Leaves out those whose files a later open could not recognise.
-    pub(super) async fn locate_ahead(&self, paths: Vec<String>) -> Locations {
+    pub(super) async fn locate_ahead(&self, paths: Vec<String>) -> BTreeMap<String, Located> {
         if paths.len() < LOCATED_MIN {
-            return Locations::new();
+            return BTreeMap::new();
         }
         // `await_segment` meets the same error, and reports it.
         let all = self.shard.locate_all(paths).await.unwrap_or_default();

@@ -11,7 +11,6 @@ use super::keeper::{Keeper, RETRY, TICK};
 use super::listing::{UNREADABLE, shown};
 use super::logs::EndedLogs;
 use super::rules::Class;
-use super::send::Flight;
 use super::trouble::{CLUSTER, EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
 use crate::broken::{self, Broken};
 use crate::cluster::LeaseId;
@@ -19,6 +18,8 @@ use crate::host::outline::Outline;
 use crate::ids::Nanos;
 use crate::node::state::section::HandOverDelay;
 use crate::problems::{Problem, ProblemKind};
+use crate::types::change::{ChangeError, Committed};
+use crate::types::reply::Reply;
 
 /// Data and deletions without a new marker wait until the directory has been quiet for so long, but not for ever.
 const DATA_QUIET: Nanos = Nanos::from_secs(1);
@@ -57,6 +58,15 @@ pub(super) struct Tenure {
     pub(super) was_bare: bool,
     /// Whether an operator accepts the directory as it is.
     pub(super) is_confirmed: bool,
+}
+
+/// Batch of registrations on its way to a majority.
+pub(super) struct Flight {
+    pub(super) paths: Vec<String>,
+    pub(super) bytes: u64,
+    pub(super) reply: Reply<Committed, ChangeError>,
+    /// Pieces that the engine has written to, and that are not deleted yet.
+    pub(super) spoilt: Vec<String>,
 }
 
 impl Tenure {
