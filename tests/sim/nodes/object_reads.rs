@@ -8,7 +8,7 @@ use ringway::uring::Errno;
 use ringway::{Batch, Object, Shard};
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, Loss, Rule, SimOptions};
+use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::broken::with;
 use super::checks::Found;
@@ -139,5 +139,27 @@ fn slow_no_range_of_an_object_or_of_its_copy_has_a_damaged_byte_and_the_file_is_
             cluster.sim.host(READER).disk.file(&file(SHARD, path)).as_ref() == Some(&bytes)
         };
         Ok(read.as_deref() == Ok(&bytes[range]) && cluster.until(secs(20), is_repaired)?)
+    });
+}
+
+/// Regression test: empty objects were acknowledged faster than they landed. The replicas then could not announce the
+/// content of a larger put, no bytes moved, and the put failed with `NoMajority`.
+#[test]
+fn a_large_put_waits_for_replicas_that_land_earlier_objects() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut cluster = found(seed)?;
+        for node in [READER, THIRD] {
+            let slow = Rule::new(Fault::Slow(millis(100))).on(OpKind::Sync).path("inventory");
+            cluster.sim.fault(node, slow.times(u64::MAX));
+        }
+        for entry in 0..200 {
+            commit(
+                &mut cluster,
+                (0..4).fold(Batch::new(), |batch, at| batch.put(format!("{entry}-{at}"), "")),
+            )?;
+        }
+        let put = handle(&cluster, WRITER).within(secs(1)).commit(Batch::new().put("large", vec![7; 20_000]));
+        cluster.answer_of(put)?.expect("the replicas make progress");
+        Ok(())
     });
 }
