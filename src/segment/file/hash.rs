@@ -16,7 +16,7 @@ use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
 use crate::segment::store::Inner;
 
 /// Size up to which a file shares the lanes of the digest kernel with others.
-const SHORT_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
+pub(super) const SHORT_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
 
 /// Calls `look` with every chunk of a file of `len` bytes, in order. If the file ends earlier, so does the scan.
 ///
@@ -101,7 +101,7 @@ impl Inner {
             (Vec::new(), with_flat.then(|| FlatHasher::new().finish()))
         } else {
             let digested = self.lanes.digest(self.options.kernel, content, with_flat).await;
-            let (chunk, flat) = digested.ok_or_else(|| failed(Doing::Read, path)(Errno::CANCELED))?;
+            let (chunk, flat, _) = digested.ok_or_else(|| failed(Doing::Read, path)(Errno::CANCELED))?;
             (vec![chunk], flat)
         };
         Ok((Tree { len, root: root_digest(len, &chunks), chunks }, flat))

@@ -11,8 +11,8 @@ use crate::uring::{Buffer, Core, OneshotSender, Priority, oneshot, yield_now};
 /// Leaves of one call with flat digests, each of which takes one lane. A longer call would delay other tasks.
 const FLAT_LEAVES_MAX: usize = 2 * CHUNK_LEAVES;
 
-/// Digest of a file's only chunk, and its flat digest if that was asked for.
-type Digests = (Digest, Option<Digest>);
+/// Digest of a file's only chunk, its flat digest if that was asked for, and its content.
+type Digests = (Digest, Option<Digest>, Buffer);
 
 struct Waiting {
     content: Buffer,
@@ -55,7 +55,7 @@ async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
         chunk_digests(kernel, &contents, &mut chunks);
         let mut flats = if with_flat { flat_digests(kernel, &contents) } else { Vec::new() }.into_iter();
         for (one, chunk) in some.into_iter().zip(chunks) {
-            let _given_up = one.answer.give((chunk, flats.next()));
+            let _given_up = one.answer.give((chunk, flats.next(), one.content));
         }
         yield_now().await;
     }

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use crate::digest::{ChunkList, VerifiedChunks};
-use crate::limits::{CLOSE_ASIDE_BYTES_MIN, IO_ALIGNMENT};
-use crate::uring::{Buffer, File};
+use crate::digest::{ChunkList, VerifiedChunks, root_digest};
+use crate::limits::{CLOSE_ASIDE_BYTES_MIN, INLINE_FILE_BYTES_MAX, IO_ALIGNMENT};
+use crate::uring::{Buffer, Errno, File};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{Doing, failed_at};
-use crate::segment::file::hash::identity_of;
+use crate::segment::file::hash::{SHORT_BYTES_MAX, identity_of};
 use crate::segment::file::reader::ReadError;
 use crate::segment::inventory::record::Record;
 use crate::segment::path::{PRIVATE_FOLDER, RelativePath};
@@ -70,6 +70,32 @@ impl Store {
         self.hash_version(want, &open.file).await
     }
 
+    /// Returns whether a version is short, and yet so long that `read_short` saves time.
+    #[must_use]
+    pub(crate) fn is_short(want: &Want) -> bool {
+        (INLINE_FILE_BYTES_MAX + 1..=SHORT_BYTES_MAX).contains(&want.len)
+    }
+
+    /// Appends the whole of a short version to `out`, which is hashed together with those of other reads. Returns false
+    /// and appends nothing if the content is damaged.
+    pub(crate) async fn read_short(
+        &self,
+        want: &Want,
+        open: &VersionFile,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, ReadError> {
+        let (mut content, span) = open.read_buffer(0, 0..want.len as usize).await?;
+        content.set_filled(span.end);
+        let digested = self.0.lanes.digest(self.kernel(), content, false).await;
+        let (chunk, _, content) =
+            digested.ok_or_else(|| failed_at(Doing::Read, &want.path, 0)(Errno::CANCELED))?;
+        let is_sound = root_digest(want.len, &[chunk]) == want.root;
+        if is_sound {
+            out.extend_from_slice(content.filled());
+        }
+        Ok(is_sound)
+    }
+
     async fn hash_version(&self, want: &Want, file: &File) -> Result<VerifiedChunks, ReadError> {
         let tree = self.0.tree(&(file.clone(), file.is_direct()), want.path.as_str(), want.len).await?;
         let (expected, found) = (want.root, tree.root);
@@ -123,6 +149,17 @@ impl VersionFile {
     /// # Errors
     /// The file has changed, or a disk operation fails. Nothing is appended then.
     pub async fn read(&self, offset: u64, part: Range<usize>, out: &mut Vec<u8>) -> Result<(), ReadError> {
+        let (buffer, span) = self.read_buffer(offset, part).await?;
+        out.extend_from_slice(&buffer.memory()[span]);
+        Ok(())
+    }
+
+    /// Returns a buffer with these bytes, and their place in it.
+    async fn read_buffer(
+        &self,
+        offset: u64,
+        part: Range<usize>,
+    ) -> Result<(Buffer, Range<usize>), ReadError> {
         let unit = if self.file.is_direct() { IO_ALIGNMENT } else { 1 };
         let first = part.start / unit * unit;
         let (span, offset) = (part.end.next_multiple_of(unit) - first, offset + first as u64);
@@ -132,7 +169,6 @@ impl VersionFile {
         if found != self.identity || first + count < part.end {
             return Err(ReadError::Changed { expected: self.identity, found: Some(found) });
         }
-        out.extend_from_slice(&buffer.memory()[part.start - first..part.end - first]);
-        Ok(())
+        Ok((buffer, part.start - first..part.end - first))
     }
 }

@@ -14,7 +14,7 @@ use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::Entry;
 use crate::replica::segment_want;
-use crate::segment::{Identity, ReadError, VersionFile, Want};
+use crate::segment::{Identity, ReadError, Store, VersionFile, Want};
 use crate::uring::{Buffer, Core, deadline, yield_now};
 
 /// Time in which a peer has to serve a chunk before the next peer is asked. It doubles after each late answer.
@@ -286,7 +286,11 @@ impl Reading<'_> {
             Some(list) => list.check(store.kernel(), index, chunk).is_ok(),
             None => VerifiedChunks::of_content(store.kernel(), chunk, want.root).is_ok(),
         };
-        if part == whole {
+        if part == whole && Store::is_short(want) {
+            if Box::pin(store.read_short(want, file, self.out)).await? {
+                return Ok(());
+            }
+        } else if part == whole {
             let before = self.out.len();
             file.read(offset, whole, self.out).await?;
             if is_sound(&self.out[before..]) {
