@@ -185,10 +185,7 @@ async fn open_shard(
     let dir = folder(root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
     let transport = shards.guard.transport(transport, id).await.map_err(OpenError::disk(&config.root))?;
     let locked = lock_store(parts, id, hooks).await?;
-    // The lock shows that the disk is there. It may have come after the start has looked for the trash.
-    if let Some(trash) = trash {
-        trash.load_late(id, &text(beside(&config.segments_dir(id)))?, shards.is_unopened(id)).await;
-    }
+    load_late_trash(parts, id, trash, shards.is_unopened(id)).await?;
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
     let (incarnation, scheduler) = (transport.incarnation(), Some(parts.scheduler.clone()));
@@ -243,6 +240,20 @@ async fn open_shard(
     let stored = stored.map_err(OpenError::group(&path))?;
     start_shard(&shard, options, stored, &path).await?;
     Ok(shard)
+}
+
+/// Reads the trash of a shard whose store is locked, so that its disk is there. The disk may have come after the start
+/// has looked for the trash.
+async fn load_late_trash(
+    parts: &CoreParts,
+    id: ShardId,
+    trash: Option<&Trash>,
+    was_unopened: bool,
+) -> Result<(), OpenError> {
+    if let Some(trash) = trash {
+        trash.load_late(id, &text(beside(&parts.config.segments_dir(id)))?, was_unopened).await;
+    }
+    Ok(())
 }
 
 /// Opens a shard's group and starts the shard. After a failure, both are stopped.
