@@ -182,13 +182,29 @@ impl Views {
 /// Returns whether the shard is on its way to this node. The nodes that have it answer instead.
 fn is_copying(engine: &Engine, shard: ShardId) -> bool {
     let Ok(report) = engine.placement().wait() else { return false };
-    let mut replicas = report.shard(shard).into_iter().flat_map(|placed| &placed.replicas);
-    replicas.any(|replica| replica.node == engine.config().node.0 && replica.state == "copying")
+    let replicas = report.shard(shard).into_iter().flat_map(|placed| &placed.replicas);
+    let states = replicas.map(|replica| (replica.node, replica.state.as_str()));
+    copies_from_others(engine.config().node.0, &Vec::from_iter(states))
+}
+
+/// Just after a founding, every copy may count as on its way, and no other node could answer.
+fn copies_from_others(own: u64, states: &[(u64, &str)]) -> bool {
+    states.contains(&(own, "copying")) && states.iter().any(|one| matches!(one.1, "present" | "leaving"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The only node of a new cluster refused a backup, and said to ask another node.
+    #[test]
+    fn a_node_leaves_a_view_to_the_others_only_if_one_of_them_has_the_shard() {
+        assert!(!copies_from_others(1, &[(1, "copying")]));
+        assert!(!copies_from_others(1, &[(1, "copying"), (2, "copying"), (3, "deleting")]));
+        assert!(!copies_from_others(1, &[(1, "present"), (2, "copying")]));
+        assert!(copies_from_others(1, &[(1, "copying"), (2, "present")]));
+        assert!(copies_from_others(1, &[(1, "copying"), (2, "leaving")]));
+    }
 
     /// With the first holder paused, each chunk of a backup waited for that holder.
     #[test]
