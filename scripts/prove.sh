@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Checks Ringway's safety on real processes, under kills, pauses, partitions and power cuts (docs/proof.md). Needs root.
+# Checks Ringway's safety on real processes, under kills, pauses, partitions and power cuts (docs/internals/proof.md).
+# Needs root.
 #
 #   scripts/prove.sh [--calls 100000] [--faults 200] [--power-cuts 50] [--pulls 3] [--seed N]
 #                    [--older BINARY] [--broken flushes|barrier] [--only library|s3] [--dir DIR]

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Runs the campaign of simulated clusters on all cores (docs/proof.md). Prints the table of pairs, and each failing seed
-# with the command that replays it. With --histories, nodes lose disks, logs and parts of logs instead.
+# Runs the campaign of simulated clusters on all cores (docs/internals/proof.md). Prints the table of pairs, and each
+# failing seed with the command that replays it. With --histories, nodes lose disks, logs and parts of logs instead.
 #
 #   scripts/simulate.sh [--seeds 1000] [--first 1] [--histories]
 set -euo pipefail

@@ -97,8 +97,8 @@ mod problems;
 pub mod stats;
 
 // The modules, from the lowest layer to the highest. A module imports only from layers above it in this list
-// (docs/architecture.md, checked by tests/tidy). The feature `sim` opens the modules to the crate's own tests and
-// benches. Each one is declared twice, because rustfmt does not follow a `mod` in a macro.
+// (docs/internals/architecture.md, checked by tests/tidy). The feature `sim` opens the modules to the crate's own tests
+// and benches. Each one is declared twice, because rustfmt does not follow a `mod` in a macro.
 
 // Row 1: bytes, the outside, digests.
 #[cfg(not(feature = "sim"))]

@@ -73,7 +73,8 @@ impl PaginatedListStore for RingwayStore {
     }
 }
 
-/// Returns whether a path is the record of a bucket of S3, or stands for a key that ends with `/` (docs/formats.md).
+/// Returns whether a path is the record of a bucket of S3, or stands for a key that ends with `/`
+/// (docs/internals/formats.md).
 fn is_of_s3(path: &str) -> bool {
     path.starts_with(".ringway-buckets/") || path.ends_with("/.ringway-folder")
 }

@@ -1,5 +1,5 @@
-//! Catalog of a served directory. It returns the list of entries page by page, in all formats (docs/formats.md,
-//! section 16).
+//! Catalog of a served directory. It returns the list of entries page by page, in all formats
+//! (docs/internals/formats.md, section 16).
 
 use super::left_out::{LeftOutReason, Omitted};
 use super::listing::{ListRequest, Listed, Row};

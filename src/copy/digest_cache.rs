@@ -1,5 +1,5 @@
 //! Cache of the digests of a served directory's files, kept between the scans and the starts of `serve`
-//! (docs/formats.md, section 17). The key is path, size, inode, mtime and ctime.
+//! (docs/internals/formats.md, section 17). The key is path, size, inode, mtime and ctime.
 //!
 //! The cache file is a hint: a file that is damaged or has another version is created again. Each chunk list in it is
 //! checked against its root, as a list from the network is.

@@ -40,7 +40,7 @@ pub enum LeftOutReason {
 }
 
 impl LeftOutReason {
-    /// The reasons with their codes in a list (docs/formats.md).
+    /// The reasons with their codes in a list (docs/internals/formats.md).
     const CODES: [(Self, u8); 6] = [
         (Self::Symlink, 1),
         (Self::Special, 2),

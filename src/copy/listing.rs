@@ -1,5 +1,5 @@
-//! Encoding of the list of a served directory, which a pull reads in pages before it fetches (docs/formats.md, section
-//! 16).
+//! Encoding of the list of a served directory, which a pull reads in pages before it fetches
+//! (docs/internals/formats.md, section 16).
 //!
 //! Format 1 has only files. Format 2 also names every entry that the source leaves out, and answers whether a name
 //! exists. A pull asks for format 2 by a cursor that is not UTF-8. A source that knows only format 1 takes this cursor

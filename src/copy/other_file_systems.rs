@@ -13,7 +13,7 @@ use crate::copy::archive::record::Record;
 use crate::segment::{PRIVATE_FOLDER, is_inside_link};
 use crate::uring::project_of;
 
-/// File in the `.ringway` of a place that belongs to a larger destination (docs/formats.md, section 18).
+/// File in the `.ringway` of a place that belongs to a larger destination (docs/internals/formats.md, section 18).
 pub(crate) const PART: &str = "part";
 
 /// A folder that is on one file system.

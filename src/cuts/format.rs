@@ -1,4 +1,4 @@
-//! Hidden segments of a cut: their names, and the content of a record (docs/formats.md). Pure.
+//! Hidden segments of a cut: their names, and the content of a record (docs/internals/formats.md). Pure.
 
 use std::fmt;
 

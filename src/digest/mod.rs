@@ -10,7 +10,7 @@
 //!
 //! A segment's root depends on its length and on every byte. A [`VerifiedChunks`] exists only after its list was
 //! checked against a root. Hashing allocates nothing except for lists of digests. The module is pure: it uses no I/O,
-//! no clock and no randomness. docs/formats.md specifies the bytes of every digest and of the sidecar.
+//! no clock and no randomness. docs/internals/formats.md specifies the bytes of every digest and of the sidecar.
 
 mod chunks;
 mod flat;

@@ -18,7 +18,7 @@ const COUNT_AT: usize = LEN_AT + 8;
 const RESERVED_AT: usize = COUNT_AT + 4;
 const ROOT_AT: usize = RESERVED_AT + 4;
 const HEADER_BYTES: usize = ROOT_AT + Digest::BYTES;
-const _: () = assert!(HEADER_BYTES == 64, "docs/formats.md says 64");
+const _: () = assert!(HEADER_BYTES == 64, "docs/internals/formats.md says 64");
 const _: () = assert!(LEN_AT.is_multiple_of(8) && ROOT_AT.is_multiple_of(8));
 
 /// Returns the size of the sidecar for a segment of `chunk_count` chunks.

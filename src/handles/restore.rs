@@ -15,7 +15,8 @@ use crate::types::error::LocateError;
 
 /// Time-out of each wait in which no bytes move.
 const WITHIN: Nanos = Nanos::from_secs(30);
-/// Folder with the records of S3's buckets, and label of the file that a deleted one leaves (docs/formats.md).
+/// Folder with the records of S3's buckets, and label of the file that a deleted one leaves
+/// (docs/internals/formats.md).
 const BUCKET_RECORDS: &str = ".ringway-buckets/";
 const DELETED_BUCKET: &str = "s3.deleted-bucket";
 

@@ -1,5 +1,5 @@
-//! Outline of a watched directory: its links, and its folders without files (docs/formats.md). A manifest has files
-//! only, so an outline is the content of a hidden segment.
+//! Outline of a watched directory: its links, and its folders without files (docs/internals/formats.md). A manifest has
+//! files only, so an outline is the content of a hidden segment.
 
 use std::collections::BTreeMap;
 

@@ -134,7 +134,7 @@ impl Facts {
     }
 }
 
-/// Returns the bytes of a change (docs/formats.md, section 13).
+/// Returns the bytes of a change (docs/internals/formats.md, section 13).
 ///
 /// # Errors
 /// A text or the list of labels exceeds its limit.

@@ -1,8 +1,8 @@
 //! Mark of one group's Raft log in the data root. The mark tells a lost log from one that never existed.
 //!
 //! The mark is stored outside of the folders of the logs. It is durable before any peer hears of the first batch of a
-//! log file. At start, the node can therefore compare the mark with the log files that exist. docs/formats.md, section
-//! 15, describes the bytes.
+//! log file. At start, the node can therefore compare the mark with the log files that exist.
+//! docs/internals/formats.md, section 15, describes the bytes.
 
 use crate::ids::{GroupId, Incarnation, LogIndex, Term};
 use crate::uring::{Dir, Errno};

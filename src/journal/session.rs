@@ -1,8 +1,8 @@
 //! Session of a proposer on this disk: its id, and the proposal numbers reserved so far.
 //!
 //! Numbers are reserved in blocks. A block is durable before its first number is used, so most proposals cost no flush.
-//! No number is used twice, even after a crash. The file is replaced as a whole. docs/formats.md, section 8, describes
-//! its bytes.
+//! No number is used twice, even after a crash. The file is replaced as a whole. docs/internals/formats.md, section 8,
+//! describes its bytes.
 
 use crate::ids::SessionId;
 use crate::uring::{Dir, Errno};

@@ -64,7 +64,7 @@ impl VerifiedTimes {
         range.map(|range| range.at)
     }
 
-    /// Returns the bytes of the record (docs/formats.md, section 21).
+    /// Returns the bytes of the record (docs/internals/formats.md, section 21).
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         FORMAT.encode(|writer| {

@@ -1,4 +1,4 @@
-//! The file `birth` in a data root, which holds its own time of creation (docs/formats.md, section 10).
+//! The file `birth` in a data root, which holds its own time of creation (docs/internals/formats.md, section 10).
 //!
 //! A file system may give the inode number of a removed `identity` to its restored copy. No copy has the time of
 //! creation of its original. Builds that do not know this file replace `identity` alone, so the file also names the

@@ -1,4 +1,4 @@
-//! The file `generation` in a data root. docs/formats.md, section 19, has its bytes.
+//! The file `generation` in a data root. docs/internals/formats.md, section 19, has its bytes.
 
 use crate::cluster::Lineage;
 use crate::ids::{ClusterId, Incarnation};

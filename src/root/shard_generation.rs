@@ -1,4 +1,4 @@
-//! Files in the data root for the generations of shards. docs/formats.md, section 19, has their bytes.
+//! Files in the data root for the generations of shards. docs/internals/formats.md, section 19, has their bytes.
 
 use std::collections::BTreeSet;
 

@@ -220,7 +220,7 @@ impl History {
         Resumed::Gap(self.place(end.min(place.offset)))
     }
 
-    /// Appends the history's bytes (docs/formats.md).
+    /// Appends the history's bytes (docs/internals/formats.md).
     ///
     /// # Errors
     /// There are too many terms.

@@ -1,4 +1,4 @@
-//! Names and records of the files of a log (docs/formats.md).
+//! Names and records of the files of a log (docs/internals/formats.md).
 
 use crate::limits::WAL_RECORD_BYTES_MAX;
 

@@ -31,7 +31,7 @@ pub struct Listing {
     pub salt: u64,
 }
 
-/// Record of a copy in one slot (docs/formats.md).
+/// Record of a copy in one slot (docs/internals/formats.md).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TailRecord {
     /// Number of the record. It grows with each write, and its lowest bit chooses the slot.

@@ -17,7 +17,7 @@ const FRAME_BYTES: usize = 40;
 /// Most zeros that one write adds ahead of the entries.
 const AHEAD_BYTES_MAX: usize = TAIL_JOURNAL_BYTES_MAX / 4;
 
-/// Entry of a redo log (docs/formats.md). It begins at a block, so that no write touches an earlier entry.
+/// Entry of a redo log (docs/internals/formats.md). It begins at a block, so that no write touches an earlier entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RedoEntry<'a> {
     /// Random number of the record. An engine cannot know it, so its bytes never pass for an entry.

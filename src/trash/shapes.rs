@@ -1,4 +1,4 @@
-//! Brings deleted folders and links back with their files. The trash has them as outlines (docs/formats.md).
+//! Brings deleted folders and links back with their files. The trash has them as outlines (docs/internals/formats.md).
 
 use std::collections::BTreeSet;
 use std::io::Read;

@@ -13,7 +13,7 @@ const COUNT_BYTES: usize = 4;
 
 /// Type of a field in a body. Encoding a decoded value gives the original bytes.
 pub trait Field<'a>: Sized {
-    /// Name of the type in docs/formats.md.
+    /// Name of the type in docs/internals/formats.md.
     const FORM: &'static str;
     /// Greatest size of an encoded value in bytes.
     const BYTES_MAX: usize;

@@ -11,12 +11,12 @@ use crate::wire::body::{
 };
 use crate::wire::codec::{CodecError, Reader, Writer};
 
-/// Description of a body's field, as docs/formats.md shows it.
+/// Description of a body's field, as docs/internals/formats.md shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FieldForm {
     /// Name of the field.
     pub name: &'static str,
-    /// Name of the field's type in docs/formats.md.
+    /// Name of the field's type in docs/internals/formats.md.
     pub form: &'static str,
     /// Number of zero bytes after the field, which align the next one.
     pub padding: usize,
@@ -63,7 +63,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// Returns the name in status, logs and docs/formats.md.
+            /// Returns the name in status, logs and docs/internals/formats.md.
             #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {

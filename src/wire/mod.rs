@@ -12,8 +12,8 @@
 //! and its sizes are within the limits of its kind. Nothing is allocated for bytes that have not arrived. No input
 //! makes the module panic.
 //!
-//! docs/formats.md describes the layouts, and the tests compare them with it. `auth` creates and checks the session
-//! tag.
+//! docs/internals/formats.md describes the layouts, and the tests compare them with it. `auth` creates and checks the
+//! session tag.
 
 pub mod archive;
 mod body;

@@ -1,5 +1,5 @@
 //! Checks the safety of Ringway on real processes, disks and connections. `scripts/prove.sh` runs this program, and
-//! docs/proof.md describes the run.
+//! docs/internals/proof.md describes the run.
 //!
 //! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`, `objects`). The nodes
 //! send their calls as `notes`. `history` checks the calls, and `copies` the files on the disks and in the backups.

@@ -113,7 +113,7 @@ fn no_folders_import_each_other_in_a_circle() {
 
 #[test]
 fn circles_of_files_are_small_from_the_types_up() {
-    let (rooms, mut sources) = (rooms(&read("docs/architecture.md")), product());
+    let (rooms, mut sources) = (rooms(&read("docs/internals/architecture.md")), product());
     let rows = rooms["types"].0..=rooms["engine"].0;
     sources.retain(|source| rooms.get(source.room()).is_some_and(|place| rows.contains(&place.0)));
     none(circles(&imports(&sources), CIRCLE_FILES_MAX));

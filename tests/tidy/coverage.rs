@@ -1,4 +1,4 @@
-//! Checks that the modules and files which docs/coverage.md names exist.
+//! Checks that the modules and files which docs/internals/coverage.md names exist.
 
 use crate::{none, read, root};
 
@@ -20,10 +20,10 @@ fn exists(name: &str) -> bool {
 
 #[test]
 fn every_named_module_exists() {
-    let page = read("docs/coverage.md");
+    let page = read("docs/internals/coverage.md");
     assert!(named(&page).count() > 100, "the tables were found");
     let missing = named(&page).filter(|name| !exists(name));
-    none(missing.map(|name| format!("docs/coverage.md: `{name}` does not exist")));
+    none(missing.map(|name| format!("docs/internals/coverage.md: `{name}` does not exist")));
 }
 
 #[test]

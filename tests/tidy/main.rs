@@ -1,7 +1,7 @@
 //! The house rules that a program can hold. It reads the tree as text and knows no crate but std.
 //!
-//! The room table of docs/architecture.md is the law for imports: whoever changes the picture changes the rule. Every
-//! rule is a function from text to findings, and has a test on text that breaks it.
+//! The room table of docs/internals/architecture.md is the law for imports: whoever changes the picture changes the
+//! rule. Every rule is a function from text to findings, and has a test on text that breaks it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -61,7 +61,7 @@ const MARKERS: [&str; 5] = [
     concat!("d", "bg!"),
 ];
 
-/// Rooms and their place in docs/architecture.md's table: row, then column.
+/// Rooms and their place in docs/internals/architecture.md's table: row, then column.
 type Rooms = BTreeMap<String, (u32, usize)>;
 
 fn rooms(architecture: &str) -> Rooms {
@@ -85,7 +85,9 @@ fn imports(rooms: &Rooms, source: &Source) -> Vec<String> {
     }
     let own = source.room();
     let Some(&(row, column)) = rooms.get(own) else {
-        return vec![source.finding(0, &format!("room `{own}` has no row in docs/architecture.md's table"))];
+        return vec![
+            source.finding(0, &format!("room `{own}` has no row in docs/internals/architecture.md's table")),
+        ];
     };
     let mut found = Vec::new();
     let roots = ["crate::", "ringway::"].into_iter().flat_map(|root| paths_from(&source.code, root));
@@ -340,7 +342,7 @@ fn none(findings: impl IntoIterator<Item = String>) {
 
 #[test]
 fn every_import_points_down() {
-    let rooms = rooms(&read("docs/architecture.md"));
+    let rooms = rooms(&read("docs/internals/architecture.md"));
     none(product().iter().flat_map(|source| imports(&rooms, source)));
 }
 
@@ -351,7 +353,10 @@ fn files_functions_and_lines_fit() {
 
 #[test]
 fn lines_of_prose_fit() {
-    let pages: Vec<_> = ["", "docs", "docs/reference", "kernel-notes"].into_iter().flat_map(pages).collect();
+    let pages: Vec<_> = ["", "docs", "docs/internals", "docs/reference", "kernel-notes"]
+        .into_iter()
+        .flat_map(pages)
+        .collect();
     assert!(pages.len() > 10, "the pages were found");
     none(pages.iter().flat_map(|(name, text)| prose(name, text)));
 }
@@ -419,7 +424,10 @@ fn the_version_names_the_level_of_the_build() {
     let level = name_at(source.split_once("const BUILD: Self = Self(").expect("the level").1);
     assert!(manifest.contains(&format!("\nversion = \"0.1.{level}\"\n")), "the version must be 0.1.{level}");
     let row = format!("\n| {level} | 0.1.{level}");
-    assert!(read("docs/formats.md").contains(&row), "docs/formats.md lacks level {level}");
+    assert!(
+        read("docs/internals/formats.md").contains(&row),
+        "docs/internals/formats.md lacks level {level}"
+    );
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Record of the folders and links that came from a source (docs/formats.md, section 18). A link is recorded before it
-//! is created, so that no later pull takes it for a link of the user.
+//! Record of the folders and links that came from a source (docs/internals/formats.md, section 18). A link is recorded
+//! before it is created, so that no later pull takes it for a link of the user.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Format of an event file (docs/formats.md, section 14). The module does no I/O.
+//! Format of an event file (docs/internals/formats.md, section 14). The module does no I/O.
 //!
 //! A file has a head and a sequence of batches. Each batch is written at once. The first batch that cannot be read ends
 //! the file, whether its write was unfinished or it was damaged later. No component relies on the events after it.

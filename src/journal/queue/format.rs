@@ -1,5 +1,5 @@
-//! Format of a queue file (docs/formats.md, section 13), and the state that its records describe. The module does no
-//! I/O.
+//! Format of a queue file (docs/internals/formats.md, section 13), and the state that its records describe. The module
+//! does no I/O.
 //!
 //! A file has a head and batches. Batches are numbered from 1, and each begins on a block and is written at once.
 //! Blocks are reserved as zeros and written once. A disk writes a sector completely or not at all. [`replay`] can

@@ -1,4 +1,4 @@
-//! Questions about a member's trash, and the pages that answer them. docs/formats.md has the layouts.
+//! Questions about a member's trash, and the pages that answer them. docs/internals/formats.md has the layouts.
 
 use crate::ids::{Digest, LogIndex, SegmentId, ShardId};
 use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};

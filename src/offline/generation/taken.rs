@@ -1,6 +1,6 @@
 //! The file `generation-growing` in a data root: how much of each growing file a generation has taken over. A node that
-//! was left behind gets the file from a member, and compares its own copies with it. docs/formats.md, section 19, has
-//! its bytes.
+//! was left behind gets the file from a member, and compares its own copies with it. docs/internals/formats.md, section
+//! 19, has its bytes.
 
 use crate::ids::{ClusterId, LogIndex, ShardId};
 use crate::journal::{read_whole, replace};

@@ -1,4 +1,4 @@
-//! Notes of the trash, and their encoding. docs/formats.md has the layout.
+//! Notes of the trash, and their encoding. docs/internals/formats.md has the layout.
 //!
 //! Each frame begins with a mark and has a checksum of its own. A reader skips damage up to the next valid frame, so a
 //! torn or rotten frame costs one note.

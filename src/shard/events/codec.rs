@@ -1,5 +1,5 @@
-//! Encoding of an event (docs/formats.md, section 14). The event's cursor is not part of it: the event file has the
-//! cursor.
+//! Encoding of an event (docs/internals/formats.md, section 14). The event's cursor is not part of it: the event file
+//! has the cursor.
 
 use crate::ids::{LogIndex, NodeId, SegmentId};
 use crate::limits::{PATH_BYTES_MAX, REASON_BYTES_MAX};

@@ -40,7 +40,7 @@ pub(crate) async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
     found
 }
 
-/// Returns the bytes of the file (docs/formats.md, section 20).
+/// Returns the bytes of the file (docs/internals/formats.md, section 20).
 #[must_use]
 pub fn encode_readable(version: &ReadableVersion) -> Vec<u8> {
     let record = version.encode();

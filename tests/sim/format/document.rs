@@ -1,4 +1,4 @@
-//! Reads the vectors and tables of docs/formats.md.
+//! Reads the vectors and tables of docs/internals/formats.md.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Vector {
 }
 
 pub fn text() -> String {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/formats.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/formats.md");
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
@@ -63,7 +63,7 @@ pub fn vectors(text: &str, word: &str) -> Vec<Vector> {
 /// Returns the rows of the table with this title row.
 pub fn table(text: &str, head: &str) -> Vec<Vec<String>> {
     let rows: Vec<_> = text.lines().skip_while(|line| *line != head).skip(2).collect();
-    assert!(!rows.is_empty(), "docs/formats.md has no table {head}");
+    assert!(!rows.is_empty(), "docs/internals/formats.md has no table {head}");
     let rows = rows.into_iter().take_while(|line| line.starts_with('|'));
     rows.map(|row| row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect()).collect()
 }

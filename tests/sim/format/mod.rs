@@ -1,5 +1,5 @@
-//! Compares docs/formats.md with the code: every vector is decoded, encoded and compared, and every table has to match
-//! the code.
+//! Compares docs/internals/formats.md with the code: every vector is decoded, encoded and compared, and every table has
+//! to match the code.
 
 #![expect(clippy::unwrap_used, reason = "what panics in a test has failed")]
 

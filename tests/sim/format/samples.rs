@@ -1,4 +1,4 @@
-//! Values of the frame vectors of docs/formats.md, one of each kind.
+//! Values of the frame vectors of docs/internals/formats.md, one of each kind.
 
 use std::borrow::Cow;
 

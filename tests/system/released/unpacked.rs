@@ -2,7 +2,7 @@
 //!
 //! Unpacked files have other inode numbers than the released build recorded. A node would refuse the root as a copy,
 //! and would read every segment again. So this module writes the present numbers to the two kinds of files that have
-//! them. Its layout is that of levels 1 to 8 (docs/formats.md, 9 and 10).
+//! them. Its layout is that of levels 1 to 8 (docs/internals/formats.md, 9 and 10).
 //!
 //! One number stays as it was, in the map of a partly landed segment. That map also names the boot of the machine. So a
 //! node never trusts it after the machine has restarted, and does not trust it here either.
@@ -77,7 +77,7 @@ fn rebind_identity(path: &PathBuf) {
     fs::write(path, bytes).expect("written in place");
 }
 
-/// Dates each note of a trash to the present, so that its file does not expire (docs/formats.md, 25).
+/// Dates each note of a trash to the present, so that its file does not expire (docs/internals/formats.md, 25).
 fn renew_trash(path: &Path) {
     let now = u64::try_from(UNIX_EPOCH.elapsed().expect("after 1970").as_nanos()).expect("before 2554");
     let mut bytes = fs::read(path).expect("readable");

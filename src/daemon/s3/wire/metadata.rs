@@ -1,4 +1,4 @@
-//! Metadata of an object, and the labels that store it (docs/formats.md).
+//! Metadata of an object, and the labels that store it (docs/internals/formats.md).
 //!
 //! A header that fits is one label, under the name that the adapter for `object_store` gives it. The others are packed.
 

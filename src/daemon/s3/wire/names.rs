@@ -1,4 +1,4 @@
-//! Names of buckets and keys, and their paths in a shard (docs/formats.md).
+//! Names of buckets and keys, and their paths in a shard (docs/internals/formats.md).
 
 use std::net::Ipv4Addr;
 

@@ -8,7 +8,7 @@
 //! - `pairs` counts what has really overlapped. `verdict` has the tests, and reduces a seed that fails.
 //! - `broken` shows that the campaign finds injected faults.
 //!
-//! docs/proof.md says how to run it.
+//! docs/internals/proof.md says how to run it.
 
 mod broken;
 mod buckets;
