@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ring::digest::{SHA256, digest};
 
-use super::import::{Content, Item};
 use super::plan::Plan;
 use super::root::write_durably;
 
@@ -21,27 +20,24 @@ const TICK: Duration = Duration::from_millis(20);
 const SECONDS_TICK: Duration = Duration::from_secs(2);
 
 /// Digest of the metadata of a file and its copy.
-type Pair = [u8; 16];
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Pair([u8; 16]);
 
-/// Device, inode and ctime of a file to import, before it is read.
-#[derive(Clone, Copy)]
-pub(super) struct Original([u64; 4]);
-
-impl Original {
-    /// Returns `None` for the sample, and for a file that has changed within a tick: another write may keep its ctime.
-    pub(super) fn of(item: &Item) -> Option<Self> {
-        let Content::File(dir, found) = &item.content else { return None };
-        let facts = fs::symlink_metadata(dir.join(&found.path)).ok().filter(|facts| found.is(facts))?;
-        let (seconds, nanos) = (u64::try_from(facts.ctime()).ok()?, u32::try_from(facts.ctime_nsec()).ok()?);
-        let age = UNIX_EPOCH.checked_add(Duration::new(seconds, nanos))?.elapsed().ok()?;
-        (age > if nanos == 0 { SECONDS_TICK } else { TICK })
-            .then(|| Self([facts.dev(), facts.ino(), seconds, nanos.into()]))
-    }
-
-    fn with(self, copy: &Metadata) -> Pair {
+impl Pair {
+    /// Returns the pair of a file that is read from `begun` on. Returns `None` if the file has changed within a tick
+    /// before, or later: another write may keep its ctime.
+    pub(super) fn of(original: &Metadata, begun: SystemTime, copy: &Metadata) -> Option<Self> {
+        let seconds = u64::try_from(original.ctime()).ok()?;
+        let nanos = u32::try_from(original.ctime_nsec()).ok()?;
+        let age = begun.duration_since(UNIX_EPOCH.checked_add(Duration::new(seconds, nanos))?).ok()?;
+        let original = [original.dev(), original.ino(), seconds, nanos.into()];
         let copy = [copy.ino(), copy.len(), copy.mtime().cast_unsigned(), copy.mtime_nsec().cast_unsigned()];
-        let bytes = Vec::from_iter(self.0.into_iter().chain(copy).flat_map(u64::to_le_bytes));
-        *digest(&SHA256, &bytes).as_ref().first_chunk().expect("a digest has 32 bytes")
+        let digest = digest(
+            &SHA256,
+            [original, copy].map(|four| four.map(u64::to_le_bytes)).as_flattened().as_flattened(),
+        );
+        (age > if nanos == 0 { SECONDS_TICK } else { TICK })
+            .then(|| Self(*digest.as_ref().first_chunk().expect("a digest has 32 bytes")))
     }
 }
 
@@ -54,21 +50,22 @@ pub(super) struct Compared {
 impl Compared {
     pub(super) fn load(plan: &Plan) -> Self {
         let file = plan.root.join("compared");
-        let pairs = fs::read(&file).unwrap_or_default().as_chunks().0.iter().copied().collect();
+        let pairs = fs::read(&file).unwrap_or_default().as_chunks().0.iter().copied().map(Pair).collect();
         Self { file, pairs }
     }
 
     /// Replaces the list by these files and their durable copies. A start without an import keeps the list.
-    pub(super) fn save(self, equal: impl Iterator<Item = (Original, Metadata)>) {
-        let pairs = BTreeSet::from_iter(equal.map(|(original, copy)| original.with(&copy)));
+    pub(super) fn save(self, equal: Vec<Pair>) {
+        let pairs = BTreeSet::from_iter(equal);
         if !pairs.is_subset(&self.pairs)
-            && let Err(failure) = write_durably(&self.file, Vec::from_iter(pairs).as_flattened())
+            && let Err(failure) =
+                write_durably(&self.file, &Vec::from_iter(pairs.iter().flat_map(|pair| pair.0)))
         {
             tracing::debug!(why = failure.message, "the next import reads all files again");
         }
     }
 
-    pub(super) fn has(&self, original: Original, copy: &Metadata) -> bool {
-        self.pairs.contains(&original.with(copy))
+    pub(super) fn has(&self, pair: Pair) -> bool {
+        self.pairs.contains(&pair)
     }
 }

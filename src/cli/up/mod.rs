@@ -12,6 +12,7 @@
 mod args;
 mod children;
 mod compared;
+mod copier;
 mod copy;
 mod import;
 mod live;

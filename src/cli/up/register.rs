@@ -92,15 +92,15 @@ impl Worker<'_> {
             let known = self.known(&endpoint, shard)?;
             let (mut new, mut changed) = (Vec::new(), Vec::new());
             for &(_, path) in wanted.range((shard, "")..(shard + 1, "")) {
-                let is_pending = pending.contains(&Placed { shard, path: path.to_owned() });
-                if is_pending && !self.plan.segments(shard).join(path).is_file() {
+                let bytes = sizes.get(&(shard, path)).copied();
+                if bytes.is_none() && !self.plan.segments(shard).join(path).is_file() {
                     tracing::warn!(path, shard, "its copy was interrupted; import it again");
                     continue;
                 }
-                let file = (path.to_owned(), sizes.get(&(shard, path)).copied().unwrap_or_default());
+                let file = (path.to_owned(), bytes.unwrap_or_default());
                 match known.contains(path) {
                     false => new.push(file),
-                    true if is_pending => changed.push(file),
+                    true if pending.contains(&Placed { shard, path: path.to_owned() }) => changed.push(file),
                     true => {}
                 }
             }

@@ -51,9 +51,12 @@ pub fn sync_together(files: &[File]) -> io::Result<()> {
 
 /// Makes files durable as `sync_together` does, and returns the result of each.
 pub(crate) fn sync_each(files: &[&File]) -> Vec<io::Result<()>> {
-    let bytes = |file: &&File| file.metadata().map_or(0, |facts| facts.len());
-    let worth = files.iter().map(|file| FILE_WORTH_BYTES.saturating_add(bytes(file).saturating_mul(WRITERS)));
-    let raw = Vec::from_iter(files.iter().map(|file| (file.as_raw_fd(), None)));
+    let stats =
+        Vec::from_iter(files.iter().map(|file| sys::facts(file.as_raw_fd()).ok().map(|one| stat(&one))));
+    let bytes = stats.iter().map(|stat| stat.map_or(0, |stat| stat.bytes));
+    let worth = bytes.map(|bytes| FILE_WORTH_BYTES.saturating_add(bytes.saturating_mul(WRITERS)));
+    let devices = stats.iter().map(|stat| stat.map(|stat| stat.device));
+    let raw = Vec::from_iter(files.iter().map(|file| file.as_raw_fd()).zip(devices));
     let results = match files.len() < FILES_MIN {
         true => vec![None; files.len()],
         false => sync_all(&raw, worth.fold(0, u64::saturating_add).min(UNWRITTEN_BYTES_MAX)),
