@@ -69,7 +69,7 @@ pub struct StoreOptions {
     pub may_have_engine: bool,
     /// Whether a version that loses its name to a newer one is kept until `Store::remove` is called for it.
     pub keeps_replaced: bool,
-    /// Lets one job create and write each small new segment, in a store whose names no engine owns.
+    /// Lets one job create and write each small new segment. Where an engine may own names, files need temporary ones.
     pub whole_files: Option<FirstName>,
 }
 
@@ -473,14 +473,19 @@ impl Inner {
         at.map_err(failed(Doing::Create, folder))
     }
 
+    /// Creates a folder below the nearest one that exists.
     async fn make_all(&self, folder: &str) -> Result<Dir, Errno> {
-        if let Some((parent, _)) = folder.rsplit_once('/')
-            && let Ok(parent) = self.segments().open_dir(parent).await
-        {
-            return self.make_one(&parent, folder).await;
+        let (mut at, mut found) = (self.segments(), parent_folder(folder));
+        while !found.is_empty() {
+            match at.open_dir(found).await {
+                Ok(dir) => {
+                    at = dir;
+                    break;
+                }
+                Err(_) => found = parent_folder(found),
+            }
         }
-        let mut at = self.segments();
-        for path in folders_above(folder).chain([folder]) {
+        for path in folders_above(folder).chain([folder]).filter(|path| path.len() > found.len()) {
             at = self.make_one(&at, path).await?;
         }
         Ok(at)

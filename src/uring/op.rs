@@ -382,6 +382,7 @@ impl Op {
             Self::Create { .. }
             | Self::Link { .. }
             | Self::CreateWhole { .. }
+            | Self::MakeDir { .. }
             | Self::ReadSmall { .. }
             | Self::Rename { taken: Taken::Kept, .. } => true,
             Self::SetMode { file, .. } | Self::SetAttributes { file, .. } => file.is_created.get(),

@@ -176,12 +176,13 @@ impl Inner {
                 open.insert(path.folder().to_owned(), Box::pin(make).await);
             }
         }
+        let others = going(flights).map(|flight| flight.staging.want.path.folder());
+        let others = stream::iter(BTreeSet::from_iter(others.filter(|name| !open.contains_key(*name))));
+        // Each new folder waits for another thread several times, and many share these waits.
+        let others = others.map(async |name| (name.to_owned(), self.open_or_make_folder(name).await));
+        open.extend(others.buffer_unordered(open_folders_max()).collect::<Vec<_>>().await);
         for flight in going(flights) {
-            let name = flight.staging.want.path.folder();
-            if !open.contains_key(name) {
-                open.insert(name.to_owned(), self.open_or_make_folder(name).await);
-            }
-            match &open[name] {
+            match &open[flight.staging.want.path.folder()] {
                 Ok(dir) => flight.folder = Some(dir.clone()),
                 Err(error) => flight.failed = Some(error.clone().into()),
             }

@@ -29,7 +29,9 @@ pub(super) fn answer(op: &Op) -> Option<Result<Outcome, Errno>> {
 /// Makes the attempt without waiting that io_uring would make on this thread too. Any failure is left to the ring.
 pub(super) fn from_memory(op: &mut Op) -> Option<Result<Outcome, Errno>> {
     let outcome = match op {
-        Op::Open { dir, path, options } if *options == OpenOptions::default() => {
+        Op::Open { dir, path, options }
+            if OpenOptions { directory: false, ..*options } == OpenOptions::default() =>
+        {
             Outcome::Opened(open(dir.raw(), path, *options, libc::RESOLVE_CACHED).ok()?)
         }
         Op::Read { file, buffer, span, offset: 0 }

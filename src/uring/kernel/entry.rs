@@ -148,14 +148,16 @@ pub(super) const RESOLVE: u64 =
     libc::RESOLVE_BENEATH | libc::RESOLVE_NO_SYMLINKS | libc::RESOLVE_NO_MAGICLINKS;
 
 /// Returns the flags of an open. O_NONBLOCK keeps a planted FIFO from blocking it, and is cleared after the completion.
+/// O_DIRECTORY refuses a FIFO before it is opened.
 pub(super) fn open_flags(options: OpenOptions) -> i32 {
-    let mut flags = libc::O_CLOEXEC | libc::O_NONBLOCK;
+    let mut flags = libc::O_CLOEXEC;
     flags |= if options.write { libc::O_RDWR } else { libc::O_RDONLY };
     for (wanted, flag) in [
         (options.create, libc::O_CREAT),
         (options.create && options.exclusive, libc::O_EXCL),
         (options.direct, libc::O_DIRECT),
         (options.directory, libc::O_DIRECTORY),
+        (!options.directory, libc::O_NONBLOCK),
     ] {
         flags |= if wanted { flag } else { 0 };
     }
@@ -193,9 +195,9 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         | Op::StatName { .. }
         | Op::Rename { .. }
         | Op::Unlink { .. }
-        | Op::RemoveDir { .. }
-        | Op::MakeDir { .. } => names(op, kept),
+        | Op::RemoveDir { .. } => names(op, kept),
         Op::Create { .. }
+        | Op::MakeDir { .. }
         | Op::Link { .. }
         | Op::CreateWhole { .. }
         | Op::SyncAll { .. }
@@ -334,9 +336,6 @@ fn names(op: &Op, kept: &mut Kept) -> squeue::Entry {
         (Op::Unlink { dir, name }, _) => opcode::UnlinkAt::new(Fd(dir.raw()), path(name)).build(),
         (Op::RemoveDir { dir, name }, _) => {
             opcode::UnlinkAt::new(Fd(dir.raw()), path(name)).flags(libc::AT_REMOVEDIR).build()
-        }
-        (Op::MakeDir { dir, name, mode }, _) => {
-            opcode::MkDirAt::new(Fd(dir.raw()), path(name)).mode(*mode).build()
         }
         (other, _) => unreachable!("{other:?} is not about names, or came without its memory"),
     }

@@ -48,9 +48,9 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
         | Op::Link { .. }
         | Op::Unlink { .. }
         | Op::RemoveDir { .. }
-        | Op::MakeDir { .. }
         | Op::Room { .. } => value(result).map(|_| Outcome::Done),
         Op::Create { .. }
+        | Op::MakeDir { .. }
         | Op::CreateWhole { .. }
         | Op::SetMode { .. }
         | Op::SetAttributes { .. }
@@ -73,6 +73,9 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
 
 /// Clears the O_NONBLOCK with which a file was opened. Closes the file if that fails.
 pub(super) fn opened(raw: i32, options: OpenOptions) -> Result<i32, Errno> {
+    if options.directory {
+        return Ok(raw);
+    }
     match sys::set_status(raw, options.direct) {
         Ok(()) => Ok(raw),
         Err(errno) => {
