@@ -8,6 +8,7 @@ use crate::node::state::unopened::ShardOpenError;
 use crate::root::layout::{beside, text};
 use crate::segment::{LockedStore, OpenError as StoreError, Ownership, StoreOptions};
 use crate::types::error::OpenError;
+use crate::uring::FirstName;
 
 /// Returns the options of the store with a shard's segments.
 pub(super) fn store_options(
@@ -29,7 +30,7 @@ pub(super) fn store_options(
         looks_first: hooks.looks_first(),
         may_have_engine: parts.may_have_engine,
         keeps_replaced: true,
-        whole_files: None,
+        whole_files: Some(FirstName::Temporary),
     })
 }
 
