@@ -123,13 +123,13 @@ impl Driver {
             while let Some(start) = self.next(now) {
                 if !start.parts.is_empty() || !self.fetcher.is_small(&start.want) {
                     alone.push(start);
-                } else if let Some((of, full)) = batches.add(start.source, start.want) {
-                    self.begin_batch(of, full);
+                } else {
+                    batches.add(start.source, start.want);
                 }
             }
             self.stats.no_source.add(self.plan.borrow_mut().take_stranded());
             // A source answers requests in their order, so small segments are requested before large ones.
-            for (of, wants) in batches {
+            for (of, wants) in batches.split() {
                 self.begin_batch(of, wants);
             }
             for start in alone {

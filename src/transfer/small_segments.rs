@@ -26,30 +26,36 @@ use super::session::{Answers, Lane, Request};
 /// Size up to which a segment is fetched together with others.
 const SMALL_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
 
+/// Segments that are sorted by size among themselves. More of them would spread a folder over several landings.
+const SORTED_MAX: usize = 128;
+
 /// Small segments that can begin, by kind of work and by source.
 #[derive(Default)]
 pub(super) struct Batches(BTreeMap<(Work, NodeId), Vec<Want>>);
 
 impl Batches {
-    /// Adds a segment. If the batch has no lane left for it, returns the full batch, which begins now.
-    pub(super) fn add(&mut self, source: NodeId, want: Want) -> Option<((Work, NodeId), Vec<Want>)> {
-        let of = (want.work, source);
-        let batch = self.0.entry(of).or_default();
-        let leaves = |want: &Want| want.bytes.div_ceil(LEAF_BYTES as u64);
-        let taken: u64 = batch.iter().map(leaves).sum();
-        let is_full = taken + leaves(&want) > CHUNK_LEAVES as u64;
-        let full = is_full.then(|| (of, std::mem::take(batch)));
-        batch.push(want);
-        full
+    pub(super) fn add(&mut self, source: NodeId, want: Want) {
+        self.0.entry((want.work, source)).or_default().push(want);
     }
-}
 
-impl IntoIterator for Batches {
-    type Item = ((Work, NodeId), Vec<Want>);
-    type IntoIter = std::collections::btree_map::IntoIter<(Work, NodeId), Vec<Want>>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.0.into_iter()
+    /// Returns batches that have a lane for each leaf. Segments of similar size go together: the longest leaf sets the
+    /// time of all lanes, and the source packs the shortest segments into one send.
+    pub(super) fn split(self) -> Vec<((Work, NodeId), Vec<Want>)> {
+        let mut batches = Vec::new();
+        for (of, mut wants) in self.0 {
+            wants.chunks_mut(SORTED_MAX).for_each(|some| some.sort_by_key(|want| want.bytes));
+            let mut free = 0;
+            for want in wants {
+                let leaves = want.bytes.div_ceil(LEAF_BYTES as u64);
+                if leaves > free {
+                    batches.push((of, Vec::new()));
+                    free = CHUNK_LEAVES as u64;
+                }
+                free -= leaves;
+                batches.last_mut().expect("a small segment has a leaf").1.push(want);
+            }
+        }
+        batches
     }
 }
 
@@ -323,12 +329,10 @@ mod tests {
         let sizes = |((_, source), wants): ((Work, NodeId), Vec<Want>)| {
             (source.0, wants.into_iter().map(|want| want.bytes).collect::<Vec<_>>())
         };
-        let mut begun = Vec::new();
         for (ordinal, (source, bytes)) in (0..).zip(added) {
-            begun.extend(batches.add(NodeId(*source), want(ordinal, *bytes)).map(sizes));
+            batches.add(NodeId(*source), want(ordinal, *bytes));
         }
-        begun.extend(batches.into_iter().map(sizes));
-        begun
+        batches.split().into_iter().map(sizes).collect()
     }
 
     #[test]
@@ -339,8 +343,10 @@ mod tests {
         let found = batches(&[(1, leaf); 40]);
         assert_eq!(found.iter().map(|(_, sizes)| sizes.len()).collect::<Vec<_>>(), [16, 16, 8]);
         let mixed = [(1, 8 * leaf), (1, leaf + 1), (1, 1), (1, 5 * leaf), (1, 1)];
-        let expected = [(1, vec![8 * leaf, leaf + 1, 1, 5 * leaf]), (1, vec![1])];
-        assert_eq!(batches(&mixed), expected, "8 + 2 + 1 + 5 leaves fill it");
+        let expected = [(1, vec![1, 1, leaf + 1, 5 * leaf]), (1, vec![8 * leaf])];
+        assert_eq!(batches(&mixed), expected, "1 + 1 + 2 + 5 leaves leave no room for eight");
+        let alternating: Vec<_> = (0..32).map(|index| (1, [100, leaf][index % 2])).collect();
+        assert_eq!(batches(&alternating), [(1, vec![100; 16]), (1, vec![leaf; 16])]);
         assert_eq!(batches(&[]), []);
     }
 }
