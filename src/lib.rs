@@ -26,7 +26,7 @@
 //! | configure and operate a cluster | [`Engine::admin`], [`Shard::admin`], and the module [`admin`] |
 //! | test an engine on three nodes | `testing::TestCluster` |
 //!
-//! `docs/embedding.md` in the source has an example of each task.
+//! `docs/embedding.md` in the source is the guide, with examples of these tasks.
 //!
 //! # Threads
 //!

@@ -19,6 +19,23 @@ pub struct Follower {
 
 impl Shard {
     /// Follows a growing file on this node from its beginning. The file need not exist yet.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use ringway::{FollowError, Shard, block_on};
+    /// # fn read(shard: &Shard, log: &mut Vec<u8>) -> Result<(), FollowError> {
+    /// let mut follower = shard.follow_tail("wal/000007.log").named("cache");
+    /// loop {
+    ///     match block_on(follower.next(Duration::from_secs(1))) {
+    ///         Ok(found) if found.is_end => return Ok(()), // sealed, and all of it is read
+    ///         Ok(found) => log.extend(found.bytes),
+    ///         // A later writer has gone on without the last bytes, or the engine has cut them off.
+    ///         Err(FollowError::Gap { from }) => log.truncate(from.offset as usize),
+    ///         Err(error) => return Err(error),
+    ///     }
+    /// }
+    /// # }
+    /// ```
     #[must_use]
     pub fn follow_tail(&self, path: impl Into<String>) -> Follower {
         let request = FollowRequest {

@@ -111,6 +111,19 @@ impl ShardAdmin<'_> {
     /// returns it, and that file gets the version that has the changes of both. With `None`, the version with more
     /// changes stays, and among equals the one whose text is greater.
     ///
+    /// ```no_run
+    /// # use ringway::admin::repair::{VersionVector, VersionedUpdate};
+    /// # use ringway::{ChangeError, ChangeOptions, NewSegment, Shard};
+    /// # async fn changed(shard: &Shard, path: &str, version: VersionVector) -> Result<VersionedUpdate, ChangeError> {
+    /// let merge = |other: &VersionedUpdate| {
+    ///     // Write a file with the content of both, and return it.
+    ///     let _content = other.other_content.as_ref()?;
+    ///     Some(NewSegment::at(path))
+    /// };
+    /// shard.admin().update_merged(NewSegment::at(path), &version, ChangeOptions::default(), merge).await
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// `ChangeError`. The cluster needs level 3.
     pub async fn update_merged(
