@@ -1,7 +1,8 @@
 //! Bounds of the library: sizes, counts, depths and times.
 //!
-//! Every queue, pool, retry, frame and loop takes its bound from here. When a bound is reached, the caller waits or is
-//! refused; nothing grows further, and nothing is dropped. Relations between bounds are asserted at compile time.
+//! A bound that several modules share is here, and any other one is beside its use. When a bound is reached, the caller
+//! waits or is refused; nothing grows further, and nothing is dropped. Relations between bounds are asserted at compile
+//! time.
 //!
 //! The submodules hold the bounds of one area each: fetches, the manifest, Raft, and the transport. The binary has its
 //! own bounds.
