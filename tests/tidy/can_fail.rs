@@ -195,3 +195,24 @@ fn a_long_line_of_prose_is_found_and_a_table_is_none() {
         assert!(prose("A.md", &fine).is_empty(), "{fine}");
     }
 }
+
+#[test]
+fn a_link_to_no_file_or_no_heading_is_found() {
+    let headings = "# A `b`, c?\n## Twice\n## Twice\n```sh\n# Remark\n```\n";
+    let found = |link: &str| links::dead_links(Path::new("docs/a.md"), &format!("{headings}{link}")).len();
+    for fine in ["#a-b-c", "#twice-1", "../src", "../CONTRIBUTING.md#words", "https://example.org/a.md#b"] {
+        assert_eq!(found(&format!("[a\n`b`]({fine})")), 0, "{fine}");
+    }
+    for dead in ["#gone", "#twice-2", "#remark", "gone.md", "CONTRIBUTING.md", "../CONTRIBUTING.md#gone"] {
+        assert_eq!(found(&format!("[a\n`b`]({dead})")), 1, "{dead}");
+    }
+    assert_eq!(found("`[a](gone.md)`\n```\n[a](gone.md)\n```\n"), 0);
+}
+
+#[test]
+fn a_named_page_that_does_not_exist_is_found() {
+    let found = |text: &str| links::missing_pages(Path::new("src/a.rs"), text).len();
+    assert_eq!(found("docs/engines.md, docs/*.md and /usr/share/doc/ringway/reference/limits.md."), 0);
+    assert_eq!(found("/usr/share/doc/ringway/observe/README.md"), 0);
+    assert_eq!(found("docs/gone.md, and file:/usr/share/doc/ringway/limits.md"), 2);
+}

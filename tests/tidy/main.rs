@@ -10,6 +10,7 @@ use std::path::Path;
 mod can_fail;
 mod circles;
 mod coverage;
+mod links;
 mod openings;
 mod owners;
 mod public_api;
