@@ -83,7 +83,7 @@ impl Backups {
         let mut whole = TreeAndFlat::new(kernel());
         for piece in entry.pieces() {
             let mut own = TreeHasher::new(kernel());
-            let read = each_chunk_of(&mut self.content(piece), |bytes| {
+            let read = each_chunk_of(&mut self.content(piece), piece.bytes, |bytes| {
                 whole.update(bytes);
                 own.update(bytes);
             });

@@ -1,14 +1,16 @@
 //! Catalog of a served directory. It returns the list of entries page by page, in all formats
 //! (docs/internals/formats.md, section 16).
 
+use std::sync::Arc;
+
+use super::known_file::{KnownFile, position};
 use super::left_out::{LeftOutReason, Omitted};
 use super::listing::{ListRequest, Listed, Row};
 use crate::copy::archive::entry::Entries;
 use crate::copy::listing;
 use crate::limits::{FRAME_BODY_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::SafePath;
-use crate::segment::Attributes;
-use crate::transfer::{Page, Served};
+use crate::transfer::Page;
 
 /// Size after which a page takes no further row, so that it fits a frame.
 const PAGE_BYTES: usize = FRAME_BODY_BYTES_MAX / 2;
@@ -16,25 +18,25 @@ const PAGE_BYTES: usize = FRAME_BODY_BYTES_MAX / 2;
 /// Rows of a served directory in format 3, in the order of their paths.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
-    rows: Vec<Row>,
+    /// Table of the scanner. A row is made of a file only for a page.
+    files: Arc<Vec<KnownFile>>,
+    /// Folders, links, and entries that are left out.
+    others: Vec<Row>,
     /// Number of rows that format 1 does not list.
     skipped: u32,
 }
 
 impl Catalog {
-    pub(crate) fn new(files: &[(Served, Attributes)], entries: Entries, left_out: Vec<Omitted>) -> Self {
-        let listed = |(served, attributes): &(Served, Attributes)| {
-            let (bytes, root) = (served.chunks.len(), served.chunks.root());
-            Row::File(Listed { path: served.path.clone(), bytes, root, attributes: Some(*attributes) })
-        };
-        let mut rows: Vec<Row> = files.iter().map(listed).collect();
+    pub(super) fn new(files: Arc<Vec<KnownFile>>, entries: Entries, left_out: Vec<Omitted>) -> Self {
         // A link is also among those left out. The first row of a path stays.
-        rows.extend(entries.into_iter().map(|(path, entry)| Row::Entry(path, entry)));
-        rows.extend(left_out.into_iter().map(Row::LeftOut));
-        rows.sort_by(|one, other| one.path().cmp(other.path()));
-        rows.dedup_by(|later, kept| later.path() == kept.path());
-        let skipped = rows.iter().filter(|row| !is_in_format_1(row) && in_format_2(row).is_some()).count();
-        Self { rows, skipped: u32::try_from(skipped).unwrap_or(u32::MAX) }
+        let mut others = Vec::from_iter(entries.into_iter().map(|(path, entry)| Row::Entry(path, entry)));
+        others.extend(left_out.into_iter().map(Row::LeftOut));
+        others.retain(|row| position(&files, row.path()).is_none_or(|at| !files[at].is_listed()));
+        others.sort_by(|one, other| one.path().cmp(other.path()));
+        others.dedup_by(|later, kept| later.path() == kept.path());
+        let catalog = Self { files, others, skipped: 0 };
+        let skipped = catalog.after(b"").filter(|row| !is_in_format_1(row)).filter_map(in_format_2).count();
+        Self { skipped: u32::try_from(skipped).unwrap_or(u32::MAX), ..catalog }
     }
 
     /// Returns the page that follows a path, of at most `limit` rows.
@@ -43,27 +45,32 @@ impl Catalog {
         match request {
             ListRequest::Files(after) => self.files(after, limit),
             ListRequest::Rows(after) | ListRequest::Name(after) => {
-                page_of(self.after(after).iter().filter_map(in_format_2), limit, |last| {
-                    ListRequest::Rows(last)
-                })
+                page_of(self.after(after).filter_map(in_format_2), limit, |last| ListRequest::Rows(last))
             }
             ListRequest::Archive(after) => {
-                page_of(self.after(after).iter().cloned(), limit, |last| ListRequest::Archive(last))
+                page_of(self.after(after), limit, |last| ListRequest::Archive(last))
             }
         }
     }
 
-    fn after(&self, path: &[u8]) -> &[Row] {
-        &self.rows[self.rows.partition_point(|row| row.path() <= path)..]
+    /// Returns the rows after a path.
+    fn after(&self, path: &[u8]) -> impl Iterator<Item = Row> {
+        let files = &self.files[self.files.partition_point(|file| file.path() <= path)..];
+        let others = &self.others[self.others.partition_point(|row| row.path() <= path)..];
+        let (mut files, mut others) = (files.iter().filter_map(row_of).peekable(), others.iter().peekable());
+        std::iter::from_fn(move || {
+            let other = others.next_if(|other| files.peek().is_none_or(|file| other.path() < file.path()));
+            other.cloned().or_else(|| files.next())
+        })
     }
 
     /// Returns a page of format 1. A file that is changing now is listed by its last digest. So a pull of level 1
     /// keeps the copy that it has.
     fn files(&self, after: &[u8], limit: usize) -> Page {
-        let mut rest = self.after(after).iter().filter(|row| is_in_format_1(row)).peekable();
+        let mut rest = self.after(after).filter(is_in_format_1).peekable();
         let (mut entries, mut next) = (listing::begin_files(self.skipped), Vec::new());
         for row in rest.by_ref().take(limit) {
-            let (bytes, root) = match row {
+            let (bytes, root) = match &row {
                 Row::File(file) => (file.bytes, file.root),
                 Row::LeftOut(omitted) => omitted.last.expect("else it is not in format 1"),
                 Row::Entry(..) => unreachable!("format 1 has no folders and links"),
@@ -90,13 +97,20 @@ fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> Li
     Page { entries, next: next.unwrap_or_default() }
 }
 
-fn in_format_2(row: &Row) -> Option<Row> {
+/// Returns the row of a listed file.
+fn row_of(file: &KnownFile) -> Option<Row> {
+    let (served, attributes) = (&file.served, Some(file.attributes()?));
+    let path = String::from(&*served.path);
+    Some(Row::File(Listed { path, bytes: served.stamp.bytes, root: served.root(), attributes }))
+}
+
+fn in_format_2(row: Row) -> Option<Row> {
     match row {
-        Row::File(file) => Some(Row::File(Listed { attributes: None, ..file.clone() })),
-        Row::LeftOut(_) => Some(row.clone()),
+        Row::File(file) => Some(Row::File(Listed { attributes: None, ..file })),
+        Row::LeftOut(_) => Some(row),
         Row::Entry(_, entry) if entry.is_folder() => None,
-        Row::Entry(..) => Some(Row::LeftOut(Omitted {
-            path: row.path().to_vec(),
+        Row::Entry(path, _) => Some(Row::LeftOut(Omitted {
+            path: path.into_bytes(),
             reason: LeftOutReason::Symlink,
             last: None,
         })),
@@ -119,13 +133,14 @@ mod tests {
     use crate::copy::listing::{Answer, decode};
     use crate::digest::{Kernel, VerifiedChunks, chunk_digest, root_digest};
     use crate::ids::{Digest, UnixNanos};
-    use crate::transfer::Stamp;
+    use crate::segment::Attributes;
+    use crate::transfer::{Served, Stamp};
 
-    fn served(path: &str) -> Served {
+    fn unlisted(path: &str) -> KnownFile {
         let root = root_digest(1, &[chunk_digest(Kernel::Ring, b"x")]);
-        let chunks = VerifiedChunks::of_content(Kernel::Ring, b"x", root).expect("its own root").into();
+        let chunks = VerifiedChunks::of_content(Kernel::Ring, b"x", root).expect("its own root");
         let stamp = Stamp { bytes: 1, inode: 1, modified: UnixNanos(1), changed: UnixNanos(1) };
-        Served { path: path.to_owned(), chunks, stamp }
+        KnownFile::unlisted(Arc::new(Served::new(path.into(), &chunks, stamp)), true)
     }
 
     /// Reads all pages, from the first one on.
@@ -155,10 +170,13 @@ mod tests {
         let omitted =
             |path: &[u8], last| Omitted { path: path.to_vec(), reason: LeftOutReason::Changing, last };
         let attributes = Attributes { mode: 0, modified: 0 };
-        let files = ["a", "b/c", "x:1", "z"].map(|path| (served(path), attributes));
+        let mut files = ["a", "b/c", "busy", "unread", "x:1", "z"].map(unlisted);
+        for at in [0, 1, 4, 5] {
+            files[at].list(attributes);
+        }
         let folders = ["b", "zz"].map(|path| (path.to_owned(), Entry { target: None, attributes }));
         let left_out = vec![omitted(b"busy", Some((1, Digest([1; 32])))), omitted(b"link\xff", None)];
-        let catalog = Catalog::new(&files, folders.into(), left_out);
+        let catalog = Catalog::new(Arc::new(files.into()), folders.into(), left_out);
         for limit in [1, 2, 3, 100] {
             let (paths, skipped) = all(&catalog, ListRequest::Files(b""), limit);
             assert_eq!((paths, skipped), (["a", "b/c", "busy", "z"].map(str::to_owned).to_vec(), Some(2)));

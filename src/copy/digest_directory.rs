@@ -3,19 +3,19 @@
 use std::num::NonZero;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::{fs, io, thread};
 
 use super::catalog::Catalog;
-use super::digest_cache::{Cache, Magic};
+use super::digest_cache::{self, Magic};
 use super::digesting::{FileDigest, digest_file};
+use super::known_file::{KnownFile, position};
 use super::left_out::{LeftOutReason, Omitted};
 use super::serve::ServeError;
-use super::survey::{Rules, Seen, Survey, survey};
+use super::survey::{Rules, Survey, survey};
 use crate::copy::archive::entry::{Entries, attributes_of};
-use crate::segment::{Attributes, is_inside_link};
-use crate::transfer::{Served, ServedFiles};
+use crate::segment::is_inside_link;
+use crate::transfer::{Served, ServedFiles, Stamp};
 use crate::uring::{Acl, Dir};
 
 /// Progress of digesting a directory.
@@ -47,7 +47,8 @@ pub(crate) struct Scanner {
     has_moved: bool,
     cache_path: Option<PathBuf>,
     magic: Magic,
-    known: Cache,
+    /// Files of the last scan, in the order of their paths.
+    known: Arc<Vec<KnownFile>>,
     entries: Entries,
     left_out: Vec<Omitted>,
 }
@@ -70,15 +71,24 @@ impl Scan {
     }
 }
 
-/// Result of the threads that digest.
+/// Survey, compared with the known files. Each pull causes one, so an unchanged file takes only a flag.
 #[derive(Default)]
+pub(super) struct Findings {
+    survey: Survey,
+    /// Whether each known file was found with the metadata of its digests.
+    is_same: Vec<bool>,
+    /// Whether a file is new, or has other metadata.
+    has_news: bool,
+    /// Paths and sizes of the files to digest.
+    unread: Vec<(Box<str>, u64)>,
+    progress: DigestProgress,
+}
+
+/// Result of the threads that digest.
 struct Done {
-    known: Cache,
-    files: Vec<(Served, Attributes)>,
+    known: Vec<KnownFile>,
     left_out: Vec<Omitted>,
     progress: DigestProgress,
-    /// Whether a file is new, or has another content or other metadata than at the scan before.
-    is_new: bool,
 }
 
 impl Scanner {
@@ -87,7 +97,7 @@ impl Scanner {
         let given = std::path::absolute(root).map_err(|why| unreadable(root, &why))?;
         let (root, identity) = resolve(&given).map_err(|why| unreadable(root, &why))?;
         let magic = Magic::of(&root);
-        let known = cache_path.map(|path| Cache::load(path, magic)).unwrap_or_default();
+        let known = Arc::new(cache_path.map(|path| digest_cache::load(path, magic)).unwrap_or_default());
         let (cache_path, entries, left_out) = (cache_path.map(Path::to_owned), Entries::new(), Vec::new());
         Ok(Self { given, root, identity, has_moved: false, cache_path, magic, known, entries, left_out })
     }
@@ -98,101 +108,118 @@ impl Scanner {
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
     ) -> Result<Option<Scan>, ServeError> {
-        let survey = self.survey()?;
-        Ok(self.rescan(survey, is_over, tell).map(|done| self.publish(done)))
+        let findings = self.survey()?;
+        Ok(self.rescan(findings, is_over, tell).map(|_| self.publish()))
     }
 
     /// Completes a scan that began with a survey. The inner option is `None` if nothing has changed.
     pub(super) fn scan_changes(
         &mut self,
-        survey: Survey,
+        findings: Findings,
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
     ) -> Option<Option<Scan>> {
-        if self.looks_unchanged(&survey) && self.known.lasts() {
+        if self.looks_unchanged(&findings) && findings.unread.is_empty() {
             return Some(None);
         }
-        self.rescan(survey, is_over, tell).map(|done| done.is_new.then(|| self.publish(done)))
+        self.rescan(findings, is_over, tell).map(|is_new| is_new.then(|| self.publish()))
     }
 
     /// Surveys the directory that the given path leads to now.
-    pub(super) fn survey(&mut self) -> Result<Survey, ServeError> {
+    pub(super) fn survey(&mut self) -> Result<Findings, ServeError> {
         let (root, identity) = resolve(&self.given).map_err(|why| unreadable(&self.given, &why))?;
         if (&root, identity) != (&self.root, self.identity) {
             (self.magic, self.has_moved) = (Magic::of(&root), true);
             (self.root, self.identity) = (root, identity);
         }
-        let surveyed = survey(&self.root, Rules::Served);
-        let mut survey = surveyed.map_err(|why| ServeError::Directory { why: why.to_string() })?;
-        survey.left_out.sort_by(|one, other| one.path.cmp(&other.path));
-        Ok(survey)
+        let mut findings = Findings { is_same: vec![false; self.known.len()], ..Findings::default() };
+        let mut take = |path, facts: &fs::Metadata| findings.note(&mut self.known, &self.root, path, facts);
+        let surveyed = survey(&self.root, Rules::Served, &mut take);
+        findings.survey = surveyed.map_err(|why| ServeError::Directory { why: why.to_string() })?;
+        findings.survey.left_out.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(findings)
     }
 
     /// Returns whether a survey has found the same names and metadata as the previous scan.
-    pub(super) fn looks_unchanged(&self, survey: &Survey) -> bool {
-        !self.has_moved
-            && self.known.has_exactly(&survey.files)
+    pub(super) fn looks_unchanged(&self, findings: &Findings) -> bool {
+        let Findings { survey, is_same, has_news, .. } = findings;
+        !(self.has_moved || *has_news || is_same.contains(&false))
             && (&survey.left_out, &survey.entries) == (&self.left_out, &self.entries)
     }
 
-    /// Digests new and changed files, and takes all other digests from the previous scan.
+    /// Digests new and changed files, and takes all other digests from the previous scan. Returns whether the list has
+    /// changed.
     fn rescan(
         &mut self,
-        survey: Survey,
+        findings: Findings,
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
-    ) -> Option<Done> {
-        let old = Mutex::new(std::mem::take(&mut self.known));
-        let done = Mutex::new(Done { progress: progress(&survey.files), ..Done::default() });
-        let next = AtomicUsize::new(0);
-        let work = || {
-            while !is_over() {
-                let Some(seen) = survey.files.get(next.fetch_add(1, Ordering::Relaxed)) else { return };
-                let known = lock(&old).remove(&seen.path);
-                let mut digested = match &known {
-                    Some(known) if known.lasts && known.stamp == seen.stamp => Ok(Some(known.clone())),
-                    _ => digest_file(&self.root, &seen.path, is_over),
-                };
-                if let Ok(Some(digest)) = &mut digested {
-                    let same = known.as_ref().filter(|known| known.stamp == digest.stamp);
-                    let read = || Some(Acl::denied_to_group(Acl::at(&self.root.join(&seen.path))));
-                    digest.denied_to_group = same.and_then(|known| known.denied_to_group).or_else(read);
-                }
-                lock(&done).note(&self.root, seen, digested, known, tell);
-            }
-        };
-        thread::scope(|scope| {
-            for _ in 0..thread::available_parallelism().map_or(1, NonZero::get) {
-                scope.spawn(work);
-            }
-        });
-        let mut done = done.into_inner().unwrap_or_else(PoisonError::into_inner);
-        let mut gone = old.into_inner().unwrap_or_else(PoisonError::into_inner);
+    ) -> Option<bool> {
+        let Findings { survey, is_same, unread, progress, .. } = findings;
+        let kept = self.known.iter().zip(is_same).filter(|(file, is_same)| *is_same && file.lasts);
+        let mut known = Vec::with_capacity(usize::try_from(progress.segments).unwrap_or_default());
+        known.extend(kept.map(|(file, _)| file.clone()));
+        let done = Done { known, left_out: survey.left_out, progress };
+        let Done { mut known, mut left_out, .. } = self.digest(unread, done, is_over, tell);
+        known.sort_unstable_by(|one, other| one.path().cmp(other.path()));
+        // A folder that changes while it is read may show a name twice.
+        known.dedup_by(|later, kept| later.path() == kept.path());
+        let has_other_files = known != *self.known;
+        if has_other_files {
+            self.known = Arc::new(known);
+        }
         if is_over() {
-            // The new digests are kept for the next start, and so are those of files that were not looked at.
-            gone.extend(std::mem::take(&mut done.known));
-            self.known = gone;
+            // The digests so far are kept for the next start.
             self.save();
             return None;
         }
-        done.left_out.extend(survey.left_out);
-        done.left_out.sort_by(|one, other| one.path.cmp(&other.path));
-        done.is_new |= self.has_moved
-            || !gone.is_empty()
-            || done.left_out != self.left_out
-            || survey.entries != self.entries;
+        left_out.sort_by(|one, other| one.path.cmp(&other.path));
+        let is_new = has_other_files
+            || self.has_moved
+            || (&left_out, &survey.entries) != (&self.left_out, &self.entries);
         self.entries = survey.entries;
-        self.known = std::mem::take(&mut done.known);
-        Some(done)
+        self.warn_of_new(&left_out);
+        (self.left_out, self.has_moved) = (left_out, false);
+        Some(is_new)
     }
 
-    /// Creates a new list, and keeps the digests for the next start.
-    fn publish(&mut self, done: Done) -> Scan {
+    /// Digests files until all are done or `is_over` returns true, and adds them to `done`.
+    fn digest(
+        &self,
+        unread: Vec<(Box<str>, u64)>,
+        done: Done,
+        is_over: &(dyn Fn() -> bool + Sync),
+        tell: Tell<'_>,
+    ) -> Done {
+        tell(done.progress);
+        let threads = thread::available_parallelism().map_or(1, NonZero::get).min(unread.len());
+        let (unread, done) = (Mutex::new(unread.into_iter()), Mutex::new(done));
+        let work = || {
+            while !is_over() {
+                let Some((path, bytes)) = lock(&unread).next() else { return };
+                let digested = digest_file(&self.root, &path, is_over);
+                let before = position(&self.known, path.as_bytes()).map(|at| &self.known[at]);
+                let mut done = lock(&done);
+                done.note(path, digested, before);
+                done.progress.count_done(bytes);
+                tell(done.progress);
+            }
+        };
+        thread::scope(|scope| {
+            for _ in 0..threads {
+                scope.spawn(work);
+            }
+        });
+        done.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Logs the entries that the previous scan has not left out for the same reason.
+    fn warn_of_new(&self, left_out: &[Omitted]) {
         let before = |omitted: &Omitted| {
             let at = self.left_out.binary_search_by(|other| other.path.cmp(&omitted.path)).ok()?;
             Some(self.left_out[at].reason)
         };
-        for omitted in done.left_out.iter().filter(|omitted| before(omitted) != Some(omitted.reason)) {
+        for omitted in left_out.iter().filter(|omitted| before(omitted) != Some(omitted.reason)) {
             let path = omitted.shown();
             match self.entries.get(&path).and_then(|link| link.target.as_ref()) {
                 Some(target) if is_inside_link(&path, target) => {
@@ -201,59 +228,85 @@ impl Scanner {
                 Some(_) | None => tracing::warn!(%path, why = %omitted.reason, "it is not served"),
             }
         }
-        (self.left_out, self.has_moved) = (done.left_out, false);
+    }
+
+    /// Creates a new list, and keeps the digests for the next start.
+    fn publish(&self) -> Scan {
         self.save();
-        let catalog = Catalog::new(&done.files, self.entries.clone(), self.left_out.clone());
-        let files = done.files.into_iter().map(|(served, _)| served).collect();
-        Scan { root: self.root.clone(), catalog, files }
+        let catalog = Catalog::new(Arc::clone(&self.known), self.entries.clone(), self.left_out.clone());
+        let listed = self.known.iter().filter(|file| file.is_listed());
+        Scan {
+            root: self.root.clone(),
+            catalog,
+            files: listed.map(|file| Arc::clone(&file.served)).collect(),
+        }
     }
 
     fn save(&self) {
         if let Some(path) = &self.cache_path
-            && let Err(error) = self.known.save(path, self.magic)
+            && let Err(error) = digest_cache::save(&self.known, path, self.magic)
         {
             tracing::warn!(%error, path = %path.display(), "the digests cannot be kept for the next start");
         }
     }
 }
 
+impl Findings {
+    /// Compares a file of the survey with the known ones. A file whose digests are still valid is listed.
+    fn note(&mut self, known: &mut Arc<Vec<KnownFile>>, root: &Path, path: String, facts: &fs::Metadata) {
+        let stamp = Stamp::from(facts);
+        self.progress.segments += 1;
+        self.progress.bytes += stamp.bytes;
+        let same = position(known, path.as_bytes()).filter(|at| known[*at].served.stamp == stamp);
+        match same {
+            Some(at) => self.is_same[at] = true,
+            None => self.has_news = true,
+        }
+        let Some(at) = same.filter(|at| known[*at].lasts) else {
+            return self.unread.push((path.into(), stamp.bytes));
+        };
+        if !known[at].is_listed() {
+            let mut attributes = attributes_of(facts);
+            attributes.mode &= !Acl::denied_to_group(Acl::at(&root.join(path)));
+            // No catalog shares a table from the cache file. Any other one left this file out, so that the list is new.
+            Arc::make_mut(known)[at].list(attributes);
+        }
+        self.progress.count_done(stamp.bytes);
+    }
+}
+
 impl Done {
-    /// Records the result of one file. `known` is the file's digest from the previous scan.
+    /// Records the result of one file. `before` is the file of the previous scan.
     fn note(
         &mut self,
-        root: &Path,
-        seen: &Seen,
+        path: Box<str>,
         digested: Result<Option<FileDigest>, LeftOutReason>,
-        known: Option<FileDigest>,
-        tell: Tell<'_>,
+        before: Option<&KnownFile>,
     ) {
-        self.progress.segments_done += 1;
-        self.progress.bytes_done += seen.stamp.bytes;
         match digested {
-            Ok(Some(digest)) => {
-                let is_same = |known: &FileDigest| {
-                    (known.stamp, known.chunks.root()) == (digest.stamp, digest.chunks.root())
-                };
-                self.is_new |= !known.as_ref().is_some_and(is_same);
-                let (path, chunks, stamp) = (seen.path.clone(), digest.chunks.clone(), digest.stamp);
-                // The file may have changed between the survey and its digest.
-                let newer = (stamp != seen.stamp).then(|| fs::symlink_metadata(root.join(&path)).ok());
-                let mut attributes = newer.flatten().map_or(seen.attributes, |facts| attributes_of(&facts));
-                attributes.mode &= !digest.denied_to_group.unwrap_or_default();
-                self.files.push((Served { path, chunks, stamp }, attributes));
-                self.known.put(&seen.path, digest);
+            Ok(Some(FileDigest { stamp, chunks, lasts, attributes })) => {
+                let served = Served::new(path, &chunks, stamp);
+                let same = before.map(|before| &before.served).filter(|before| ***before == served);
+                let mut file = KnownFile::unlisted(same.cloned().unwrap_or_else(|| Arc::new(served)), lasts);
+                file.list(attributes);
+                self.known.push(file);
             }
-            Ok(None) => self.is_new = true,
+            Ok(None) => {}
             Err(reason) => {
-                let last = known.as_ref().map(|known| (known.chunks.len(), known.chunks.root()));
+                let last = before.map(|before| (before.served.stamp.bytes, before.served.root()));
                 let last = last.filter(|_| reason == LeftOutReason::Changing);
-                self.left_out.push(Omitted { path: seen.path.clone().into_bytes(), reason, last });
-                if let Some(known) = known {
-                    self.known.put(&seen.path, known);
-                }
+                self.left_out.push(Omitted { path: path.as_bytes().to_vec(), reason, last });
+                self.known
+                    .extend(before.map(|file| KnownFile::unlisted(Arc::clone(&file.served), file.lasts)));
             }
         }
-        tell(self.progress);
+    }
+}
+
+impl DigestProgress {
+    fn count_done(&mut self, bytes: u64) {
+        self.segments_done += 1;
+        self.bytes_done += bytes;
     }
 }
 
@@ -275,11 +328,6 @@ fn unreadable(root: &Path, why: &io::Error) -> ServeError {
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn progress(files: &[Seen]) -> DigestProgress {
-    let bytes = files.iter().map(|seen| seen.stamp.bytes).sum();
-    DigestProgress { segments: files.len() as u64, bytes, ..DigestProgress::default() }
 }
 
 #[cfg(test)]
@@ -310,16 +358,32 @@ mod tests {
             assert!(!scanner.known.is_empty(), "a scan without news keeps the digests");
         }
         let mut again = Scanner::new(&root, Some(&cache)).expect("there");
-        let before = again.known.remove("changed").expect("kept");
-        again.known.put("changed", before.clone());
+        let before = again.known[0].clone();
         let old = fs::metadata(root.join("changed")).and_then(|facts| facts.modified()).expect("there");
         fs::write(root.join("changed"), "CHANGED").expect("written");
         let file = File::options().write(true).open(root.join("changed")).expect("there");
         file.set_modified(old).expect("ours");
         assert!(scan(&mut again), "the content is another");
-        let after = again.known.remove("changed").expect("digested");
-        assert_ne!(after.chunks.root(), before.chunks.root());
+        assert_ne!(again.known[0].served.root(), before.served.root());
         fs::remove_file(root.join("same")).expect("removed");
         assert!(scan(&mut again), "one is gone");
+    }
+
+    /// The scanner, the catalog and the source of the transfers each had a copy of every file, and each scan made more.
+    #[test]
+    fn all_tables_and_scans_share_one_copy_of_an_unchanged_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut scanner = Scanner::new(dir.path(), None).expect("there");
+        let mut scan_with = |name: &str| {
+            fs::write(dir.path().join(name), name).expect("written");
+            let scan = scanner.scan(&|| false, &|_| {}).expect("readable").expect("it is not interrupted");
+            assert_eq!(Arc::strong_count(&scanner.known), 2, "the catalog has the scanner's table");
+            (scan, Arc::clone(&scanner.known[0].served))
+        };
+        let (first, before) = scan_with("a");
+        assert_eq!(Arc::strong_count(&before), 3, "the table, the source and this test have it");
+        let (second, after) = scan_with("b");
+        assert!(Arc::ptr_eq(&before, &after));
+        drop((first, second));
     }
 }

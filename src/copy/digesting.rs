@@ -5,19 +5,20 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{SeekFrom, seek};
 
+use super::archive::entry::attributes_of;
 use super::left_out::LeftOutReason;
 use super::survey::is_swapped;
 use crate::digest::{ChunkList, Tree, TreeHasher, VerifiedChunks};
 use crate::host::digests::{each_chunk_of, kernel};
 use crate::limits::{CHUNK_BYTES, HOLES_SKIPPED_BYTES_MIN, SEGMENT_BYTES_MAX};
+use crate::segment::Attributes;
 use crate::transfer::Stamp;
-use crate::uring::flush_mappings;
+use crate::uring::{Acl, flush_mappings};
 
 /// Highest number of attempts at a file that changes while it is read.
 const ATTEMPTS_MAX: usize = 3;
@@ -30,15 +31,15 @@ const TICK: Duration = Duration::from_millis(20);
 const SECONDS_TICK: Duration = Duration::from_secs(2);
 
 /// Digest of a file.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct FileDigest {
     /// Metadata of the file before and after it was read.
     pub(crate) stamp: Stamp,
-    pub(crate) chunks: Arc<VerifiedChunks>,
+    pub(crate) chunks: VerifiedChunks,
     /// Whether every later write changes the metadata. If not, the digest must not be used for a later list.
     pub(crate) lasts: bool,
-    /// Bits of the mode that are only an ACL's mask, if the ACL was read. A change of the ACL changes the stamp.
-    pub(crate) denied_to_group: Option<u32>,
+    /// Time and mode, without the bits that are only an ACL's mask. A change of the ACL changes the stamp.
+    pub(crate) attributes: Attributes,
 }
 
 /// Outcome of one attempt.
@@ -94,15 +95,19 @@ fn attempt(path: &Path, is_over: &dyn Fn() -> bool) -> io::Result<Attempt> {
         true => hash_sparse(content, stamp.bytes)?,
         false => hash(content, stamp.bytes)?,
     };
-    let is_same = |facts: io::Result<fs::Metadata>| facts.is_ok_and(|facts| Stamp::from(&facts) == stamp);
-    if tree.len != stamp.bytes || !is_same(file.metadata()) || !is_same(fs::symlink_metadata(path)) {
+    let denied_to_group = Acl::denied_to_group(Acl::of(&file));
+    let facts = file.metadata()?;
+    let is_same = |facts: &fs::Metadata| Stamp::from(facts) == stamp;
+    if tree.len != stamp.bytes || !is_same(&facts) || !fs::symlink_metadata(path).as_ref().is_ok_and(is_same)
+    {
         return Ok(Attempt::Changed(stamp.bytes));
     }
     let root = tree.root;
     match ChunkList::from(tree).verify(root) {
         Ok(chunks) => {
-            let lasts = changes_are_seen && is_settled;
-            Ok(Attempt::Done(FileDigest { stamp, chunks: Arc::new(chunks), lasts, denied_to_group: None }))
+            let (lasts, mut attributes) = (changes_are_seen && is_settled, attributes_of(&facts));
+            attributes.mode &= !denied_to_group;
+            Ok(Attempt::Done(FileDigest { stamp, chunks, lasts, attributes }))
         }
         Err(error) => Err(io::Error::new(io::ErrorKind::FileTooLarge, error.to_string())),
     }
@@ -126,7 +131,7 @@ fn settled(file: &File) -> io::Result<(Stamp, bool)> {
 /// Hashes a file of `bytes` bytes. The read ends one byte later at most, because a growing file has no end.
 fn hash(content: impl Read, bytes: u64) -> io::Result<Tree> {
     let mut hasher = TreeHasher::new(kernel());
-    each_chunk_of(&mut content.take(bytes.saturating_add(1)), |bytes| hasher.update(bytes))?;
+    each_chunk_of(&mut content.take(bytes.saturating_add(1)), bytes, |bytes| hasher.update(bytes))?;
     Ok(hasher.finish())
 }
 
@@ -143,7 +148,8 @@ fn hash_sparse(mut reader: UntilOver<'_>, bytes: u64) -> io::Result<Tree> {
         let hole = seek(file, SeekFrom::Hole(data)).unwrap_or(bytes);
         let end = hole.max(data + 1).next_multiple_of(chunk).min(bytes);
         seek(file, SeekFrom::Start(hasher.len()))?;
-        each_chunk_of(&mut (&mut reader).take(end - hasher.len()), |bytes| hasher.update(bytes))?;
+        let count = end - hasher.len();
+        each_chunk_of(&mut (&mut reader).take(count), count, |bytes| hasher.update(bytes))?;
         if hasher.len() < end {
             break; // the file was truncated meanwhile
         }

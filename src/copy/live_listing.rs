@@ -229,11 +229,11 @@ pub(crate) fn scan_when_asked(
         };
         let report = |stage| block_on(scans.send((ticket, stage))).is_ok();
         let stage = match scanner.survey() {
-            Ok(survey) => {
-                if scanner.looks_unchanged(&survey) && !report(Stage::LooksUnchanged) {
+            Ok(findings) => {
+                if scanner.looks_unchanged(&findings) && !report(Stage::LooksUnchanged) {
                     return;
                 }
-                let Some(scan) = scanner.scan_changes(survey, is_over, &tell) else { return };
+                let Some(scan) = scanner.scan_changes(findings, is_over, &tell) else { return };
                 Stage::Done(scan)
             }
             Err(error) => Stage::Failed(error.to_string()),

@@ -1,7 +1,8 @@
 //! Copies of a directory between two hosts, without a cluster: `serve` and `pull`.
 //!
-//! - The source: `serve` answers pulls. `survey` and `digest_directory` read the directory, `digest_cache` keeps the
-//!   digests between starts, and `catalog` and `live_listing` give the list in pages.
+//! - The source: `serve` answers pulls. `survey` and `digest_directory` read the directory into a table of
+//!   `known_file`, `digest_cache` keeps the digests between starts, and `catalog` and `live_listing` give the list in
+//!   pages.
 //! - The target: `run` is one pull. It reads the list through `remote_listing`, selects files by `path_filter`, fetches
 //!   them (`fetch`, with `helper_cores` for large copies), and removes surplus ones (`delete`). `destination` and
 //!   `other_file_systems` open the target directory. `archive` adds folders, links, modes and times.
@@ -20,6 +21,7 @@ mod digesting;
 pub(crate) mod endpoint;
 mod fetch;
 pub(crate) mod helper_cores;
+mod known_file;
 pub(crate) mod left_out;
 mod listing;
 pub(crate) mod live_listing;

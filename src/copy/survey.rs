@@ -1,4 +1,4 @@
-//! Survey of a directory tree: lists every regular file in it, and every entry that it leaves out, with the reason.
+//! Survey of a directory tree: finds every regular file in it, and every entry that it leaves out, with the reason.
 //!
 //! [`super::walk::walk`] and `serve` share it. They differ in the names that they take ([`Rules`]).
 
@@ -14,11 +14,9 @@ use super::archive::entry;
 use super::left_out::{LeftOutReason, Omitted};
 use super::listing::is_carried;
 use super::other_file_systems::PART;
-use super::walk::Facts;
 use crate::copy::archive::entry::{Entries, ROOT, attributes_of};
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
 use crate::segment::{Attributes, CUTS_FOLDER, is_put_file};
-use crate::transfer::Stamp;
 use crate::uring::Acl;
 
 /// Depth at which a folder is left out. It is deeper than any path that a manifest takes (4096 bytes, two a level).
@@ -36,24 +34,13 @@ pub(crate) enum Rules {
     Served,
 }
 
-/// Regular file that a survey has found.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Seen {
-    /// Path relative to the root, `/` between components.
-    pub(crate) path: String,
-    /// Metadata of the file when its folder was read.
-    pub(crate) facts: Facts,
-    /// Metadata in the form that served files have.
-    pub(crate) stamp: Stamp,
-    /// Mode and exact mtime.
-    pub(crate) attributes: Attributes,
-}
+/// Function that gets each regular file: its path relative to the root, with `/` between components, and its metadata
+/// when its folder was read.
+pub(crate) type TakeFile<'a> = &'a mut dyn FnMut(String, &Metadata);
 
-/// Result of a survey.
+/// Result of a survey, apart from the regular files.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    /// Regular files, sorted by path.
-    pub(crate) files: Vec<Seen>,
     /// Folders and links, for [`Rules::Served`]. The links are also among the entries that were left out.
     pub(crate) entries: Entries,
     /// Entries that were left out, in the order of the walk.
@@ -63,19 +50,17 @@ pub(crate) struct Survey {
 }
 
 /// Surveys all of `root`. The survey does not follow links, and omits `.ringway` at the root and every file that is
-/// removed meanwhile.
+/// removed meanwhile. The files come in the order of the walk, which is not quite that of their paths.
 ///
 /// # Errors
 /// The root cannot be read.
-pub(crate) fn survey(root: &Path, rules: Rules) -> io::Result<Survey> {
+pub(crate) fn survey(root: &Path, rules: Rules, take: TakeFile<'_>) -> io::Result<Survey> {
     let folder = File::open(root).map(Folder).map_err(|error| at(root, &error))?;
     let entries = folder.entries().map_err(|error| at(root, &error))?;
-    let mut surveyor = Surveyor { rules, found: Survey::default() };
+    let mut surveyor = Surveyor { rules, take, found: Survey::default() };
     surveyor.note_folder(ROOT, &folder)?;
     surveyor.visit_all(&folder, entries, root, "", 0);
-    let mut found = surveyor.found;
-    found.files.sort_by(|one, other| one.path.cmp(&other.path));
-    Ok(found)
+    Ok(surveyor.found)
 }
 
 /// An open directory. Its entries stay those of this directory when its name is given to another one.
@@ -126,21 +111,21 @@ fn is_part(folder: &Folder) -> bool {
 }
 
 /// Survey in progress.
-struct Surveyor {
+struct Surveyor<'a> {
     rules: Rules,
+    take: TakeFile<'a>,
     found: Survey,
 }
 
-impl Surveyor {
+impl Surveyor<'_> {
     fn visit_all(&mut self, folder: &Folder, entries: Vec<Entry>, dir: &Path, prefix: &str, depth: usize) {
         for (name, facts) in entries {
-            let mut raw = prefix.as_bytes().to_vec();
-            raw.extend_from_slice(name.as_bytes());
+            let raw = [prefix.as_bytes(), name.as_bytes()].concat();
             match facts {
                 Ok(_) if name == RESERVED_COMPONENT && (depth == 0 || self.rules == Rules::Served) => {}
                 Ok(_) if name == CUTS_FOLDER && depth == 0 && self.rules == Rules::Served => {}
                 Ok(_) if depth == 0 && name.to_str().is_some_and(is_put_file) => {}
-                Ok(facts) => self.visit(folder, &dir.join(&name), raw, &name, &facts, depth),
+                Ok(facts) => self.visit(folder, dir, raw, &name, &facts, depth),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => self.fail(&dir.join(&name), raw, &error),
             }
@@ -150,7 +135,7 @@ impl Surveyor {
     fn visit(
         &mut self,
         folder: &Folder,
-        at_path: &Path,
+        dir: &Path,
         raw: Vec<u8>,
         name: &OsStr,
         facts: &Metadata,
@@ -176,13 +161,13 @@ impl Surveyor {
             Err(error) => return self.leave_out(error.into_bytes(), LeftOutReason::Name),
         };
         if kind.is_file() {
-            let (stamp, attributes) = (facts.into(), attributes_of(facts));
-            return self.found.files.push(Seen { path, facts: Facts::of(facts), stamp, attributes });
+            return (self.take)(path, facts);
         }
+        let at_path = dir.join(name);
         match Folder::open(&folder.path().join(name)) {
-            Ok(Some(inner)) => self.descend(&inner, at_path, path, depth + 1),
+            Ok(Some(inner)) => self.descend(&inner, &at_path, path, depth + 1),
             Ok(None) => {}
-            Err(error) => self.fail(at_path, path.into_bytes(), &error),
+            Err(error) => self.fail(&at_path, path.into_bytes(), &error),
         }
     }
 
@@ -260,9 +245,10 @@ mod tests {
         fs::rename(&inner, dir.path().join("moved")).expect("moved");
         symlink(&outside, &inner).expect("made");
         assert!(Folder::open(&inner).expect("no error").is_none(), "a link");
-        let mut surveyor = Surveyor { rules: Rules::Manifest, found: Survey::default() };
+        let mut paths = Vec::new();
+        let mut take = |path: String, _: &Metadata| paths.push(path);
+        let mut surveyor = Surveyor { rules: Rules::Manifest, take: &mut take, found: Survey::default() };
         surveyor.descend(&folder, &inner, "inner".to_owned(), 1);
-        let paths: Vec<_> = surveyor.found.files.iter().map(|found| found.path.as_str()).collect();
         assert_eq!(paths, ["inner/ours"]);
     }
 
@@ -284,8 +270,8 @@ mod tests {
             fs::write(path, name).expect("written");
         }
         let of = |rules| {
-            let found = survey(dir.path(), rules).expect("readable");
-            let files: Vec<_> = found.files.into_iter().map(|seen| seen.path).collect();
+            let mut files: Vec<String> = Vec::new();
+            let found = survey(dir.path(), rules, &mut |path, _| files.push(path)).expect("readable");
             let left_out: Vec<_> = found.left_out.into_iter().map(|one| (one.shown(), one.reason)).collect();
             (files, left_out)
         };

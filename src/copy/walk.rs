@@ -7,7 +7,7 @@ use std::path::Path;
 use std::{fmt, io};
 
 use super::left_out::{LeftOutReason, Omitted};
-use super::survey::{Rules, Seen, Survey, is_swapped, survey};
+use super::survey::{Rules, Survey, is_swapped, survey};
 
 pub use crate::journal::Facts;
 
@@ -55,8 +55,8 @@ pub struct Walk {
 /// # Errors
 /// A directory cannot be read.
 pub fn walk(root: &Path) -> io::Result<Walk> {
-    let mut survey = survey(root, Rules::Manifest)?;
-    survey.first_error.take().map_or_else(|| Ok(readable(survey).0), Err)
+    let (files, mut survey) = sorted_survey(root)?;
+    survey.first_error.take().map_or_else(|| Ok(readable(files, &survey).0), Err)
 }
 
 /// Walks like [`walk`], and goes on past the entries that cannot be read. Also returns their paths.
@@ -64,11 +64,18 @@ pub fn walk(root: &Path) -> io::Result<Walk> {
 /// # Errors
 /// The root cannot be read.
 pub fn walk_readable(root: &Path) -> io::Result<(Walk, Vec<String>)> {
-    survey(root, Rules::Manifest).map(readable)
+    sorted_survey(root).map(|(files, survey)| readable(files, &survey))
 }
 
-fn readable(survey: Survey) -> (Walk, Vec<String>) {
-    let files = survey.files.into_iter().map(|Seen { path, facts, .. }| Found { path, facts }).collect();
+fn sorted_survey(root: &Path) -> io::Result<(Vec<Found>, Survey)> {
+    let mut files = Vec::new();
+    let mut take = |path, facts: &Metadata| files.push(Found { path, facts: Facts::of(facts) });
+    let survey = survey(root, Rules::Manifest, &mut take)?;
+    files.sort_by(|one, other| one.path.cmp(&other.path));
+    Ok((files, survey))
+}
+
+fn readable(files: Vec<Found>, survey: &Survey) -> (Walk, Vec<String>) {
     let is_unreadable = |one: &&Omitted| one.reason == LeftOutReason::Unreadable;
     let skipped = survey.left_out.iter().filter(|one| !is_unreadable(one)).map(Skipped::from).collect();
     (Walk { files, skipped }, survey.left_out.iter().filter(is_unreadable).map(Omitted::shown).collect())

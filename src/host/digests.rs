@@ -14,6 +14,9 @@ use crate::ids::{Digest, Nanos};
 use crate::limits::CHUNK_BYTES;
 use crate::types::error::OpenError;
 
+/// Smallest buffer of a read, because a file may be longer than it was expected to be.
+const BUFFER_BYTES_MIN: usize = 4096;
+
 /// Returns the fastest digest kernel on this machine. The first call of a process measures all of them, in about 2 ms.
 pub(crate) fn kernel() -> Kernel {
     static FASTEST: OnceLock<Kernel> = OnceLock::new();
@@ -41,7 +44,7 @@ pub fn tree_digest(path: &Path) -> io::Result<(Digest, u64)> {
 
 pub(crate) fn tree_digest_of(mut content: impl Read) -> io::Result<(Digest, u64)> {
     let mut hasher = TreeHasher::new(kernel());
-    each_chunk_of(&mut content, |bytes| hasher.update(bytes))?;
+    each_chunk_of(&mut content, u64::MAX, |bytes| hasher.update(bytes))?;
     let tree = hasher.finish();
     Ok((tree.root, tree.len))
 }
@@ -52,7 +55,8 @@ pub(crate) fn tree_digest_of(mut content: impl Read) -> io::Result<(Digest, u64)
 /// The file cannot be read.
 pub fn flat_digest(path: &Path) -> io::Result<(Digest, u64)> {
     let (mut hasher, mut count) = (FlatHasher::new(), 0);
-    each_chunk_of(&mut open_regular(path)?, |bytes| {
+    let file = open_regular(path)?;
+    each_chunk_of(&mut &file, file.metadata()?.len(), |bytes| {
         count += bytes.len() as u64;
         hasher.update(bytes);
     })?;
@@ -68,8 +72,15 @@ pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-pub(crate) fn each_chunk_of(file: &mut impl Read, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-    let mut buffer = vec![0; CHUNK_BYTES];
+/// Reads a content to its end. The buffer is no larger than `expected_bytes` need: to clear a whole chunk takes longer
+/// than to read and hash a small file.
+pub(crate) fn each_chunk_of(
+    file: &mut impl Read,
+    expected_bytes: u64,
+    mut take: impl FnMut(&[u8]),
+) -> io::Result<()> {
+    let expected = usize::try_from(expected_bytes).unwrap_or(usize::MAX);
+    let mut buffer = vec![0; expected.clamp(BUFFER_BYTES_MIN, CHUNK_BYTES)];
     loop {
         match file.read(&mut buffer) {
             Ok(0) => return Ok(()),
@@ -77,5 +88,18 @@ pub(crate) fn each_chunk_of(file: &mut impl Read, mut take: impl FnMut(&[u8])) -
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `serve` cleared a whole chunk for each small file, which took half of the time of its digests.
+    #[test]
+    fn the_buffer_of_a_read_has_the_expected_size_and_a_longer_content_is_read_to_its_end() {
+        let mut parts = Vec::new();
+        each_chunk_of(&mut &[7_u8; 12_000][..], 5000, |bytes| parts.push(bytes.len())).expect("no disk");
+        assert_eq!(parts, [5000, 5000, 2000]);
     }
 }

@@ -2,12 +2,11 @@
 //! digested again.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-use crate::digest::VerifiedChunks;
+use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::PAYLOAD_PACKED_BYTES_MAX;
 use crate::segment::{ChunkedFile, is_resident};
@@ -46,27 +45,56 @@ impl From<&Metadata> for Stamp {
 }
 
 /// File of the directory.
-#[derive(Clone, Debug)]
+#[derive(PartialEq, Eq, Debug)]
 pub struct Served {
     /// Path relative to the directory.
-    pub path: String,
-    /// Chunk digests of the file.
-    pub chunks: Arc<VerifiedChunks>,
+    pub path: Box<str>,
     /// Metadata of the file when it was digested.
     pub stamp: Stamp,
+    root: Digest,
+    digests: Box<[Digest]>,
 }
 
-/// Files by the root of their content. A list is never empty; files with equal content replace each other.
-#[derive(Debug, Default)]
-pub struct ServedFiles(BTreeMap<Digest, Vec<Arc<Served>>>);
+const _: () = assert!(size_of::<Served>() == 96, "a million files have one each");
 
-impl FromIterator<Served> for ServedFiles {
-    fn from_iter<T: IntoIterator<Item = Served>>(files: T) -> Self {
-        let mut by_root = BTreeMap::<_, Vec<_>>::new();
-        for served in files {
-            by_root.entry(served.chunks.root()).or_default().push(Arc::new(served));
-        }
-        Self(by_root)
+impl Served {
+    /// Creates a file from its digests, and the metadata that it had when it was digested.
+    #[must_use]
+    pub fn new(path: Box<str>, chunks: &VerifiedChunks, stamp: Stamp) -> Self {
+        assert_eq!(chunks.len(), stamp.bytes, "a file is digested as a whole");
+        Self { path, stamp, root: chunks.root(), digests: chunks.digests().into() }
+    }
+
+    /// Returns the root of the content.
+    #[must_use]
+    pub fn root(&self) -> Digest {
+        self.root
+    }
+
+    /// Returns the digests of the chunks.
+    #[must_use]
+    pub fn digests(&self) -> &[Digest] {
+        &self.digests
+    }
+}
+
+/// Files in the order of their roots. Files with equal content replace each other.
+#[derive(Debug, Default)]
+pub struct ServedFiles(Vec<Arc<Served>>);
+
+impl FromIterator<Arc<Served>> for ServedFiles {
+    fn from_iter<T: IntoIterator<Item = Arc<Served>>>(files: T) -> Self {
+        let mut files = Vec::from_iter(files);
+        files.sort_unstable_by(|one, other| (&one.root, &one.path).cmp(&(&other.root, &other.path)));
+        Self(files)
+    }
+}
+
+impl ServedFiles {
+    /// Returns the file at `index` among those with this root.
+    fn get(&self, root: Digest, index: usize) -> Option<&Arc<Served>> {
+        let first = self.0.partition_point(|served| served.root < root);
+        self.0.get(first + index).filter(|served| served.root == root)
     }
 }
 
@@ -114,17 +142,18 @@ impl Directory {
     }
 
     pub(super) fn bytes(&self, root: Digest) -> Option<u64> {
-        Some(self.files.borrow().0.get(&root)?.first()?.chunks.len())
+        Some(self.files.borrow().get(root, 0)?.stamp.bytes)
     }
 
     pub(super) fn chunk_list(&self, root: Digest) -> Result<VerifiedChunks, Refusal> {
         let files = self.files.borrow();
-        let first = files.0.get(&root).and_then(|same| same.first());
-        first.map(|served| VerifiedChunks::clone(&served.chunks)).ok_or(Refusal::NotHere)
+        let served = files.get(root, 0).ok_or(Refusal::NotHere)?;
+        let list = ChunkList { len: served.stamp.bytes, chunks: served.digests.to_vec() };
+        Ok(list.verify(root).expect("the digests come from a verified list"))
     }
 
     pub(super) async fn open(&self, root: Digest) -> Result<ChunkedFile, Refusal> {
-        let same = (0..).map_while(|at| self.files.borrow().0.get(&root)?.get(at).cloned());
+        let same = (0..).map_while(|at| self.files.borrow().get(root, at).cloned());
         let mut refusal = Refusal::NotHere;
         for served in same {
             match self.open_one(&served).await {
@@ -143,7 +172,7 @@ impl Directory {
     }
 
     async fn open_one(&self, served: &Arc<Served>) -> Result<ChunkedFile, Refusal> {
-        let (bytes, root) = (served.chunks.len(), self.root());
+        let (bytes, root) = (served.stamp.bytes, self.root());
         let open = async |direct| {
             root.open_with_stat(&served.path, OpenOptions { direct, ..OpenOptions::default() }).await
         };
@@ -173,7 +202,7 @@ impl Directory {
                 Err(Errno::INVALID) => {
                     direct = false;
                     if self.direct.replace(false) {
-                        let path = &served.path;
+                        let path = &*served.path;
                         tracing::warn!(
                             path,
                             "the file system refuses O_DIRECT: files are read through the page cache"

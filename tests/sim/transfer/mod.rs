@@ -19,6 +19,7 @@ mod whole;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use ringway::auth::{Secret, SecretSet};
 use ringway::config::{Direction, Rates, Work};
@@ -184,7 +185,7 @@ impl Rig {
                 let stat = root.open(&path, OpenOptions::default()).await.expect("planted").stat().await;
                 let stat = stat.expect("planted");
                 let chunks = ChunkList::from(tree(&bytes)).verify(tree(&bytes).root).expect("its own");
-                files.push(Served { path, chunks: chunks.into(), stamp: stat.into() });
+                files.push(Arc::new(Served::new(path.into(), &chunks, stat.into())));
             }
             let holdings =
                 Holdings::Directory(Rc::new(Directory::new(root, true, files.into_iter().collect())));
