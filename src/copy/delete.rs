@@ -108,6 +108,9 @@ pub(crate) fn take_in_the_way<'a>(
     gone: &mut Gone,
 ) -> (Gone, BTreeSet<String>) {
     let (mut in_the_way, mut blocked) = (Gone::new(), BTreeSet::new());
+    if gone.is_empty() {
+        return (in_the_way, blocked);
+    }
     for path in paths {
         let found = in_way_of(path, gone);
         if !found.is_empty() {

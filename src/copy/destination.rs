@@ -17,7 +17,7 @@ use crate::copy::archive::entry::{Entries, Entry, ROOT, STICKY, folders_above};
 use crate::copy::archive::record::Record;
 use crate::copy::archive::tree::Tree;
 use crate::host::digests::kernel;
-use crate::ids::{Digest, LogIndex, SegmentId};
+use crate::ids::{LogIndex, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want};
 use crate::uring::{FirstName, WriteScheduler};
@@ -27,8 +27,10 @@ pub(crate) struct Destination {
     /// Path relative to the whole destination, with a `/` at its end. All other paths here are relative to the place.
     pub(crate) prefix: String,
     pub(crate) store: Rc<Store>,
-    /// Files that are complete.
-    pub(crate) have: Files,
+    /// Number of files that are complete.
+    pub(crate) have_count: u64,
+    /// Bytes of those files.
+    pub(crate) have_bytes: u64,
     /// Files to fetch.
     pub(crate) want: Files,
     /// Files that an earlier pull created and the source no longer has.
@@ -56,9 +58,10 @@ impl Destination {
         }
         let (mut have, mut want, gone) = sort_out(store, listed);
         recognise(store, &mut have, &mut want).await?;
-        let mut dest =
-            Self { prefix, store: Rc::clone(store), have, want, gone, blocked: Vec::new(), tree: None };
-        dest.compare_tree(root, entries, if listing.has_sticky { 0 } else { STICKY }, archive).await?;
+        let (have_count, have_bytes) = (have.len() as u64, have.values().map(|file| file.bytes).sum());
+        let (store, blocked) = (Rc::clone(store), Vec::new());
+        let mut dest = Self { prefix, store, have_count, have_bytes, want, gone, blocked, tree: None };
+        dest.compare_tree(root, entries, if listing.has_sticky { 0 } else { STICKY }, archive, &have).await?;
         let Self { prefix, gone, .. } = &mut dest;
         keep_left_out(gone, prefix, &listing.left_out);
         let whole = |path: &str| format!("{prefix}{}", path.trim_end_matches('/'));
@@ -85,11 +88,12 @@ impl Destination {
         entries: Entries,
         untold: u32,
         archive: bool,
+        have: &Files,
     ) -> Result<(), PullError> {
         let Some(record) = Record::load(&root).or_else(|| archive.then(Record::default)) else {
             return Ok(());
         };
-        let have = if archive { &self.have } else { &Files::new() };
+        let have = if archive { have } else { &Files::new() };
         let tree = Tree::compare(root, &self.store, record, entries, untold, have).await?;
         // Without `archive`, the list does not tell which folders the source has.
         let ours = tree.ours.iter().filter(|(path, entry)| *path != ROOT && (archive || !entry.is_folder()));
@@ -230,16 +234,19 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
 }
 
 /// Compares the destination with the list: returns files that are complete, files to fetch, and files that the source
-/// no longer lists. New ids are above all old ones, because a later version of a path supersedes an earlier one.
+/// no longer lists. New ids are above all old ones, because a later version of a path supersedes an earlier one. The
+/// list is in the order of its paths.
 fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
-    let mut held: BTreeMap<String, (SegmentId, Digest)> = BTreeMap::new();
+    let has_records = store.last_and_count().is_some();
     // A record whose file changed keeps its id, so it counts here too.
-    let known = |path: &str| RelativePath::parse(path).ok().and_then(|path| store.id_at(&path));
+    let known = |path: &str| if has_records { store.id_at(&RelativePath::parse(path).ok()?) } else { None };
     let mut generation = listed.iter().filter_map(|file| known(&file.path)).max().unwrap_or_default().index;
-    for segment in store.held() {
-        generation = generation.max(segment.id.index);
-        if let Some(record) = store.record(segment.id) {
-            held.insert(record.path.as_str().to_owned(), (segment.id, segment.root));
+    let mut gone = Gone::new();
+    for record in store.held().filter_map(|segment| store.record(segment.id)) {
+        generation = generation.max(record.id.index);
+        let path = record.path.as_str();
+        if listed.binary_search_by(|file| file.path.as_str().cmp(path)).is_err() {
+            gone.insert(path.to_owned(), Some(record.id));
         }
     }
     for staged in store.staged() {
@@ -249,25 +256,24 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
         store.staged().into_iter().map(|version| (version.root, version.id)).collect();
     let (mut have, mut want) = (Files::new(), Files::new());
     for (ordinal, file) in listed.into_iter().enumerate() {
-        match held.remove(&file.path) {
-            Some((id, root)) if root == file.root => drop(have.insert(id, file)),
-            _ => {
+        match known(&file.path) {
+            Some(id) if store.is_held(id, file.root) => drop(have.insert(id, Box::new(file))),
+            superseded => {
                 let new = SegmentId {
                     index: LogIndex(generation.0 + 1),
                     ordinal: u32::try_from(ordinal).unwrap_or(u32::MAX),
                 };
                 // A partly staged file keeps its id, so that the fetch resumes, unless a later pull has replaced
                 // the path.
-                let superseded = known(&file.path);
                 let is_free = |id: &SegmentId| {
                     !want.contains_key(id)
                         && store.record(*id).is_none()
                         && superseded.is_none_or(|by| by < *id)
                 };
                 let id = staged.get(&file.root).copied().filter(is_free).unwrap_or(new);
-                want.insert(id, file);
+                want.insert(id, Box::new(file));
             }
         }
     }
-    (have, want, held.into_iter().map(|(path, (id, _))| (path, Some(id))).collect())
+    (have, want, gone)
 }

@@ -11,14 +11,14 @@ use super::report::{FileFailure, PullError, PullOptions, PullProgress};
 use crate::config::Work;
 use crate::ids::{GroupId, SegmentId};
 use crate::limits::{FETCH_ATTEMPTS_MAX, SOURCE_BUSY_MAX};
-use crate::segment::Store;
+use crate::segment::{Attributes, Store};
 use crate::stats::TransferStats;
 use crate::transfer::{Driver, Failure, Fetcher, Helpers, Pacer, Plan, Unavailable, Want};
 use crate::transport::{Peer, Transport};
 use crate::uring::{Core, DESCRIPTORS, Notify, Priority};
 
-/// Files by the id that they land under.
-pub(crate) type Files = BTreeMap<SegmentId, Listed>;
+/// Files by the id that they land under. The tree holds boxes, because a tree that grows at its end is half empty.
+pub(crate) type Files = BTreeMap<SegmentId, Box<Listed>>;
 
 /// Files that could not be fetched, with the reason.
 pub(crate) type Losses = Vec<(Listed, FileFailure)>;
@@ -31,7 +31,8 @@ pub(crate) struct Fetching {
     store: Rc<Store>,
     stats: Rc<TransferStats>,
     pacer: Pacer,
-    listed: Files,
+    /// Files that have not landed. The inventory grows into the memory that the others leave.
+    listed: RefCell<Files>,
     /// Files that failed in `FETCH_ATTEMPTS_MAX` attempts.
     lost: RefCell<BTreeMap<SegmentId, FileFailure>>,
     /// Whether a fetch has failed, so that the plan is searched for files to give up.
@@ -58,7 +59,7 @@ impl Fetching {
             store: Rc::clone(store),
             stats: Rc::clone(stats),
             pacer,
-            listed,
+            listed: RefCell::new(listed),
             lost: RefCell::default(),
             has_failed: Cell::new(false),
             progress: Cell::new(progress),
@@ -71,13 +72,13 @@ impl Fetching {
     /// Makes the files get the modes and times of the list.
     pub(crate) fn give_attributes(self: &Rc<Self>) {
         let me = Rc::downgrade(self);
-        self.store.find_attributes_by(move |id| me.upgrade()?.listed.get(&id)?.attributes);
+        self.store.find_attributes_by(move |id| me.upgrade()?.attributes_of(id));
     }
 
     /// Makes new files and folders get no more rights than they have at the source.
     pub(crate) fn give_modes(self: &Rc<Self>, of_folder: impl Fn(&str) -> Option<u32> + 'static) {
         let me = Rc::downgrade(self);
-        self.store.find_modes_by(move |id| Some(me.upgrade()?.listed.get(&id)?.attributes?.mode), of_folder);
+        self.store.find_modes_by(move |id| Some(me.upgrade()?.attributes_of(id)?.mode), of_folder);
     }
 
     /// Progress of the pull so far.
@@ -108,19 +109,14 @@ impl Fetching {
         let _descriptors = driver.widen();
         driver.narrow(fetches_max());
         let running = Core::current().spawn(Priority::Bulk, Rc::clone(&driver).run());
-        let mut left = self.listed.iter().peekable();
+        let mut next = Some(SegmentId::default());
         let done = loop {
             let changed = self.changed.notified();
             self.give_up(&driver);
-            // Files that do not fit the plan stay in `left`.
+            // Files that do not fit the plan are offered again.
             let _has_room = driver.take_overflow();
-            while let Some((id, file)) = left.peek() {
-                if !driver.want(wanted(**id, file)) {
-                    break;
-                }
-                left.next();
-            }
-            if let Some(done) = self.verdict(&driver, left.peek().is_some()) {
+            next = next.and_then(|first| self.plan_from(first, &driver));
+            if let Some(done) = self.verdict(&driver, next.is_some()) {
                 break done;
             }
             changed.await;
@@ -128,6 +124,16 @@ impl Fetching {
         driver.stop();
         running.abort();
         done
+    }
+
+    /// Plans the files from an id on. Returns the first one that does not fit the plan.
+    fn plan_from(&self, first: SegmentId, driver: &Driver) -> Option<SegmentId> {
+        let listed = self.listed.borrow();
+        listed.range(first..).find(|(id, file)| !driver.want(wanted(**id, file))).map(|(id, _)| *id)
+    }
+
+    fn attributes_of(&self, id: SegmentId) -> Option<Attributes> {
+        self.listed.borrow().get(&id)?.attributes
     }
 
     /// Records the end of one fetch.
@@ -140,7 +146,7 @@ impl Fetching {
         match done {
             Ok(()) => {
                 progress.segments_done += 1;
-                progress.bytes_done += self.listed.get(&id).map_or(0, |file| file.bytes);
+                progress.bytes_done += self.listed.borrow_mut().remove(&id).map_or(0, |file| file.bytes);
                 progress.waits_for_space = false;
             }
             Err(Failure::DiskFull) => {
@@ -161,8 +167,8 @@ impl Fetching {
             return Some(Err(PullError::Busy { address: self.options.address }));
         }
         if driver.with_plan(Plan::is_empty) && !more {
-            let lost = self.lost.borrow();
-            let of = |(id, why): (&SegmentId, &FileFailure)| Some((self.listed.get(id)?.clone(), *why));
+            let (lost, listed) = (self.lost.borrow(), self.listed.borrow());
+            let of = |(id, why): (&SegmentId, &FileFailure)| Some((Listed::clone(listed.get(id)?), *why));
             return Some(Ok(lost.iter().filter_map(of).collect()));
         }
         match self.has_failed.get() {

@@ -163,16 +163,16 @@ impl Finder<'_> {
 }
 
 /// Splits the files by the place that each belongs to, and makes their paths relative to it.
-pub(crate) fn split(places: Vec<Place>, listed: Vec<Listed>) -> Vec<(Place, Vec<Listed>)> {
-    let mut parts: Vec<(Place, Vec<Listed>)> = places.into_iter().map(|place| (place, Vec::new())).collect();
-    for mut file in listed {
-        let holds = |(place, _): &&mut (Place, Vec<Listed>)| file.path.starts_with(&place.prefix);
-        // The longest prefix is that of the innermost place.
-        let part = parts.iter_mut().filter(holds).max_by_key(|(place, _)| place.prefix.len());
-        let (place, files) = part.expect("the destination's own prefix is empty");
-        file.path.drain(..place.prefix.len());
-        files.push(file);
+pub(crate) fn split(places: &[Place], mut listed: Vec<Listed>) -> Vec<(Place, Vec<Listed>)> {
+    let (dest, inner) = places.split_first().expect("the destination itself is a place");
+    let mut parts = Vec::new();
+    for place in inner {
+        let is_own = |file: &mut Listed| place_of(places, &file.path) == place;
+        let mut files = Vec::from_iter(listed.extract_if(.., is_own));
+        files.iter_mut().for_each(|file| drop(file.path.drain(..place.prefix.len())));
+        parts.push((place.clone(), files));
     }
+    parts.insert(0, (dest.clone(), listed));
     parts
 }
 
@@ -217,7 +217,7 @@ mod tests {
         symlink(&fast, dest.join("a/wal")).expect("made");
         symlink(&fast, dest.join("not-needed")).expect("made");
         let files = listed(&["a/b/1", "a/wal/2", "a/wal/deep/3", "b"]);
-        let parts = split(places(&dest, &files, &Entries::new()).found, files.clone());
+        let parts = split(&places(&dest, &files, &Entries::new()).found, files.clone());
         let shown: Vec<_> = parts
             .iter()
             .map(|(place, files)| {

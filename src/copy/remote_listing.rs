@@ -163,13 +163,16 @@ impl Listing {
     /// Creates a listing. `skipped` is the number of left-out entries that a source of format 1 gives.
     fn of(rows: Vec<Row>, skipped: Option<u64>) -> Self {
         let mut listing = Self { names_left_out: skipped.is_none(), ..Self::default() };
-        for row in rows {
+        let files = rows.into_iter().filter_map(|row| {
             match row {
-                Row::File(file) => listing.files.push(file),
+                Row::File(file) => return Some(file),
                 Row::LeftOut(omitted) => listing.left_out.push(omitted),
                 Row::Entry(path, entry) => drop(listing.entries.insert(path, entry)),
             }
-        }
+            None
+        });
+        // `collect` leaves the files in the memory of the rows.
+        listing.files = files.collect();
         listing.skipped = skipped.unwrap_or(listing.left_out.len() as u64);
         listing
     }

@@ -179,15 +179,15 @@ impl Pull {
             if let Some(why) = refused {
                 return Err(PullError::Dest { why });
             }
-            for Destination { prefix, have, want, gone, tree, .. } in &dests {
+            for Destination { prefix, have_count, have_bytes, want, gone, tree, .. } in &dests {
                 if let Some(tree) = tree {
                     plan.create.extend(tree.to_create().map(|path| format!("{prefix}{path}")));
                     plan.update.extend(tree.to_update().map(|path| format!("{prefix}{path}")));
                 }
                 plan.fetch.extend(want.values().map(|file| planned(prefix, file)));
                 plan.delete.extend(gone.keys().map(|path| format!("{prefix}{path}")));
-                outcome.report.segments += (have.len() + want.len()) as u64;
-                outcome.report.bytes_reused += have.values().map(|file| file.bytes).sum::<u64>();
+                outcome.report.segments += have_count + want.len() as u64;
+                outcome.report.bytes_reused += have_bytes;
             }
         } else {
             // No pull was ever made here, and a dry run creates no state.
@@ -233,7 +233,7 @@ impl Pull {
         files.retain(|file| !is_refused(&file.path));
         entries.retain(|path, entry| listing.entries.contains_key(path) && !is_refused(&entry.marked(path)));
         let mut dests = Vec::new();
-        for (place, files) in split(places.clone(), files) {
+        for (place, files) in split(&places, files) {
             let store = match self.stores.get(&place.root) {
                 Some(store) => Rc::clone(store),
                 None => open_store(&place, self.boot).await?,
@@ -262,11 +262,10 @@ impl Pull {
     ) -> Result<Losses, PullError> {
         let mut progress = PullProgress::default();
         for dest in &*dests {
-            let (have, want) = (dest.have.values(), dest.want.values());
-            progress.segments_done += dest.have.len() as u64;
-            progress.bytes_done += have.clone().map(|file| file.bytes).sum::<u64>();
-            progress.segments += (dest.have.len() + dest.want.len()) as u64;
-            progress.bytes += have.chain(want).map(|file| file.bytes).sum::<u64>();
+            progress.segments_done += dest.have_count;
+            progress.bytes_done += dest.have_bytes;
+            progress.segments += dest.have_count + dest.want.len() as u64;
+            progress.bytes += dest.have_bytes + dest.want.values().map(|file| file.bytes).sum::<u64>();
         }
         (report.segments, report.bytes) = (progress.segments, progress.bytes);
         let mut lost = Losses::new();

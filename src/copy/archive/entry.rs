@@ -55,8 +55,9 @@ pub(crate) fn select(entries: &Entries, files: &[Listed], filter: &PathFilter) -
     if entries.is_empty() {
         return Entries::new();
     }
-    let paths = entries.keys().filter(|path| filter.selects(path)).chain(files.iter().map(|file| &file.path));
     let mut chosen = BTreeSet::new();
-    chosen.extend(paths.flat_map(|path| folders_above(path).chain([path.as_str()])));
+    let selected = entries.keys().filter(|path| filter.selects(path));
+    chosen.extend(selected.flat_map(|path| folders_above(path).chain([path.as_str()])));
+    chosen.extend(files.iter().flat_map(|file| folders_above(&file.path)));
     chosen.into_iter().filter_map(|path| Some((path.to_owned(), entries.get(path)?.clone()))).collect()
 }
