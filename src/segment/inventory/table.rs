@@ -22,21 +22,30 @@ pub(in crate::segment) enum RecordState {
 /// Table of records by id, by path and by root.
 #[derive(Default, PartialEq, Debug)]
 pub(in crate::segment) struct Table {
-    by_id: BTreeMap<SegmentId, Box<Row>>,
-    by_path: BTreeMap<RelativePath, SegmentId>,
-    by_root: BTreeSet<(Beginning, SegmentId)>,
+    by_id: BTreeMap<Key, Row>,
+    by_path: BTreeMap<RelativePath, Key>,
+    by_root: BTreeSet<(Beginning, Key)>,
     /// Intents of landings that have no record yet, in their order.
     intents: Intents,
     /// Pins in `pins/` that have a segment's name, but no record of that version.
     loose_pins: BTreeSet<SegmentVersion>,
     /// Files of the engine and loose pins by their roots. The first search builds it, so only objects pay for it.
-    others_by_root: Option<BTreeSet<(Beginning, SegmentId)>>,
+    others_by_root: Option<BTreeSet<(Beginning, Key)>>,
 }
 
-/// Record of one segment. The tree holds it in a box, because a tree that grows at its end is half empty.
+/// Id of a segment in 12 bytes instead of 16. Each tree has one for each record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[repr(C, packed(4))]
+struct Key {
+    index: u64,
+    ordinal: u32,
+}
+
+/// Record of one segment, and its state.
 #[derive(PartialEq, Debug)]
 struct Row {
-    record: Record,
+    /// Record in a box, because a tree that grows at its end is half empty.
+    record: Box<Record>,
     standing: RecordState,
     /// Whether the version has a pin in `pins/`.
     is_pinned: bool,
@@ -48,14 +57,18 @@ pub(in crate::segment) type Known<'a> = (&'a Record, RecordState);
 type Intents = BTreeMap<RelativePath, Vec<Record>>;
 
 /// First bytes of a root. A search by root compares the whole root afterwards.
-type Beginning = u64;
+type Beginning = u32;
+
+// A record then fills a size class of the allocator, and so does a node of each tree.
+const _: () =
+    assert!(size_of::<Record>() == 112 && size_of::<Row>() == 16 && size_of::<(Beginning, Key)>() == 16);
 
 /// Changes of a file in their order. The trees are built after all changes were read. So each tree is sorted once,
 /// instead of being searched a million times.
 #[derive(Default)]
 struct Replay {
-    /// Ids, each with its position among these changes, and with the row of a put.
-    by_id: Vec<(SegmentId, usize, Option<Box<Row>>)>,
+    /// Ids, each with its position among these changes, and with the record of a put.
+    by_id: Vec<(SegmentId, usize, Option<Box<Record>>)>,
     intents: Intents,
 }
 
@@ -74,20 +87,21 @@ impl Table {
     pub(in crate::segment) fn apply(&mut self, change: Change, standing: RecordState) {
         match change {
             Change::Drop(id) => {
-                self.remove(id);
+                self.remove(id.into());
                 drop_intents(&mut self.intents, id);
             }
             Change::Intend(record) => intend(&mut self.intents, record),
             Change::Put(record) => {
                 self.intents.remove(&record.path);
-                self.remove(record.id);
-                if let Some(older) = self.by_path.insert(record.path.clone(), record.id) {
+                let key = Key::from(record.id);
+                self.remove(key);
+                if let Some(older) = self.by_path.insert(record.path.clone(), key) {
                     self.remove(older);
                 }
                 self.by_root.extend(root_key(&record));
                 let version = record.version();
                 let is_pinned = self.loose_pins.remove(&version);
-                self.by_id.insert(record.id, Box::new(Row { record, standing, is_pinned }));
+                self.by_id.insert(key, Row { record: Box::new(record), standing, is_pinned });
                 self.index_other(version);
             }
         }
@@ -95,11 +109,11 @@ impl Table {
         debug_assert!(self.by_root.len() <= self.by_id.len(), "only records are found by their roots");
     }
 
-    fn remove(&mut self, id: SegmentId) {
-        let Some(row) = self.by_id.remove(&id) else { return };
+    fn remove(&mut self, key: Key) {
+        let Some(row) = self.by_id.remove(&key) else { return };
         let record = row.record;
-        self.by_root.remove(&(beginning(record.root), id));
-        if self.by_path.get(&record.path) == Some(&id) {
+        self.by_root.remove(&(beginning(record.root), key));
+        if self.by_path.get(&record.path) == Some(&key) {
             self.by_path.remove(&record.path);
         }
         if row.is_pinned {
@@ -108,37 +122,41 @@ impl Table {
         self.index_other(record.version());
     }
 
-    /// Brings `others_by_root` up to date for one version.
+    /// Brings `others_by_root` up to date for one version. Other versions of its segment may have the same key.
     fn index_other(&mut self, version: SegmentVersion) {
         let Some(others) = &mut self.others_by_root else { return };
+        let key = (beginning(version.root), Key::from(version.id));
         let record =
-            self.by_id.get(&version.id).map(|row| &row.record).filter(|one| one.root == version.root);
-        let key = (beginning(version.root), version.id);
+            self.by_id.get(&key.1).map(|row| &row.record).filter(|one| one.owner == Ownership::Engine);
+        let pins = self.loose_pins.range(SegmentVersion::all_of(version.id)).map(|pin| pin.root);
         let is_other =
-            record.is_some_and(|one| one.owner == Ownership::Engine) || self.loose_pins.contains(&version);
+            record.map(|one| one.root).into_iter().chain(pins).any(|root| beginning(root) == key.0);
         let _has_changed = if is_other { others.insert(key) } else { others.remove(&key) };
     }
 
     /// Returns the last segment before an id that has a record or a pin with this root.
     pub(super) fn last_with_content(&mut self, root: Digest, before: Option<SegmentId>) -> Option<SegmentId> {
         let others = self.others_by_root.get_or_insert_with(|| {
-            let records = self.by_id.values().map(|row| &row.record);
+            let records = self.by_id.values().map(|row| &*row.record);
             let engines = records.filter(|record| record.owner == Ownership::Engine).map(Record::version);
-            engines.chain(self.loose_pins.iter().copied()).map(|one| (beginning(one.root), one.id)).collect()
+            engines
+                .chain(self.loose_pins.iter().copied())
+                .map(|one| (beginning(one.root), one.id.into()))
+                .collect()
         });
         let end = before.unwrap_or(SegmentId { index: LogIndex(u64::MAX), ordinal: u32::MAX });
-        let range = (beginning(root), SegmentId::default())..(beginning(root), end);
+        let range = (beginning(root), Key::default())..(beginning(root), Key::from(end));
         let has_root = |id: &SegmentId| {
-            self.by_id.get(id).is_some_and(|row| row.record.root == root)
+            self.by_id.get(&Key::from(*id)).is_some_and(|row| row.record.root == root)
                 || self.loose_pins.contains(&SegmentVersion { id: *id, root })
         };
         let sets = [&self.by_root, &*others].into_iter();
-        sets.filter_map(|set| set.range(range.clone()).map(|(_, id)| *id).rfind(has_root)).max()
+        sets.filter_map(|set| set.range(range.clone()).map(|(_, key)| key.id()).rfind(has_root)).max()
     }
 
     /// Changes the state of a record.
     pub(in crate::segment) fn set_standing(&mut self, id: SegmentId, standing: RecordState) {
-        if let Some(row) = self.by_id.get_mut(&id) {
+        if let Some(row) = self.by_id.get_mut(&Key::from(id)) {
             row.standing = standing;
         }
     }
@@ -146,9 +164,9 @@ impl Table {
     /// Notes pins that were found in `pins/`. They come in the order of their ids.
     pub(in crate::segment) fn set_pins(&mut self, versions: &[SegmentVersion]) {
         let Some(first) = versions.first() else { return };
-        let mut rows = self.by_id.range_mut(first.id..).peekable();
+        let mut rows = self.by_id.range_mut(Key::from(first.id)..).peekable();
         for &version in versions {
-            while rows.next_if(|(id, _)| **id < version.id).is_some() {}
+            while rows.next_if(|(key, _)| key.id() < version.id).is_some() {}
             match rows.peek_mut() {
                 Some((_, row)) if row.record.version() == version => row.is_pinned = true,
                 _ => drop(self.loose_pins.insert(version)),
@@ -159,7 +177,7 @@ impl Table {
 
     /// Notes that a pin was created or removed.
     pub(in crate::segment) fn set_pin(&mut self, version: SegmentVersion, stands: bool) {
-        match self.by_id.get_mut(&version.id).filter(|row| row.record.root == version.root) {
+        match self.by_id.get_mut(&Key::from(version.id)).filter(|row| row.record.root == version.root) {
             Some(row) => row.is_pinned = stands,
             None if stands => drop(self.loose_pins.insert(version)),
             None => drop(self.loose_pins.remove(&version)),
@@ -169,13 +187,14 @@ impl Table {
 
     /// Returns whether a version has a pin.
     pub(in crate::segment) fn is_pinned(&self, version: &SegmentVersion) -> bool {
-        let row = self.by_id.get(&version.id).filter(|row| row.record.root == version.root);
+        let row = self.by_id.get(&Key::from(version.id)).filter(|row| row.record.root == version.root);
         row.map_or_else(|| self.loose_pins.contains(version), |row| row.is_pinned)
     }
 
     /// Returns all pins of a segment, including those of other content than the recorded one.
     pub(in crate::segment) fn pins_of(&self, id: SegmentId) -> impl Iterator<Item = SegmentVersion> {
-        let of_record = self.by_id.get(&id).filter(|row| row.is_pinned).map(|row| row.record.version());
+        let of_record =
+            self.by_id.get(&Key::from(id)).filter(|row| row.is_pinned).map(|row| row.record.version());
         of_record.into_iter().chain(self.loose_pins.range(SegmentVersion::all_of(id)).copied())
     }
 
@@ -201,7 +220,7 @@ impl Table {
 
     /// Returns all records, in the order of their ids.
     pub(in crate::segment) fn into_records(self) -> impl Iterator<Item = Record> {
-        self.by_id.into_values().map(|row| row.record)
+        self.by_id.into_values().map(|row| *row.record)
     }
 
     /// Returns the record of a segment that is held.
@@ -211,12 +230,12 @@ impl Table {
 
     /// Returns the record of a segment, and its state.
     pub(in crate::segment) fn known(&self, id: SegmentId) -> Option<Known<'_>> {
-        self.by_id.get(&id).map(|row| row.known())
+        self.by_id.get(&Key::from(id)).map(Row::known)
     }
 
     /// Returns the record of a path, and its state.
     pub(in crate::segment) fn at_path(&self, path: &RelativePath) -> Option<Known<'_>> {
-        self.by_path.get(path).and_then(|id| self.known(*id))
+        self.by_path.get(path).and_then(|key| self.known(key.id()))
     }
 
     /// Returns whether any record has a path below this folder.
@@ -227,21 +246,22 @@ impl Table {
     /// Returns the records that have a folder of a path as their name, or the path as a folder.
     pub(in crate::segment) fn in_the_way(&self, path: &RelativePath) -> impl Iterator<Item = &Record> {
         let path = path.as_str();
-        let above = folders_above(path).filter_map(|folder| self.by_path.get(folder).copied());
+        let above = folders_above(path).filter_map(|folder| Some(self.by_path.get(folder)?.id()));
         above.chain(self.below(path)).filter_map(|id| Some(self.known(id)?.0))
     }
 
     fn below(&self, folder: &str) -> impl Iterator<Item = SegmentId> {
         let below = format!("{folder}/");
         let paths = self.by_path.range::<str, _>((Bound::Included(below.as_str()), Bound::Unbounded));
-        paths.take_while(move |(path, _)| path.as_str().starts_with(&below)).map(|(_, id)| *id)
+        paths.take_while(move |(path, _)| path.as_str().starts_with(&below)).map(|(_, key)| key.id())
     }
 
     /// Returns the held segments with this root whose files Ringway owns.
     pub(in crate::segment) fn with_root(&self, root: Digest) -> impl Iterator<Item = &Record> {
         let wanted = beginning(root);
-        let alike = self.by_root.range((wanted, SegmentId::default())..);
-        let alike = alike.take_while(move |(other, _)| *other == wanted).filter_map(|(_, id)| self.held(*id));
+        let alike = self.by_root.range((wanted, Key::default())..);
+        let alike =
+            alike.take_while(move |(other, _)| *other == wanted).filter_map(|(_, key)| self.held(key.id()));
         alike.filter(move |record| record.root == root)
     }
 
@@ -250,7 +270,7 @@ impl Table {
         &self,
         after: Option<SegmentId>,
     ) -> impl DoubleEndedIterator<Item = Known<'_>> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let start = after.map(Key::from).map_or(Bound::Unbounded, Bound::Excluded);
         self.by_id.range((start, Bound::Unbounded)).map(|(_, row)| row.known())
     }
 
@@ -280,6 +300,18 @@ impl Table {
     }
 }
 
+impl From<SegmentId> for Key {
+    fn from(id: SegmentId) -> Self {
+        Self { index: id.index.0, ordinal: id.ordinal }
+    }
+}
+
+impl Key {
+    fn id(self) -> SegmentId {
+        SegmentId { index: LogIndex(self.index), ordinal: self.ordinal }
+    }
+}
+
 impl Row {
     fn known(&self) -> Known<'_> {
         (&self.record, self.standing)
@@ -296,8 +328,7 @@ impl Replay {
             Change::Intend(record) => intend(&mut self.intents, record),
             Change::Put(record) => {
                 self.intents.remove(&record.path);
-                let row = Row { record, standing: RecordState::Suspect, is_pinned: false };
-                self.by_id.push((row.record.id, self.by_id.len(), Some(Box::new(row))));
+                self.by_id.push((record.id, self.by_id.len(), Some(Box::new(record))));
                 grow_ahead(self.by_id.len());
             }
         }
@@ -308,9 +339,9 @@ impl Replay {
         let Self { mut by_id, intents } = self;
         by_id.sort_unstable_by_key(|(id, position, _)| (id.number(), *position));
         // Engines number their files, so the paths mostly ascend with the ids. Sorting them is then a single pass.
-        let puts = by_id.iter().zip(0..).filter_map(|((.., row), at)| Some((row.as_ref()?, at)));
+        let puts = by_id.iter().zip(0..).filter_map(|((.., record), at)| Some((record.as_ref()?, at)));
         let mut by_path: Vec<(RelativePath, usize)> =
-            puts.map(|(row, at)| (row.record.path.clone(), at)).collect();
+            puts.map(|(record, at)| (record.path.clone(), at)).collect();
         by_path.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| by_id[one.1].1.cmp(&by_id[other.1].1)));
         by_path.dedup_by(|later, kept| {
             let is_alike = later.0 == kept.0;
@@ -321,7 +352,7 @@ impl Replay {
         });
         let is_last = |at: usize| by_id.get(at + 1).is_none_or(|next| next.0 != by_id[at].0);
         let by_path = by_path.into_iter().filter(|(_, at)| is_last(*at));
-        let by_path = by_path.map(|(path, at)| (path, by_id[at].0)).collect();
+        let by_path = by_path.map(|(path, at)| (path, Key::from(by_id[at].0))).collect();
         by_id.dedup_by(|later, kept| {
             let is_alike = later.0 == kept.0;
             if is_alike {
@@ -329,8 +360,10 @@ impl Replay {
             }
             is_alike
         });
-        let by_root = by_id.iter().filter_map(|(.., row)| root_key(&row.as_ref()?.record)).collect();
-        let by_id = by_id.into_iter().filter_map(|(id, _, row)| Some((id, row?))).collect();
+        let by_root = by_id.iter().filter_map(|(.., record)| root_key(record.as_ref()?)).collect();
+        let row = |record| Row { record, standing: RecordState::Suspect, is_pinned: false };
+        let by_id =
+            by_id.into_iter().filter_map(|(id, _, record)| Some((Key::from(id), row(record?)))).collect();
         Table { by_id, by_path, by_root, intents, loose_pins: BTreeSet::new(), others_by_root: None }
     }
 }
@@ -350,12 +383,12 @@ fn intend(intents: &mut Intents, record: Record) {
 }
 
 /// Returns the key of a record in `by_root`. An engine's file has none, because its content is never shared.
-fn root_key(record: &Record) -> Option<(Beginning, SegmentId)> {
-    (record.owner == Ownership::Ours).then(|| (beginning(record.root), record.id))
+fn root_key(record: &Record) -> Option<(Beginning, Key)> {
+    (record.owner == Ownership::Ours).then(|| (beginning(record.root), record.id.into()))
 }
 
 fn beginning(root: Digest) -> Beginning {
-    u64::from_be_bytes(*root.0.first_chunk().expect("a digest is longer"))
+    u32::from_be_bytes(*root.0.first_chunk().expect("a digest is longer"))
 }
 
 #[cfg(test)]
@@ -498,8 +531,8 @@ mod tests {
             assert_eq!(kept, table.others_by_root, "case {case}");
             // A table that gets all pins at once knows the same.
             let rows = table.by_id.iter();
-            let rows = rows.map(|(id, row)| {
-                (*id, Box::new(Row { is_pinned: false, record: row.record.clone(), ..**row }))
+            let rows = rows.map(|(key, row)| {
+                (*key, Row { record: row.record.clone(), standing: row.standing, is_pinned: false })
             });
             let mut told = Table { by_id: rows.collect(), ..Table::default() };
             Vec::from_iter(pins).chunks(2).for_each(|page| told.set_pins(page));
@@ -517,5 +550,18 @@ mod tests {
         for of in [first, second] {
             assert_eq!(table.with_root(of.root).collect::<Vec<_>>(), [&of]);
         }
+    }
+
+    #[test]
+    fn a_pin_is_found_after_the_removal_of_another_version_with_the_same_prefix() {
+        let (mut table, kept) = (Table::default(), record(1, "a", 7).version());
+        let mut other = kept;
+        other.root.0[31] = 8;
+        assert_eq!(table.last_with_content(kept.root, None), None);
+        table.set_pin(kept, true);
+        table.set_pin(other, true);
+        table.set_pin(other, false);
+        assert_eq!(table.last_with_content(kept.root, None), Some(kept.id));
+        assert_eq!(table.last_with_content(other.root, None), None);
     }
 }
