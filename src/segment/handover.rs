@@ -214,13 +214,14 @@ impl Inner {
             && let stat = file.stat().await.map_err(failed(Doing::Stat, &record.path))?
             && (stat.inode, stat.bytes) == (record.identity.inode, want.len)
         {
-            let may_link = record.owner == Ownership::Ours || is_put_file(record.path.as_str());
+            let is_put = is_put_file(record.path.as_str());
+            let may_link = record.owner == Ownership::Ours || is_put;
             let (identity, has_attributes) = (stat.into(), self.attributes_of(record.id).is_some());
             let (root, path) = match self.inventory.is_pinned(&version) && record.owner == Ownership::Engine {
                 true => (self.folders.pins.clone(), pin_path(&version.to_string())),
                 false => (self.segments(), record.path),
             };
-            return Ok(Some(Source { root, path, identity, file, direct, has_attributes, may_link }));
+            return Ok(Some(Source { root, path, identity, file, direct, has_attributes, may_link, is_put }));
         }
         self.open_pin(&version.to_string(), want).await
     }
@@ -233,7 +234,8 @@ impl Inner {
         };
         let stat = file.stat().await.map_err(failed(Doing::Stat, name))?;
         let (may_link, identity) = (stat.links == 1, Identity::from(stat));
-        let source = Source { root, path, identity, file, direct, has_attributes: false, may_link };
+        let source =
+            Source { root, path, identity, file, direct, has_attributes: false, may_link, is_put: false };
         Ok((identity.bytes == want.len).then_some(source))
     }
 }

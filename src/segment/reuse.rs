@@ -67,6 +67,8 @@ pub(super) struct Source {
     pub(super) has_attributes: bool,
     /// Whether the file may get another name. An engine may write to its own file.
     pub(super) may_link: bool,
+    /// Whether the file has the content of a put. It is about to go, so a link is as good as shared blocks.
+    pub(super) is_put: bool,
 }
 
 impl Source {
@@ -116,8 +118,8 @@ impl Store {
         let (file, direct) = self.open_checked(&record, false).await?;
         let Record { path, identity, .. } = record.clone();
         let has_attributes = self.0.attributes_of(record.id).is_some();
-        let source =
-            Source { root: self.0.segments(), path, identity, file, direct, has_attributes, may_link: true };
+        let (root, is_put) = (self.0.segments(), false);
+        let source = Source { root, path, identity, file, direct, has_attributes, may_link: true, is_put };
         let source = source.uncached().await?;
         let chunks = self.0.digested(want, &source).await;
         let is_unreadable = matches!(&chunks, Err(ReadError::Disk(error)) if error.errno.is_unreadable());
@@ -149,7 +151,8 @@ impl Store {
             return Err(ReadError::Changed { expected: identity, found: Some(found) }.into());
         }
         let source =
-            Source { root, path, identity, file, direct, has_attributes, may_link: true }.uncached().await?;
+            Source { root, path, identity, file, direct, has_attributes, may_link: true, is_put: false };
+        let source = source.uncached().await?;
         let chunks = self.0.digested(want, &source).await?;
         let (landing, shared) = self.stage_source(want, chunks, source).await?;
         Ok(Sharing::Staged(landing, shared))
@@ -258,13 +261,15 @@ impl Inner {
     ) -> Result<Option<(File, Shared)>, DiskError> {
         let (version, staging) = (want.version(), &self.folders.staging);
         let name = version.to_string();
-        let file = staging.create(&name, false, 0).await.map_err(failed(Doing::Create, &want.path))?;
-        self.staged.borrow_mut().insert(version);
-        if source.file.reflink_to(&file).await.is_ok() {
-            return Ok(Some((file, Shared::Reflinked)));
+        if !source.is_put {
+            let file = staging.create(&name, false, 0).await.map_err(failed(Doing::Create, &want.path))?;
+            self.staged.borrow_mut().insert(version);
+            if source.file.reflink_to(&file).await.is_ok() {
+                return Ok(Some((file, Shared::Reflinked)));
+            }
+            drop(file);
+            self.unlink_staged(version).await?;
         }
-        drop(file);
-        self.unlink_staged(version).await?;
         // An engine may get such a file, and write to it.
         let is_engines =
             source.has_attributes || is_cut_file(source.path.as_str()) || is_cut_file(want.path.as_str());

@@ -173,6 +173,15 @@ impl Store {
             self.unlink_draft(draft.name.as_deref()).await;
             return Err(PinError::Superseded { by });
         }
+        // No reader opens a hidden path, so its name would only cost flushes.
+        if let Some(name) =
+            draft.name.as_deref().filter(|_| is_put_file(want.path.as_str()) && draft.is_taken())
+        {
+            // The file has no other name, so it must not be held open instead of a pin.
+            Box::pin(self.0.rename_pin(want.version(), name)).await?;
+            let draft = UnregisteredFile { name: Some(want.version().to_string()), ..draft };
+            return Box::pin(self.0.settle_pin(want, draft)).await;
+        }
         match self.0.older_in_place(want).await? {
             Some(older) if draft.name.is_some() => {
                 Box::pin(self.0.land_draft(want, draft, Some(&older))).await

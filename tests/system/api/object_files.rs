@@ -48,7 +48,9 @@ fn an_adapter_registers_neither_objects_nor_the_files_that_they_leave() {
     let _reader = shard.get("old").wait().expect("it exists");
     land(&shard, Batch::new().rename("old", "new"));
     assert!(shard.directory().join("old").exists(), "the reader keeps the file");
-    fs::write(shard.directory().join(".ringway-puts").join("0".repeat(32)), "hidden").expect("written");
+    let hidden = shard.directory().join(".ringway-puts");
+    fs::create_dir(&hidden).expect("only replicas make this folder");
+    fs::write(hidden.join("0".repeat(32)), "hidden").expect("written");
     assert_eq!(block_on(adapter.commit(&shard, ChangeOptions::default())).expect("scanned"), None);
 }
 

@@ -194,7 +194,8 @@ fn no_listing_shows_a_put_in_progress() {
     let cluster = TestCluster::with(2, |builder| builder.sources(|_, _| Vec::new()));
     let shard = cluster.shard(1).within(PATIENCE);
     let _never_copied = shard.put("large", content(FETCHED_BYTES));
-    until("the put has its entry", || shard.directory().join(ringway::manifest::PUTS_FOLDER).exists());
+    let lacks_it = || cluster.engine(2).status().wait().expect("it runs").shards[0].missing == 1;
+    until("the put has its entry", lacks_it);
     let view = shard.current_view().wait().expect("the origin has every file");
     assert_eq!(paths(shard.list("")).len() + paths(view.list("")).len(), 0);
     assert!(shard.find(SegmentFilter::All, None).wait().expect("it runs").segments.is_empty());
