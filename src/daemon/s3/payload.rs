@@ -198,7 +198,9 @@ impl Payload {
 
     /// Returns at least this number of bytes, or else all that are left.
     async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>> {
-        let mut piece = Vec::new();
+        // The last frame may take a piece beyond `bytes`.
+        let left = self.given.bytes.map_or(0, |given| given.saturating_sub(self.bytes));
+        let mut piece = Vec::with_capacity(left.min(2 * bytes as u64) as usize);
         while piece.len() < bytes {
             let found = match &mut self.chunks {
                 Some(chunks) => chunks.next(&mut self.rest)?,
