@@ -26,7 +26,8 @@ pub const INLINE_CHANGES_MAX: usize = 64;
 pub const INLINE_UNSYNCED_MAX: usize = 2048;
 /// Bytes of the small puts of one batch that travel in its log entry. Further ones go the way of large puts.
 pub const PUT_BYTES_INLINE_MAX: usize = 1024 * 1024;
-/// Small files that wait to land on a node, from which on its further puts wait.
+/// Small files that wait to land on a node, from which on its further puts wait. The same number of other objects
+/// makes its large puts, copies and renames wait.
 pub const PUTS_UNLANDED_MAX: usize = 4096;
 /// Bytes in memory of a shard's unanswered puts, from which on further ones are refused.
 pub const PUT_BYTES_WAITING_MAX: usize = 1024 * 1024 * 1024;

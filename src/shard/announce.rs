@@ -16,7 +16,7 @@ use crate::wire::{Announce, Body, Class, Purpose};
 const INTERVAL: Nanos = Nanos::from_secs(1);
 /// Longest such time while the shard's group sleeps.
 const SLEEP_INTERVAL: Nanos = Nanos::from_secs(30);
-/// Time for which changes are gathered into one announcement.
+/// Time for which changes are gathered into one announcement, unless a large put waits for it.
 const GATHER: Nanos = Nanos::from_millis(2);
 /// Pause before a node that does not answer is tried again.
 const REST: Nanos = Nanos::from_millis(500);
@@ -113,6 +113,7 @@ impl Shard {
         let (mut last, mut compared, mut due) = (None::<Announce>, None, Nanos(0));
         while !self.replica.is_stopped() {
             let changed = self.replica.changed.notified();
+            let hidden_landed = self.replication.hidden_landed.notified();
             let now = self.replication.announcement();
             // A change of the load alone causes no announcement. The load is sent with the next change, or after the
             // interval.
@@ -133,7 +134,7 @@ impl Shard {
             if Core::current().now() >= due {
                 last = None;
             }
-            sleep(GATHER).await;
+            let _either = timeout(GATHER, hidden_landed).await;
         }
     }
 

@@ -229,12 +229,16 @@ impl Fetcher {
     }
 
     async fn land_part(&self, files: Vec<(segment::Want, Buffer)>) -> Outcomes {
-        let contents: Vec<&[u8]> = files.iter().map(|(_, content)| content.filled()).collect();
+        let mut contents: Vec<&[u8]> = files.iter().map(|(_, content)| content.filled()).collect();
+        contents.retain(|content| !content.is_empty());
         let mut digests = vec![Digest::default(); contents.len()];
         chunk_digests(self.store.kernel(), &contents, &mut digests);
         let (mut done, mut verified) =
             (Outcomes::with_capacity(files.len()), Vec::with_capacity(files.len()));
-        for ((want, content), digest) in files.into_iter().zip(digests) {
+        let mut digests = digests.into_iter();
+        for (want, content) in files {
+            // An empty content has no chunk.
+            let digest = if content.filled().is_empty() { None } else { digests.next() };
             match self.stands(&want).await {
                 Ok(false) => {}
                 stands => {
@@ -242,9 +246,9 @@ impl Fetcher {
                     continue;
                 }
             }
-            match (ChunkList { len: want.len, chunks: vec![digest] }).verify(want.root) {
+            match (ChunkList { len: want.len, chunks: Vec::from_iter(digest) }).verify(want.root) {
                 Ok(chunks) => {
-                    verified.push(WholeSegment { want, chunks, digest, content });
+                    verified.push(WholeSegment { want, chunks, digest: digest.unwrap_or_default(), content });
                 }
                 Err(_) => done.push((want.id, Err(Failure::Corrupt))),
             }
@@ -277,7 +281,8 @@ impl Fetcher {
         let (mut landings, mut chunks) = (Vec::new(), Vec::new());
         for (id, begun) in join_in_groups(verified.into_iter().map(begin)).await {
             match begun {
-                Ok(Some((landing, chunk))) => {
+                Ok(Some((landing, None))) => complete.push(landing),
+                Ok(Some((landing, Some(chunk)))) => {
                     landings.push(landing);
                     chunks.push(chunk);
                 }
@@ -300,8 +305,11 @@ impl Fetcher {
         }
     }
 
-    /// Begins to stage a segment. Returns `None` if the segment is held by now.
-    async fn begin(&self, verified: WholeSegment) -> Result<Option<(Landing, VerifiedChunk)>, Failure> {
+    /// Begins to stage a segment, and returns its chunk if it has one. Returns `None` if the segment is held by now.
+    async fn begin(
+        &self,
+        verified: WholeSegment,
+    ) -> Result<Option<(Landing, Option<VerifiedChunk>)>, Failure> {
         let WholeSegment { want, chunks, digest, content } = verified;
         let id = want.id;
         let landing = match self.store.begin(want, chunks).await {
@@ -309,7 +317,8 @@ impl Fetcher {
             Err(segment::BeginError::Held) => return Ok(None),
             Err(error) => return Err(unstaged(id, &error)),
         };
-        let chunk = landing.prove(0, digest, content).map_err(|(error, _)| unwritten(id, &error))?;
+        let chunk = (landing.want().len > 0).then(|| landing.prove(0, digest, content));
+        let chunk = chunk.transpose().map_err(|(error, _)| unwritten(id, &error))?;
         Ok(Some((landing, chunk)))
     }
 }

@@ -10,7 +10,7 @@ use super::repetition::Recognition;
 use super::state::Proposals;
 use crate::ids::Nanos;
 use crate::limits::INLINE_CHANGES_MAX;
-use crate::manifest::{Operation, Refusal};
+use crate::manifest::{InlineFile, NO_ORIGIN, Operation, Refusal};
 use crate::types::change::ChangeError;
 use crate::uring::{Core, OneshotSender, Priority, oneshot};
 
@@ -38,7 +38,8 @@ pub(super) enum Shared {
 }
 
 impl Prepared {
-    /// Returns the path if the batch is one plain registration or put whose file travels in the log.
+    /// Returns the path if the batch is one plain registration or put whose file travels in the log, or is an empty
+    /// object.
     fn small_path(&self) -> Option<&str> {
         let is_plain =
             self.conditions.is_empty() && !self.compacts && matches!(self.recognition, Recognition::Results);
@@ -46,6 +47,7 @@ impl Prepared {
             _ if !is_plain => None,
             ([Operation::Register(new)], [_]) => Some(&new.path),
             ([Operation::Update(new)], [_]) if self.rules == Rules::Objects => Some(&new.path),
+            ([Operation::Update(new)], []) if new.bytes == 0 && new.origin == NO_ORIGIN => Some(&new.path),
             _ => None,
         }
     }
@@ -98,7 +100,7 @@ impl Proposals {
     async fn propose_together(self: &Rc<Self>, calls: &mut [Call]) -> Option<Result<Decision, ChangeError>> {
         let (mut all, begun) = (Prepared::default(), Core::current().now());
         for (ordinal, Call { prepared, .. }) in (0..).zip(&mut *calls) {
-            prepared.files[0].ordinal = ordinal;
+            prepared.files.iter_mut().for_each(|file| file.ordinal = ordinal);
             if prepared.rules == Rules::Objects {
                 all.rules = Rules::Objects;
             }
@@ -114,10 +116,11 @@ impl Proposals {
             }
             failed => return Some(failed),
         }
-        for (call, (operation, mut file)) in calls.iter_mut().zip(all.operations.into_iter().zip(all.files)) {
-            file.ordinal = 0;
+        for (call, operation) in calls.iter_mut().zip(all.operations) {
             call.prepared.operations.push(operation);
-            call.prepared.files.push(file);
+        }
+        for file in all.files {
+            calls[file.ordinal as usize].prepared.files.push(InlineFile { ordinal: 0, ..file });
         }
         None
     }

@@ -14,6 +14,7 @@ use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{self, Outcome, Reason, Refusal};
 use crate::replica::{FullDisks, Prepared, Recognition, Rules};
 use crate::shard::commits::Pending;
+use crate::shard::replication::Replication;
 use crate::types::batch::{Batch, Step};
 use crate::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::types::content::PutContent;
@@ -53,12 +54,17 @@ impl Objects {
         if batch.has_files() && self.replica.level() < Level::OBJECTS {
             Box::pin(self.wait_for_level(timeout)).await?;
         }
-        if !batch.contents.is_empty() && self.has_backlog() {
-            Box::pin(self.wait_for_landings(timeout)).await?;
+        if !batch.contents.is_empty() {
+            self.wait_for_landings(Replication::waiting_in_log, timeout).await?;
         }
         let mut uploaded = self.take_small(batch).await;
-        let _room = self.admit(&uploaded).await?;
         let large = uploaded.iter().filter(|one| one.is_none()).count();
+        if large > 0 || batch.steps.iter().any(|step| step.source().is_some()) {
+            // A copy of an empty object, or of one that has not landed, lands as a small put does.
+            let backlog = |of: &Replication| of.waiting_for_sources().max(of.waiting_in_log());
+            self.wait_for_landings(backlog, timeout).await?;
+        }
+        let _room = self.admit(&uploaded).await?;
         if large > 0 {
             batch.check_length(large)?;
             if self.check_conditions(batch).is_err() {
@@ -246,7 +252,7 @@ impl Objects {
     }
 
     /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
-    /// time-out without progress. A member that works through earlier entries makes progress too.
+    /// time-out without progress.
     async fn wait_while_bytes_move(
         &self,
         ids: &[SegmentId],
@@ -256,9 +262,8 @@ impl Objects {
         let stats = self.replication.stats();
         let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
         let (mut done, mut most, first) = (0, None, moved());
-        let index = ids.iter().map(|id| id.index).max().unwrap_or_default();
         loop {
-            let (before, behind) = ((done, moved()), self.replication.behind(index));
+            let before = (done, moved());
             let all = self.replica.changed.until(|| {
                 done += ids[done..]
                     .iter()
@@ -271,9 +276,7 @@ impl Objects {
             }
             // The counters include other files, whose traffic must not prolong the wait for ever.
             let most = *most.get_or_insert_with(|| moved() - first + self.bytes_to_move(ids));
-            let catches_up = (self.replication.behind(index).iter())
-                .any(|(node, installed)| behind.get(node).is_some_and(|then| then < installed));
-            if done == before.0 && !catches_up && (moved() == before.1 || moved() - first > most) {
+            if done == before.0 && (moved() == before.1 || moved() - first > most) {
                 return Err(done);
             }
         }

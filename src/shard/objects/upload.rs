@@ -11,12 +11,12 @@ use super::state::{Claim, Objects};
 use crate::digest::TreeHasher;
 use crate::ids::Nanos;
 use crate::journal::Change;
-use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
+use crate::limits::{BATCH_OPERATIONS_MAX, INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
 use crate::replica::{FullDisks, Prepared, Rules};
 use crate::segment::{DigestError, DiskError};
 use crate::shard::commits::{FileError, FileSource, Pending};
-use crate::shard::replication::Grants;
+use crate::shard::replication::{Grants, Replication};
 use crate::types::batch::{Batch, Step};
 use crate::types::change::{ChangeError, ChangeOptions, Committed};
 use crate::types::content::{PrivateFile, PutContent};
@@ -76,17 +76,29 @@ impl Objects {
         }
     }
 
-    /// Returns whether so many small files wait to land that puts have to wait too. The log keeps their entries.
-    pub(super) fn has_backlog(&self) -> bool {
-        self.replication.waiting_in_log() >= PUTS_UNLANDED_MAX
-    }
-
-    pub(super) async fn wait_for_landings(&self, timeout: Nanos) -> Result<(), ChangeError> {
-        let end = || match self.has_backlog() {
-            true => self.replication.takes_no_data().then_some(Err(ChangeError::from(FullDisks::Own))),
-            false => Some(Ok(())),
+    /// Waits while too many objects wait to land here. `backlog` returns their number. The wait outlasts the time-out
+    /// only while the rest of one large batch shrinks.
+    pub(super) async fn wait_for_landings(
+        &self,
+        backlog: fn(&Replication) -> usize,
+        timeout: Nanos,
+    ) -> Result<(), ChangeError> {
+        let end = || match backlog(&self.replication) {
+            ..PUTS_UNLANDED_MAX => Some(Ok(())),
+            _ => self.replication.takes_no_data().then_some(Err(ChangeError::from(FullDisks::Own))),
         };
-        uring::timeout(timeout, self.replica.changed.until(end)).await.unwrap_or(Err(ChangeError::TooMany))
+        loop {
+            if let Some(result) = end() {
+                return result;
+            }
+            let before = backlog(&self.replication).min(PUTS_UNLANDED_MAX + BATCH_OPERATIONS_MAX);
+            // The wait is boxed, to keep the future of a small put small.
+            match Box::pin(uring::timeout(timeout, self.replica.changed.until(end))).await {
+                Ok(result) => return result,
+                Err(_) if backlog(&self.replication) < before => {}
+                Err(_) => return Err(ChangeError::TooMany),
+            }
+        }
     }
 
     /// Grants the room of a batch's small contents, which are digested. A large one gets its room with its file.

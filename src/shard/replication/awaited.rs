@@ -20,6 +20,9 @@ pub(crate) struct Awaited {
     /// Objects whose content is to be looked for on this node, and those for which a task does that now.
     pub(super) due: BTreeSet<SegmentId>,
     pub(super) active: BTreeSet<SegmentId>,
+    /// Further such objects, which applied entries have brought. Only these make new ones wait.
+    pub(super) applied: BTreeSet<SegmentId>,
+    is_turn_of_applied: bool,
     pub(super) workers: usize,
     /// Objects whose last attempt has failed.
     pub(super) resting: InlineQueue,
@@ -95,6 +98,13 @@ impl Awaited {
         }
     }
 
+    /// Takes the next object to look at. The two queues take turns, so a catch-up and new objects both advance.
+    pub(super) fn next_due(&mut self) -> Option<SegmentId> {
+        self.is_turn_of_applied = !self.is_turn_of_applied;
+        let applied = if self.is_turn_of_applied { self.applied.pop_first() } else { None };
+        applied.or_else(|| self.due.pop_first()).or_else(|| self.applied.pop_first())
+    }
+
     /// Returns whether an object awaits this content.
     pub(super) fn has(&self, root: Digest) -> bool {
         self.contents.contains_key(&root)
@@ -107,5 +117,23 @@ impl Awaited {
 
     pub(super) fn is_sourceless(&self, id: SegmentId, root: Digest) -> bool {
         self.contents.get(&root).is_some_and(|content| content.sourceless.contains(&id))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_objects_and_those_of_a_catch_up_take_turns() {
+        let ids = |ordinals: &[u32]| {
+            BTreeSet::from_iter(ordinals.iter().map(|&ordinal| SegmentId { ordinal, ..SegmentId::default() }))
+        };
+        let order = |due: &[u32], applied: &[u32]| {
+            let mut awaited = Awaited { due: ids(due), applied: ids(applied), ..Awaited::default() };
+            Vec::from_iter(std::iter::from_fn(|| awaited.next_due()).map(|id| id.ordinal))
+        };
+        assert_eq!(order(&[1, 2, 3, 4], &[8, 9]), [8, 1, 9, 2, 3, 4]);
+        assert_eq!(order(&[1], &[6, 7, 8, 9]), [6, 1, 7, 8, 9]);
     }
 }

@@ -99,6 +99,9 @@ impl Replication {
             awaited.release(entry.root);
             awaited.remove(entry.id, entry.root);
         }
+        if entry.is_hidden() {
+            self.hidden_landed.notify();
+        }
         self.offer_content(entry.id);
     }
 

@@ -1,5 +1,7 @@
 //! Lands small files whose content is in this node's own log. Other nodes are asked only for a file that the
 //! disk has refused several times. If they serve it, the log does not keep its entry any longer.
+//!
+//! Empty objects land in the same rounds, although their entries carry nothing.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -53,14 +55,16 @@ impl Replication {
 
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
     pub(super) fn land_from_log(&self, entry: &Entry) -> bool {
-        let is_inline = self.is_inline(entry);
-        if is_inline {
-            self.inline.borrow_mut().add(entry.id);
+        if self.is_inline(entry) {
             let index = entry.id.index;
             self.inline_memory.borrow_mut().keep(index, || self.replica.group().cached_command(index));
-            self.inline_due.notify();
+        } else if !(entry.bytes == 0 && entry.is_object() && self.installed().lacks_by_entry(entry.id)) {
+            // A walk may find a million empty objects. In this queue, they would hold up all puts.
+            return false;
         }
-        is_inline
+        self.inline.borrow_mut().add(entry.id);
+        self.inline_due.notify();
+        true
     }
 
     pub(super) async fn land_from_log_forever(self: Rc<Self>) {
@@ -144,6 +148,10 @@ impl Replication {
             };
             if self.is_left_to_fetch(*id) {
                 self.inline.borrow_mut().fail(*id, Core::current().now());
+                continue;
+            }
+            if entry.bytes == 0 {
+                found.push((entry, want, Buffer::from_bytes(&[])));
                 continue;
             }
             if last.as_ref().is_none_or(|(index, _)| *index != id.index) {

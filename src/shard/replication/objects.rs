@@ -24,10 +24,18 @@ impl Replication {
     pub(super) fn land_object(&self, entry: &Entry) -> bool {
         let is_taken = entry.is_object() && !self.is_repairing(entry.id);
         if is_taken {
-            self.awaited.borrow_mut().due.insert(entry.id);
+            match self.installed().lacks_by_entry(entry.id) {
+                true => self.awaited.borrow_mut().applied.insert(entry.id),
+                false => self.awaited.borrow_mut().due.insert(entry.id),
+            };
             self.begin_objects();
         }
         is_taken
+    }
+
+    /// Returns the number of new objects that wait to land from other files. Those of a snapshot do not count.
+    pub(crate) fn waiting_for_sources(&self) -> usize {
+        self.awaited.borrow().applied.len()
     }
 
     /// Makes the objects due that have rested after a failure.
@@ -44,7 +52,9 @@ impl Replication {
     pub(super) fn begin_objects(&self) {
         let Some((driver, this)) = self.driver().zip(self.this.upgrade()) else { return };
         let mut awaited = self.awaited.borrow_mut();
-        while awaited.workers < WORKERS_MAX.min(awaited.due.len() + awaited.active.len()) {
+        while awaited.workers
+            < WORKERS_MAX.min(awaited.due.len() + awaited.applied.len() + awaited.active.len())
+        {
             awaited.workers += 1;
             self.replica.spawn(Priority::Bulk, Rc::clone(&this).land_objects(Rc::clone(driver)));
         }
@@ -86,7 +96,7 @@ impl Replication {
 
     async fn land_objects(self: Rc<Self>, driver: Rc<Driver>) {
         let awaited = &self.awaited;
-        let next = || awaited.borrow_mut().due.pop_first().filter(|_| !self.replica.is_stopped());
+        let next = || awaited.borrow_mut().next_due().filter(|_| !self.replica.is_stopped());
         while let Some(id) = next() {
             let entry = self.replica.manifest().entry(&id).cloned();
             let entry = entry.filter(|entry| !self.replica.store.is_held(id, entry.root));

@@ -51,6 +51,8 @@ pub struct Replication {
     pub(super) inline_memory: RefCell<InlineMemory>,
     /// Missing objects. The store asks this table too.
     pub(super) awaited: Rc<RefCell<Awaited>>,
+    /// Notified when a hidden segment has landed. A put waits for its announcement.
+    pub(crate) hidden_landed: Notify,
     /// This value, for the tasks of callers that only borrow it.
     pub(super) this: Weak<Self>,
     pub(super) removals: Removals,
@@ -179,6 +181,7 @@ impl Replication {
             inline_due: Notify::default(),
             inline_memory: RefCell::default(),
             awaited,
+            hidden_landed: Notify::default(),
             this: Weak::clone(this),
             removals: Removals::default(),
             pins: RefCell::default(),

@@ -119,10 +119,16 @@ impl Replication {
         let installed = self.installed();
         let stuck = &self.stuck.borrow().reasons;
         let are_many = stuck.len() > ANNOUNCE_EXCEPTIONS_MAX / 2;
-        let (held_to, exceptions) = match are_many && self.replica.level() >= Level::ANNOUNCED_RANGE {
+        let (mut held_to, mut exceptions) = match are_many && self.replica.level() >= Level::ANNOUNCED_RANGE {
             true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
             false => installed.held(),
         };
+        // A large put waits for the announcement of its hidden segment, which a backlog would push out of reach.
+        if held_to < installed.applied_to()
+            && let Some(hidden) = self.first_held_hidden().filter(|hidden| *hidden > held_to)
+        {
+            (held_to, exceptions) = installed.held_around(Some(LogIndex(hidden.0 - 1)));
+        }
         Announce {
             incarnation: self.replica.incarnation,
             shard: self.replica.id,
@@ -132,5 +138,11 @@ impl Replication {
             held_to,
             exceptions,
         }
+    }
+
+    /// Returns the index of the oldest hidden segment that is here. Every level with such segments knows ranges.
+    fn first_held_hidden(&self) -> Option<LogIndex> {
+        let (state, installed) = (self.replica.started_group()?.state(), self.installed());
+        state.hidden().filter(|entry| installed.holds(entry.id)).map(|entry| entry.id.index).min()
     }
 }

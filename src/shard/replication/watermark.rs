@@ -209,6 +209,11 @@ impl Installed {
         self.missing.get(&id).is_some_and(|lack| lack.by_walk)
     }
 
+    /// Returns whether the segment is missing since this node has applied its entry.
+    pub(super) fn lacks_by_entry(&self, id: SegmentId) -> bool {
+        self.missing.get(&id).is_some_and(|lack| !lack.by_walk)
+    }
+
     /// Returns whether the segment is known to be missing.
     #[must_use]
     pub fn lacks_now(&self, id: SegmentId) -> bool {
@@ -248,8 +253,8 @@ impl Installed {
         self.held_around(None)
     }
 
-    /// Returns the same as `held`. If many segments are stuck, `stuck` is the index of the last one. All exceptions up
-    /// to there then become one range, so that later segments are announced too.
+    /// Returns the same as `held`. All exceptions up to `stuck` become one range, so that later segments are announced
+    /// too.
     #[must_use]
     pub fn held_around(&self, stuck: Option<LogIndex>) -> (LogIndex, Vec<u64>) {
         if !self.known {

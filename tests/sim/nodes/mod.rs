@@ -38,6 +38,7 @@ mod losing;
 mod losses;
 mod markers;
 mod moving;
+mod object_bursts;
 mod object_reads;
 mod one_way;
 mod parted;
