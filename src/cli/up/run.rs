@@ -158,7 +158,7 @@ impl RunningCluster<'_> {
             bar.set_length(view.manifest().1 * whole);
             bar.set_position(view.bytes_fetched());
             // A running engine may always be ahead of the replicas.
-            Ok(cut.map_or_else(|| view.is_synced(), |cut| watch.has_landed(cut)))
+            Ok(cut.is_some() || view.is_synced())
         })?;
         if self.plan.is_new {
             // A new cluster that stops before its level has risen keeps the first level for a day.
@@ -169,10 +169,22 @@ impl RunningCluster<'_> {
         Ok(view)
     }
 
+    /// Waits until every node has landed a cut of the watched directory. Returns `None` if that is empty.
     fn first_cut(&mut self, watch: &Watch) -> Result<Option<u64>, Failure> {
         let cut = first_cut(self.plan)?;
-        self.wait(watch, |_| Ok(cut.is_finished()))?;
-        Ok(cut.join().expect("it does not panic"))
+        self.until(|| cut.is_finished())?;
+        let cut = cut.join().expect("it does not panic");
+        self.until(|| cut.is_none_or(|cut| watch.has_landed(cut)))?;
+        Ok(cut)
+    }
+
+    /// Waits without asking every node for its status, which takes their processors from the work.
+    fn until(&mut self, is_done: impl Fn() -> bool) -> Result<(), Failure> {
+        while !is_done() {
+            self.check()?;
+            thread::sleep(LOOK_INTERVAL);
+        }
+        Ok(())
     }
 
     fn wait(

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker};
-use std::thread;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use ringway::engine::{Engine, NodeStatus, Reply};
@@ -16,9 +17,6 @@ use super::{Directory, all, run_keeper};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, unavailable};
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
-
-/// Interval at which a request looks for the keeper's answer.
-const LOOK: Duration = Duration::from_millis(5);
 
 /// Cuts of a shard, as this node knows them.
 #[derive(Serialize, Deserialize, Debug)]
@@ -71,6 +69,15 @@ pub(crate) struct WaitReport {
     /// Confirmed paths, from the directory. An older node confirms none.
     #[serde(default)]
     pub(crate) paths: Vec<String>,
+}
+
+/// Thread of a request that waits for a keeper's answer.
+struct Parked(Thread);
+
+impl Wake for Parked {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
 }
 
 /// Returns the state of the shards that have a cut, or a section on this node.
@@ -216,20 +223,24 @@ pub(super) fn answer_within(
     mut reply: Reply<CutAnswer>,
     time: Duration,
 ) -> Result<Option<CutSummary>, Refusal> {
-    let began = Instant::now();
+    let (began, waker) = (Instant::now(), Waker::from(Arc::new(Parked(thread::current()))));
     loop {
-        if let Poll::Ready(answer) = poll_now(&mut reply) {
+        if let Poll::Ready(answer) = poll_with(&mut reply, &waker) {
             return answer;
         }
         if began.elapsed() >= time {
             return Err((503, "no cut has reached a majority in time; `ringway status` says why".to_owned()));
         }
-        thread::sleep(LOOK);
+        thread::park_timeout(time.saturating_sub(began.elapsed()));
     }
 }
 
 /// Returns the answer of a keeper, if it has come.
 pub(super) fn poll_now(reply: &mut Reply<CutAnswer>) -> Poll<Result<Option<CutSummary>, Refusal>> {
-    let polled = Pin::new(reply).poll(&mut Context::from_waker(Waker::noop()));
+    poll_with(reply, Waker::noop())
+}
+
+fn poll_with(reply: &mut Reply<CutAnswer>, waker: &Waker) -> Poll<Result<Option<CutSummary>, Refusal>> {
+    let polled = Pin::new(reply).poll(&mut Context::from_waker(waker));
     polled.map(|answer| answer.map_err(unavailable)?.map_err(|why| (409, why)))
 }
