@@ -11,10 +11,11 @@ use super::format::{Content, Entry, Piece};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
 use super::listing::{Seen, UNREADABLE};
-use super::rules::Class;
+use super::rules::{Class, Rank};
 use super::tenure::Tenure;
 use super::trouble::{EXCLUDE, IN_PLACE, Trouble, on};
 use crate::broken::{self, Broken};
+use crate::host::paths::split;
 
 /// Private folder of the pieces that are not registered yet.
 pub(super) const CAPTURED: &str = "cuts/captured";
@@ -54,8 +55,9 @@ impl Captured {
 }
 
 impl Piece {
-    pub(super) fn captured_path(&self) -> String {
-        format!("{CAPTURED}/{}", self.id)
+    /// Returns the private path. It has the name of the segment, so that its folder can become the hidden one.
+    pub(super) fn captured_path(&self, of: &str) -> String {
+        format!("{CAPTURED}/{}", split(&self.path(of)).1)
     }
 }
 
@@ -72,26 +74,8 @@ impl<H: Host> Keeper<H> {
             let mut wanted: Vec<_> = wanted.map(|path| self.rules.order(path)).collect();
             wanted.sort_unstable();
             wanted.dedup();
-            let mut missed = Vec::new();
-            for (class, _, path) in
-                wanted.into_iter().rev().filter(|(class, ..)| takes_data || *class != Class::Data)
-            {
-                match self.capture_one(tenure, &path) {
-                    Ok(Some(captured)) => _ = tenure.captured.insert(path, captured),
-                    Err(error)
-                        if error.kind() == ErrorKind::PermissionDenied && self.is_unreadable(&path) =>
-                    {
-                        if class != Class::Data {
-                            return Err(Trouble::at(&path, UNREADABLE, EXCLUDE));
-                        }
-                        tenure.unreadable.insert(path);
-                    }
-                    Err(error) if !is_absent(&error) && error.kind() != ErrorKind::UnexpectedEof => {
-                        return Err(on(&path)(error));
-                    }
-                    Ok(None) | Err(_) => missed.push(path),
-                }
-            }
+            wanted.retain(|(class, ..)| takes_data || *class != Class::Data);
+            let missed = self.in_pass(|keeper| keeper.capture_each(tenure, wanted))?;
             self.listing.doubted.extend(missed.iter().cloned());
             if broken::is(Broken::CutLookedOnce) {
                 return Ok(takes_data);
@@ -122,6 +106,27 @@ impl<H: Host> Keeper<H> {
         }
         let remedy = "let the engine commit less often, or add its temporary files to `exclude`";
         Err(Trouble::at(&cause, "the directory changes faster than the node reads it", remedy))
+    }
+
+    /// Captures paths, the last one first. Returns those that have changed since the last look.
+    fn capture_each(&mut self, tenure: &mut Tenure, wanted: Vec<Rank>) -> Result<Vec<String>, Trouble> {
+        let mut missed = Vec::new();
+        for (class, _, path) in wanted.into_iter().rev() {
+            match self.capture_one(tenure, &path) {
+                Ok(Some(captured)) => _ = tenure.captured.insert(path, captured),
+                Err(error) if error.kind() == ErrorKind::PermissionDenied && self.is_unreadable(&path) => {
+                    if class != Class::Data {
+                        return Err(Trouble::at(&path, UNREADABLE, EXCLUDE));
+                    }
+                    tenure.unreadable.insert(path);
+                }
+                Err(error) if !is_absent(&error) && error.kind() != ErrorKind::UnexpectedEof => {
+                    return Err(on(&path)(error));
+                }
+                Ok(None) | Err(_) => missed.push(path),
+            }
+        }
+        Ok(missed)
     }
 
     /// Looks, and opens the new logs. A file that is copied for a wait may grow as a log does.
@@ -188,11 +193,12 @@ impl<H: Host> Keeper<H> {
                 tenure.changed_at = self.host.now();
             }
             if !keeps_grown || seen != Seen::Grown {
-                pieces.extend(tenure.captured.remove(&path).and_then(|captured| captured.new));
+                pieces.extend(
+                    tenure.captured.remove(&path).and_then(|one| Some(one.new?.captured_path(&path))),
+                );
             }
         }
-        let mut remove =
-            |piece: &Piece| present(self.host.disk().remove(At::Private(&piece.captured_path())));
+        let mut remove = |piece: &str| present(self.host.disk().remove(At::Private(piece)));
         pieces.iter().try_for_each(|piece| remove(piece).map(drop)).map_err(on(CAPTURED))
     }
 
@@ -277,7 +283,7 @@ impl<H: Host> Keeper<H> {
             }
         }
         if piece.bytes > 0 {
-            let name = piece.captured_path();
+            let name = piece.captured_path(path);
             let may_link = !is_appended
                 && !captured.is_provisional
                 && !self.rules.is_rewritten(path)

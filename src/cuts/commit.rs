@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::rc::Rc;
 
-use super::capture::{COPIED_BYTES_MAX, Captured};
+use super::capture::{CAPTURED, COPIED_BYTES_MAX, Captured};
 use super::control::CutSummary;
-use super::files::{have_folder, present};
+use super::files::{have_folder, may_move_folder, present};
 use super::format::{Basis, Content, Entry, Head, Id, Keeping, Record, Step};
 use super::garbage::{Cause, REPLACED};
 use super::host::{At, Disk, Host, Kind};
@@ -73,7 +73,7 @@ impl<H: Host> Keeper<H> {
         };
         let number = self.tree.head.map_or(1, |head| head.summary.number + 1);
         let summary = CutSummary { number, node: self.engine.config().node, time: self.host.wall() };
-        self.hide(tenure, &mut draft)?;
+        self.in_pass(|keeper| keeper.hide(tenure, &mut draft))?;
         if draft.links.keys().any(|piece| draft.unsent[piece].1 > COPIED_BYTES_MAX) {
             self.sleep(REST).await;
         }
@@ -136,15 +136,23 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
-    /// Gives the new pieces their paths in the hidden folder.
+    /// Gives the new pieces their paths in the hidden folder. A large first cut brings that folder along.
     fn hide(&mut self, tenure: &mut Tenure, draft: &mut Draft) -> Result<(), Trouble> {
         let disk = self.host.disk();
-        have_folder(disk, At::Directory(CUTS_FOLDER)).map_err(on(CUTS_FOLDER))?;
+        let is_moved = draft.captured.len() >= disk.many()
+            && may_move_folder(disk, CAPTURED, CUTS_FOLDER)
+            && disk.rename(At::Private(CAPTURED), At::Directory(CUTS_FOLDER)).is_ok();
+        if !is_moved {
+            have_folder(disk, At::Directory(CUTS_FOLDER)).map_err(on(CUTS_FOLDER))?;
+        }
         for (path, Captured { stat, new, is_linked, .. }) in draft.captured.iter().chain(&draft.ends) {
             let Some(piece) = new else { continue };
             let hidden = piece.path(path);
             tenure.useless.insert(hidden.clone());
-            disk.rename(At::Private(&piece.captured_path()), At::Directory(&hidden)).map_err(on(path))?;
+            if !is_moved {
+                disk.rename(At::Private(&piece.captured_path(path)), At::Directory(&hidden))
+                    .map_err(on(path))?;
+            }
             let mut segment =
                 NewSegment { facts: is_linked.then(|| stat.facts()), ..NewSegment::at(&hidden) };
             if piece.merges.is_none() {
@@ -153,7 +161,9 @@ impl<H: Host> Keeper<H> {
             draft.links.extend(is_linked.then(|| (hidden.clone(), path.clone())));
             draft.unsent.insert(hidden, (segment, piece.bytes));
         }
-        Ok(())
+        // After a power cut, the folder must not be the private one again, which a start empties.
+        let parents = [At::Directory(""), At::Private(parent(CAPTURED))];
+        parents.into_iter().filter(|_| is_moved).try_for_each(|at| disk.sync(at)).map_err(on(CUTS_FOLDER))
     }
 
     /// Makes the engine's own files and names durable. After a power cut, this node would otherwise take an older state
@@ -191,6 +201,10 @@ impl<H: Host> Keeper<H> {
         draft: &mut Draft,
         pieces: &[String],
     ) -> Result<Vec<String>, Trouble> {
+        self.in_pass(|keeper| keeper.drop_each_written(draft, pieces))
+    }
+
+    fn drop_each_written(&mut self, draft: &mut Draft, pieces: &[String]) -> Result<Vec<String>, Trouble> {
         let mut dropped = Vec::new();
         for piece in pieces {
             let Some(path) = draft.links.get(piece).cloned() else { continue };

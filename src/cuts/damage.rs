@@ -67,12 +67,21 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
+    /// Spares an empty directory the search after a large landing, which verifies each of its files.
+    pub(super) fn postpone_verify(&mut self) {
+        let is_empty = self.listing.entries.is_empty() && self.staged.is_empty();
+        if is_empty && self.tree.entries.len() >= self.host.disk().many() {
+            self.verify_at = self.host.now().plus(VERIFY_INTERVAL);
+        }
+    }
+
     /// Replaces rotten files. A scrub repairs the piece, and the engine's name keeps the old inode. A replica also
     /// reads its copies, and parts the names that an earlier version has given one inode.
     pub(super) async fn verify(&mut self, is_replica: bool) -> Result<(), Trouble> {
         let Some(head) = self.tree.head.filter(|_| self.host.now() >= self.verify_at) else { return Ok(()) };
         self.verify_at = self.host.now().plus(VERIFY_INTERVAL);
         let (mut suspects, mut inodes) = (Vec::new(), BTreeSet::new());
+        self.host.disk().keep_folders(true);
         for (path, entry) in self.tree.entries.iter().filter(|(path, _)| !self.differing.contains(*path)) {
             let (Some(stat), Some(piece)) = (self.listing.entries.get(path), entry.pieces().first()) else {
                 continue;
@@ -88,6 +97,7 @@ impl<H: Host> Keeper<H> {
             };
             suspects.extend((is_suspect || is_shared).then(|| (path.clone(), entry.clone(), stat.clone())));
         }
+        self.host.disk().keep_folders(false);
         for (path, entry, stat) in suspects {
             // A piece that cannot be read is repaired, and that begins the next search.
             let is_damaged = matches!(self.is_part_of(&path, &entry).await, Ok(false));

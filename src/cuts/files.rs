@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use super::host::{At, Disk, Kind, Stat};
-use crate::host::paths::{join, with_folders};
+use crate::host::paths::{join, parent, with_folders};
 use crate::limits::CHUNK_BYTES;
 
 /// Private folder for files on their way into or out of the directory. Nothing in it outlasts a start.
@@ -51,6 +51,12 @@ pub(super) fn have_folder(disk: &mut impl Disk, at: At<'_>) -> io::Result<()> {
 /// Creates a private folder, and those above it.
 pub(super) fn make_private(disk: &mut impl Disk, path: &str) -> io::Result<()> {
     with_folders(path).try_for_each(|folder| have_folder(disk, At::Private(folder)))
+}
+
+/// Returns whether a private folder can take a free path of the directory, and then is like one that was made there.
+pub(super) fn may_move_folder(disk: &mut impl Disk, private: &str, path: &str) -> bool {
+    disk.stat(At::Directory(path)).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        && disk.pass_on_alike(At::Private(parent(private)), At::Directory(parent(path)))
 }
 
 /// Removes a private path with everything below it.

@@ -123,6 +123,7 @@ impl<H: Host> Keeper<H> {
                 tenure.useless.remove(&path);
             }
         }
+        self.delete_abandoned(tenure).await?;
         let tended = self.tend_kept(tenure).await;
         tended.and(self.collect_garbage(tenure, true).await)?;
         self.note_gone(tenure).await?;

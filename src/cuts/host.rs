@@ -9,6 +9,10 @@ use super::files::present;
 use crate::copy::path_filter::PathFilter;
 use crate::ids::Nanos;
 
+/// Fewest files that share a call of the core, or the rename of their folder. Either has a cost of its own, and a small
+/// cut would often ask for pieces that are still on their way.
+const MANY: usize = 32;
+
 /// Path below one of the two folders of a shard. The empty path is the folder itself. No call follows a link in it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum At<'a> {
@@ -73,6 +77,11 @@ pub trait Disk {
     fn append(&mut self, at: At<'_>, bytes: &[u8]) -> io::Result<()>;
     /// Gives an open file a further name.
     fn link(&mut self, file: &Self::File, to: At<'_>) -> io::Result<()>;
+    /// Gives a file a further name. The caller checks afterwards what has got it.
+    fn link_path(&mut self, from: At<'_>, to: At<'_>) -> io::Result<()> {
+        let (file, _) = self.open(from)?;
+        self.link(&file, to)
+    }
     /// Creates a symbolic link.
     fn symlink(&mut self, target: &str, at: At<'_>) -> io::Result<()>;
     /// Creates one folder.
@@ -88,7 +97,22 @@ pub trait Disk {
     /// Flushes the files and folders of the directory that still exist at these paths, in any order. An error has
     /// its path, which is empty if the disk names none.
     fn sync_all<'a>(&mut self, paths: &'a [String]) -> Result<(), PathError<'a>> {
-        sync_each(self, paths)
+        sync_one_by_one(self, paths)
+    }
+    /// Begins or ends a pass over many files. In a pass, a call may reach a folder that another process has moved since
+    /// an earlier call. So a pass waits for nothing, and begins after the changes were taken that it has to see.
+    fn keep_folders(&mut self, _keeps: bool) {}
+    /// Returns the number of files from which on they share their steps.
+    fn many(&self) -> usize {
+        MANY
+    }
+    /// Returns whether `set_attributes` also sets an owner.
+    fn has_owner(&self) -> bool {
+        false
+    }
+    /// Returns whether two folders pass the same properties on to new entries (kernel-notes/inheritance.md).
+    fn pass_on_alike(&mut self, _one: At<'_>, _other: At<'_>) -> bool {
+        true
     }
     /// Sets space aside for a full disk, if there is room.
     fn fill_ballast(&mut self) {}
@@ -97,7 +121,7 @@ pub trait Disk {
 }
 
 /// Implements `Disk::sync_all` with one flush for each path.
-pub(super) fn sync_each<'a>(
+pub(super) fn sync_one_by_one<'a>(
     disk: &mut (impl Disk + ?Sized),
     paths: &'a [String],
 ) -> Result<(), PathError<'a>> {

@@ -440,6 +440,14 @@ impl<H: Host> Keeper<H> {
         self.leaving.clear();
     }
 
+    /// Works on many files as one pass (`Disk::keep_folders`). The work must not look.
+    pub(super) fn in_pass<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        self.host.disk().keep_folders(true);
+        let done = work(self);
+        self.host.disk().keep_folders(false);
+        done
+    }
+
     /// Brings the listing up to date, and returns its changes.
     pub(super) fn look(&mut self) -> Result<BTreeMap<String, Seen>, Trouble> {
         let mut changes = self.look_once()?;

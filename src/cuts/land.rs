@@ -16,7 +16,7 @@ use super::rules::{Class, Rank};
 use super::stage::{Staged, give_attributes, seal, staged_path};
 use super::trouble::{Trouble, on, on_memory, on_path};
 use crate::broken::{self, Broken};
-use crate::host::paths::{below, parent};
+use crate::host::paths::{below, folders, parent};
 use crate::types::lookup::SegmentInfo;
 
 impl<H: Host> Keeper<H> {
@@ -43,6 +43,7 @@ impl<H: Host> Keeper<H> {
         }
         self.follow(&self.tree.patterns.clone())?;
         self.look()?;
+        self.postpone_verify();
         self.remove_due(false)?;
         let order = self.stage_in_order(head, self.differing_entries(&|_, _| true)).await?;
         self.evict_strangers(true)?;
@@ -146,16 +147,18 @@ impl<H: Host> Keeper<H> {
         let (staged, rules) = (mem::take(&mut self.staged), Rc::clone(&self.rules));
         let is_folder =
             |path: &&String| staged[*path].entry.content == Content::Folder && rules.unit(path).is_none();
-        let (folders, others): (Vec<_>, Vec<_>) = staged.keys().partition(is_folder);
+        let (new_folders, others): (Vec<_>, Vec<_>) = staged.keys().partition(is_folder);
         let mut others = Vec::from_iter(others.into_iter().map(|path| rules.order(path)));
         others.sort_unstable();
         others.sort_by_key(|(class, _, path)| {
             order.late.contains(path) || (broken::is(Broken::CutMarkersFirst) && *class == Class::Data)
         });
         have_folder(self.host.disk(), At::Directory("")).map_err(on(""))?;
-        let folders =
-            Vec::from_iter(folders.into_iter().map(|path| (Class::Data, String::new(), path.clone())));
-        let mut touched = self.place_each(&folders, &staged, BTreeSet::new())?;
+        self.remember_linked(&staged).map_err(on_memory)?;
+        let mut touched = BTreeSet::new();
+        // A plan has the path of each file.
+        let moved = self.place_folders(&new_folders, &staged, order.is_usual(), &mut touched)?;
+        others.retain(|(.., path)| !folders(path).any(|above| moved.contains(above)));
         if !order.is_usual() {
             self.settle(mem::take(&mut touched))?;
             let placed = others.iter().map(|(.., path)| (path.clone(), staged[path].known())).collect();
@@ -165,7 +168,7 @@ impl<H: Host> Keeper<H> {
                 self.settle([parent(path).to_owned()].into())?;
             }
         }
-        let touched = self.place_each(&others, &staged, touched)?;
+        let touched = self.in_pass(|keeper| keeper.place_each(&others, &staged, touched))?;
         self.settle(touched)?;
         if !order.is_usual() {
             self.remove_plan()?;
@@ -203,7 +206,7 @@ impl<H: Host> Keeper<H> {
         Ok(touched)
     }
 
-    fn place(&mut self, path: &str, staged: &Staged) -> io::Result<()> {
+    pub(super) fn place(&mut self, path: &str, staged: &Staged) -> io::Result<()> {
         let (from, to) = (staged_path(path), At::Directory(path));
         let found = present(self.host.disk().stat(to))?;
         let is_unchanged =
@@ -227,7 +230,9 @@ impl<H: Host> Keeper<H> {
             copy(disk, &file, 0..stat.bytes, to)?;
             seal(disk, to, &staged.entry)?;
         } else {
-            self.remember(path, At::Private(&from), staged)?;
+            if staged.stat.is_none() {
+                self.remember(path, At::Private(&from), staged)?;
+            }
             return self.host.disk().rename(At::Private(&from), to);
         }
         self.remember(path, to, staged)
@@ -244,6 +249,17 @@ impl<H: Host> Keeper<H> {
         }
         self.evict(unit)?;
         self.host.disk().rename(At::Private(&staged_path(unit)), At::Directory(unit))
+    }
+
+    /// Notes the content of the files that were linked together, with one write before the first of them has its name.
+    fn remember_linked(&mut self, staged: &BTreeMap<String, Staged>) -> io::Result<()> {
+        let mut has_any = false;
+        for (path, one) in staged {
+            let Some(stat) = &one.stat else { continue };
+            self.memory.note(path, stat, Some(one.known()));
+            has_any = true;
+        }
+        if has_any { self.memory.store(self.host.disk()) } else { Ok(()) }
     }
 
     /// Notes that the file at a place has the content of a staged entry.

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::mem;
 
 use super::files::{is_absent, present};
-use super::host::{At, Disk, Kind, Source, Stat};
+use super::host::{At, Changes, Disk, Kind, Source, Stat};
 use super::rules::{Class, Rules};
 use super::trouble::{Trouble, on};
 use crate::host::paths::{below, join, parent, with_folders};
@@ -97,6 +97,16 @@ impl Listing {
                 self.written.insert(path.clone());
             }
         }
+        host.disk().keep_folders(true);
+        let visited = self.visit_all(host, rules, &changes);
+        host.disk().keep_folders(false);
+        visited?;
+        (self.is_whole, self.has_looked) = (true, true);
+        Ok(mem::take(&mut self.seen))
+    }
+
+    /// Visits the changed paths, and reads the folders whose entries are unknown.
+    fn visit_all(&mut self, host: &mut impl Source, rules: &Rules, changes: &Changes) -> Result<(), Trouble> {
         let mut unread = Vec::new();
         if !mem::take(&mut self.is_whole) || changes.is_unknown {
             unread.push(String::new());
@@ -117,8 +127,7 @@ impl Listing {
             let paths = self.read(host, rules, &folder)?;
             unread.extend(paths.into_iter().filter(|path| self.is_folder(path)));
         }
-        (self.is_whole, self.has_looked) = (true, true);
-        Ok(mem::take(&mut self.seen))
+        Ok(())
     }
 
     pub(super) fn is_folder(&self, path: &str) -> bool {

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rustix::fs::{
     self, AtFlags, CWD, Dir, FileType, Mode, OFlags, ResolveFlags, StatxAttributes, StatxFlags, Timespec,
@@ -16,11 +17,12 @@ use rustix::io::Errno;
 
 use super::ballast;
 use super::files::present;
-use super::host::{At, Disk, Kind, PathError, Stat, sync_each};
+use super::host::{At, Disk, Kind, PathError, Stat, sync_one_by_one};
+use super::open_folders::OpenFolders;
 use crate::host::paths::split;
 use crate::root::layout::beside;
 use crate::segment::PRIVATE_FOLDER;
-use crate::uring::{DESCRIPTORS, Owner, sync_together};
+use crate::uring::{DESCRIPTORS, Inheritance, Owner, sync_together};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 /// Fewest and most paths that share a flush (kernel-notes/syncfs.md). Each takes a descriptor.
@@ -35,10 +37,11 @@ pub struct LocalDisk {
     /// User and group of the files that get attributes.
     owner: Owner,
     uses_ballast: bool,
+    folders: OpenFolders,
 }
 
 impl LocalDisk {
-    /// Describes a directory. Each call opens it anew, so that it may be removed and made again.
+    /// Describes a directory. Each call or pass opens it anew, so that it may be removed and made again.
     #[must_use]
     pub fn new(directory: &Path, owner: Owner) -> Self {
         Self {
@@ -46,6 +49,7 @@ impl LocalDisk {
             private: beside(directory).join(PRIVATE_FOLDER),
             owner,
             uses_ballast: false,
+            folders: OpenFolders::default(),
         }
     }
 
@@ -60,31 +64,46 @@ impl LocalDisk {
     /// # Errors
     /// There is no such folder, or a part of the path is a link.
     pub fn open_folder(&self, at: At<'_>) -> io::Result<File> {
-        self.open_with(at, OFlags::DIRECTORY)
-    }
-
-    fn split<'a>(&self, at: At<'a>) -> (&Path, &'a str) {
-        match at {
-            At::Directory(path) => (&self.directory, path),
-            At::Private(path) => (&self.private, path),
-        }
+        let (is_private, path) = parts(at);
+        let (top, (above, name)) = (if is_private { &self.private } else { &self.directory }, split(path));
+        open_at(open_below(top, above)?, if name.is_empty() { "." } else { name }, OFlags::DIRECTORY)
     }
 
     /// Returns the folder of a path, and the name in it.
-    fn resolve<'a>(&self, at: At<'a>) -> io::Result<(OwnedFd, &'a str)> {
-        let (top, path) = self.split(at);
-        let (above, name) = split(path);
-        Ok((open_below(top, above)?, if name.is_empty() { "." } else { name }))
+    fn resolve<'a>(&mut self, at: At<'a>) -> io::Result<(Arc<OwnedFd>, &'a str)> {
+        let (is_private, path) = parts(at);
+        let (top, (above, name)) = (if is_private { &self.private } else { &self.directory }, split(path));
+        let folder = self.folders.get(is_private, above, || open_below(top, above))?;
+        Ok((folder, if name.is_empty() { "." } else { name }))
     }
 
-    fn open_with(&self, at: At<'_>, flags: OFlags) -> io::Result<File> {
+    /// Resolves a path whose entry is about to go.
+    fn resolve_leaving<'a>(&mut self, at: At<'a>) -> io::Result<(Arc<OwnedFd>, &'a str)> {
+        let (is_private, path) = parts(at);
+        self.folders.forget(is_private, path);
+        self.resolve(at)
+    }
+
+    fn open_with(&mut self, at: At<'_>, flags: OFlags) -> io::Result<File> {
         let (folder, name) = self.resolve(at)?;
-        let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        match fs::openat(folder, name, flags, Mode::RUSR | Mode::WUSR) {
-            // A link or a socket has taken the name.
-            Err(Errno::LOOP | Errno::NXIO) => Err(ErrorKind::NotFound.into()),
-            opened => Ok(opened?.into()),
-        }
+        open_at(folder, name, flags)
+    }
+}
+
+fn open_at(folder: impl AsFd, name: &str, flags: OFlags) -> io::Result<File> {
+    let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    match fs::openat(folder, name, flags, Mode::RUSR | Mode::WUSR) {
+        // A link or a socket has taken the name.
+        Err(Errno::LOOP | Errno::NXIO) => Err(ErrorKind::NotFound.into()),
+        opened => Ok(opened?.into()),
+    }
+}
+
+/// Returns whether a path is private, and its text.
+fn parts(at: At<'_>) -> (bool, &str) {
+    match at {
+        At::Directory(path) => (false, path),
+        At::Private(path) => (true, path),
     }
 }
 
@@ -168,7 +187,7 @@ impl Disk for LocalDisk {
     }
 
     fn append(&mut self, at: At<'_>, bytes: &[u8]) -> io::Result<()> {
-        let open = |disk: &Self| disk.open_with(at, OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE);
+        let open = |disk: &mut Self| disk.open_with(at, OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE);
         let before = self.uses_ballast.then(|| self.stat(at).map_or(0, |stat| stat.bytes));
         let written = open(self).and_then(|mut file| file.write_all(bytes));
         let is_full =
@@ -186,7 +205,18 @@ impl Disk for LocalDisk {
 
     fn link(&mut self, file: &File, to: At<'_>) -> io::Result<()> {
         let (folder, name) = self.resolve(to)?;
-        Ok(fs::linkat(CWD, descriptor_path(file), folder, name, AtFlags::SYMLINK_FOLLOW)?)
+        match fs::linkat(file, "", &folder, name, AtFlags::EMPTY_PATH) {
+            // Before Linux 6.10 that flag needs a capability.
+            Err(Errno::NOENT) => {
+                Ok(fs::linkat(CWD, descriptor_path(file), folder, name, AtFlags::SYMLINK_FOLLOW)?)
+            }
+            linked => Ok(linked?),
+        }
+    }
+
+    fn link_path(&mut self, from: At<'_>, to: At<'_>) -> io::Result<()> {
+        let ((from_folder, from), (to_folder, to)) = (self.resolve(from)?, self.resolve(to)?);
+        Ok(fs::linkat(from_folder, from, to_folder, to, AtFlags::empty())?)
     }
 
     fn symlink(&mut self, target: &str, at: At<'_>) -> io::Result<()> {
@@ -194,8 +224,9 @@ impl Disk for LocalDisk {
     }
 
     fn make_folder(&mut self, at: At<'_>) -> io::Result<()> {
-        match self.split(at) {
-            (top, "") => Ok(fs::mkdir(top, Mode::RWXU)?),
+        match parts(at) {
+            (false, "") => Ok(fs::mkdir(&self.directory, Mode::RWXU)?),
+            (true, "") => Ok(fs::mkdir(&self.private, Mode::RWXU)?),
             _ => self.resolve(at).and_then(|(folder, name)| Ok(fs::mkdirat(folder, name, Mode::RWXU)?)),
         }
     }
@@ -216,16 +247,16 @@ impl Disk for LocalDisk {
                 set => set?,
             }
         }
-        if self.owner == (None, None) { Ok(()) } else { fchown(&file, self.owner.0, self.owner.1) }
+        if self.has_owner() { fchown(&file, self.owner.0, self.owner.1) } else { Ok(()) }
     }
 
     fn rename(&mut self, from: At<'_>, to: At<'_>) -> io::Result<()> {
-        let ((from_folder, from), (to_folder, to)) = (self.resolve(from)?, self.resolve(to)?);
+        let ((from_folder, from), (to_folder, to)) = (self.resolve_leaving(from)?, self.resolve_leaving(to)?);
         Ok(fs::renameat(from_folder, from, to_folder, to)?)
     }
 
     fn remove(&mut self, at: At<'_>) -> io::Result<()> {
-        let (folder, name) = self.resolve(at)?;
+        let (folder, name) = self.resolve_leaving(at)?;
         match fs::unlinkat(&folder, name, AtFlags::empty()) {
             Err(Errno::ISDIR) => Ok(fs::unlinkat(folder, name, AtFlags::REMOVEDIR)?),
             removed => Ok(removed?),
@@ -239,7 +270,7 @@ impl Disk for LocalDisk {
     fn sync_all<'a>(&mut self, paths: &'a [String]) -> Result<(), PathError<'a>> {
         paths.chunks(SHARED_FLUSH_MAX).try_for_each(|some| {
             if some.len() < SHARED_FLUSH_MIN {
-                return sync_each(self, some);
+                return sync_one_by_one(self, some);
             }
             let mut files = Vec::new();
             for path in some {
@@ -248,6 +279,21 @@ impl Disk for LocalDisk {
             }
             sync_together(&files).map_err(|error| ("", error))
         })
+    }
+
+    fn keep_folders(&mut self, keeps: bool) {
+        self.folders.keep(keeps);
+    }
+
+    fn has_owner(&self) -> bool {
+        self.owner != (None, None)
+    }
+
+    fn pass_on_alike(&mut self, one: At<'_>, other: At<'_>) -> bool {
+        let [one, other] = [one, other].map(|at| {
+            self.open_folder(at).and_then(|folder| Inheritance::of(&descriptor_path(&folder))).ok()
+        });
+        one.is_some() && one == other
     }
 
     fn fill_ballast(&mut self) {
@@ -266,6 +312,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::cuts::files::may_move_folder;
 
     #[test]
     fn only_the_path_of_the_directory_may_have_a_link() {
@@ -282,6 +329,42 @@ mod tests {
                 assert_eq!(present(disk.stat(At::Directory(path))).expect("no failure"), None, "{path}");
             }
         }
+    }
+
+    #[test]
+    fn a_pass_follows_its_own_changes_of_folders_and_the_next_one_those_of_others() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut disk = LocalDisk::new(dir.path(), (None, None));
+        let has = |disk: &mut LocalDisk, path: &str| disk.stat(At::Directory(path)).is_ok();
+        std::fs::create_dir_all(dir.path().join("a/b/c")).expect("made");
+        disk.keep_folders(true);
+        assert!(has(&mut disk, "a/b/c"));
+        disk.rename(At::Directory("a"), At::Directory("d")).expect("renamed");
+        assert!(!has(&mut disk, "a/b/c") && has(&mut disk, "d/b/c"));
+        for path in ["d/b/c", "d/b"] {
+            disk.remove(At::Directory(path)).expect("removed");
+        }
+        for path in ["d/b", "d/b/c"] {
+            disk.make_folder(At::Directory(path)).expect("made");
+        }
+        std::fs::rename(dir.path().join("d"), dir.path().join("e")).expect("renamed");
+        assert!(has(&mut disk, "d/b/c"), "the pass has the folder open");
+        disk.keep_folders(false);
+        assert!(!has(&mut disk, "d/b/c") && has(&mut disk, "e/b/c"));
+    }
+
+    #[test]
+    fn no_folder_is_moved_to_a_taken_name_or_to_where_it_would_have_got_a_group() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut disk = LocalDisk::new(&dir.path().join("data"), (None, None));
+        std::fs::create_dir_all(disk.private().join("new")).expect("made");
+        std::fs::create_dir_all(dir.path().join("data/shared")).expect("made");
+        for (path, mode) in [(disk.private().to_owned(), 0o700), (dir.path().join("data"), 0o755)] {
+            fs::chmod(path, Mode::from_raw_mode(mode)).expect("set");
+        }
+        fs::chmod(dir.path().join("data/shared"), Mode::from_raw_mode(0o2755)).expect("set");
+        let moves = ["free", "shared", "shared/free"].map(|path| may_move_folder(&mut disk, "new", path));
+        assert_eq!(moves, [true, false, false]);
     }
 
     #[test]

@@ -11,7 +11,8 @@
 //! - Without the lease, `stage` prepares the files of the last cut, `land` gives them their names in the right `order`,
 //!   and `evict` removes the others. `plan` outlasts a crash meanwhile, and `recovery` the loss of a majority.
 //!
-//! The keeper is one future with blocking calls of the file system (`host`), so the daemon gives it a thread.
+//! The keeper is one future with blocking calls of the file system (`host`), so the daemon gives it a thread. A pass
+//! over many files keeps `open_folders`, and new `folders` of data land by one rename.
 
 mod ballast;
 mod capture;
@@ -21,6 +22,7 @@ mod damage;
 mod deletions;
 mod evict;
 mod files;
+mod folders;
 mod format;
 mod garbage;
 mod hold;
@@ -33,6 +35,7 @@ mod local;
 mod logs;
 mod loss;
 mod memory;
+mod open_folders;
 mod order;
 mod plan;
 mod recovery;

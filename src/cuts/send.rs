@@ -46,6 +46,19 @@ impl<H: Host> Keeper<H> {
         sent
     }
 
+    /// Deletes the abandoned batches that have committed after their deletion, and have not ended. If the engine has
+    /// written to a piece, no node can fetch it, and each later batch waits for it.
+    pub(super) async fn delete_abandoned(&mut self, tenure: &Tenure) -> Result<(), Trouble> {
+        for Flight { paths, .. } in &tenure.abandoned {
+            // Useless segments are deleted from the last path on, so a batch that has kept any has kept that one.
+            let last = paths.last().expect("a batch has a segment");
+            if self.shard.locate(last.as_str().into()).await.err() != Some(LocateError::NotFound) {
+                self.delete(paths.iter().map(|path| Change::delete(path, REPLACED)).collect()).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn send_batches(
         &mut self,
         tenure: &mut Tenure,
@@ -55,6 +68,8 @@ impl<H: Host> Keeper<H> {
         let (mut last, mut failure, mut ticks) = (String::new(), None, 0);
         // Each file of a batch is open until its entry is applied.
         let most = (open_files_max() / 8 / BATCH_MAX).clamp(1, FLIGHTS_MAX);
+        let takes_kept = |one: &Captured| one.new.is_none() && !one.entry.pieces().is_empty();
+        let frees_kept = !draft.captured.values().any(takes_kept);
         loop {
             while failure.is_none()
                 && flights.len() < most
@@ -68,7 +83,7 @@ impl<H: Host> Keeper<H> {
                 // A spoilt piece of any batch may delay the first one, because their entries have any order.
                 let turn = ticks % flights.len();
                 ticks += 1;
-                self.tend_flight(tenure, draft, &mut flights[turn]).await?;
+                self.tend_flight(tenure, draft, &mut flights[turn], frees_kept).await?;
                 continue;
             };
             let Flight { paths, spoilt, .. } = flights.pop_front().expect("it was awaited");
@@ -107,16 +122,15 @@ impl<H: Host> Keeper<H> {
         tenure: &mut Tenure,
         draft: &mut Draft,
         flight: &mut Flight,
+        frees_kept: bool,
     ) -> Result<(), Trouble> {
         self.check_lease(tenure)?;
         self.report(Some(&Trouble::of_shard("no majority has the files of the next cut yet")));
-        // The replicas may wait for this space.
-        let takes_kept = |one: &Captured| one.new.is_none() && !one.entry.pieces().is_empty();
-        // The segments of an earlier cut that this one keeps are still garbage.
+        let _repeated_later = self.delete_abandoned(tenure).await;
+        // The replicas may wait for space. The segments of an earlier cut that this one keeps are still garbage.
         let is_earlier = |segment: &String| Keeping::parse(segment).map(|(_, head)| head) != self.tree.head;
         if !draft.losses.segments.iter().any(is_earlier) || self.shard.lacks_space().await {
-            let _repeated_later =
-                self.collect_garbage(tenure, !draft.captured.values().any(takes_kept)).await;
+            let _repeated_later = self.collect_garbage(tenure, frees_kept).await;
         }
         self.open_next_logs();
         // No node can fetch such a piece any more, so only its deletion ends the wait.

@@ -15,12 +15,13 @@ use super::memory::Known;
 use super::rules::Class;
 use super::trouble::{Trouble, on};
 use crate::host::paths::parent;
-use crate::node::calls::find::Located;
 
 /// Entry that waits in the staging folder, under its own path.
 pub(super) struct Staged {
     pub(super) entry: Entry,
     is_linked: bool,
+    /// Metadata of data that was linked together with other files. Their notes are written together too.
+    pub(super) stat: Option<Stat>,
     /// Entry that the directory has at the path, and whether nothing is lost if that is replaced.
     pub(super) old: Option<Stat>,
     pub(super) is_expendable: bool,
@@ -78,23 +79,17 @@ impl<H: Host> Keeper<H> {
         }
         let mut paths = Vec::from_iter(wanted.keys().filter(|path| !all.contains_key(*path)).cloned());
         paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
-        let (mut folder, mut located) = (String::new(), BTreeMap::new());
+        let mut folder = String::new();
         for (index, path) in paths.iter().enumerate() {
             if index.is_multiple_of(BATCH_MAX) {
-                let whole = |path: &String| match wanted[path].pieces() {
-                    [piece] if piece.merges.is_none() => Some(piece.path(path)),
-                    _ => None,
-                };
-                located = self
-                    .locate_ahead(paths[index..].iter().take(BATCH_MAX).filter_map(whole).collect())
-                    .await;
+                all.extend(self.link_many(&paths[index..paths.len().min(index + BATCH_MAX)], wanted).await?);
+            }
+            if all.contains_key(path) {
+                continue;
             }
             let to = staged_path(path);
-            if parent(&to) != folder {
-                parent(&to).clone_into(&mut folder);
-                make_private(self.host.disk(), &folder).map_err(on(path))?;
-            }
-            match self.stage(head, path, wanted[path].clone(), may_append, &located).await {
+            have_parent(self.host.disk(), &to, &mut folder).map_err(on(path))?;
+            match self.stage(head, path, wanted[path].clone(), may_append).await {
                 Err(Trouble::Outdated) => {
                     // A first copy takes longer than the writer keeps a cut, so the next attempt goes on from here.
                     remove_private(self.host.disk(), &to).map_err(on(path))?;
@@ -112,13 +107,56 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
+    /// Links the data among these paths whose pieces are here, and that replaces no unknown file.
+    async fn link_many(
+        &mut self,
+        paths: &[String],
+        wanted: &BTreeMap<String, Entry>,
+    ) -> Result<Vec<(String, Staged)>, Trouble> {
+        let is_simple = |(path, entry): &(&String, &Entry)| {
+            let is_known = |old: &Stat| !old.is_folder() && self.memory.known(path, old).is_some();
+            self.rules.class(path) == Class::Data
+                && self.may_link(path, entry)
+                && self.listing.entries.get(*path).is_none_or(is_known)
+        };
+        let simple = paths.iter().map(|path| (path, &wanted[path])).filter(is_simple);
+        let simple = Vec::from_iter(simple.map(|(path, entry)| (path, entry, entry.pieces()[0].path(path))));
+        let located = self.locate_ahead(simple.iter().map(|(.., piece)| piece.clone()).collect()).await;
+        self.in_pass(|keeper| {
+            let (mut linked, mut folder) = (Vec::new(), String::new());
+            for (path, entry, piece) in simple {
+                let Some(located) = located.get(&piece) else { continue };
+                let (to, old) = (staged_path(path), keeper.listing.entries.get(path).cloned());
+                have_parent(keeper.host.disk(), &to, &mut folder).map_err(on(path))?;
+                let stat = keeper.link_located(located, entry, At::Private(&to)).map_err(on(path))?;
+                if stat.is_some() {
+                    let (entry, is_expendable) = (entry.clone(), old.is_some());
+                    let (is_linked, is_other, appends) = (true, false, false);
+                    linked.push((
+                        path.clone(),
+                        Staged { entry, is_linked, stat, old, is_expendable, is_other, appends },
+                    ));
+                }
+            }
+            Ok(linked)
+        })
+    }
+
+    /// Returns whether a file may share the inode of its only piece.
+    fn may_link(&self, path: &str, entry: &Entry) -> bool {
+        let [piece] = entry.pieces() else { return false };
+        piece.merges.is_none()
+            && (piece.bytes > COPIED_BYTES_MAX || self.rules.class(path) == Class::Data)
+            && !self.rules.is_rewritten(path)
+            && self.unlinked.as_deref() != Some(path)
+    }
+
     async fn stage(
         &mut self,
         head: Head,
         path: &str,
         entry: Entry,
         may_append: bool,
-        located: &BTreeMap<String, Located>,
     ) -> Result<Option<Staged>, Trouble> {
         let (to, class) = (staged_path(path), self.rules.class(path));
         let (to, is_optional) = (At::Private(&to), !self.tree.entries.contains_key(path));
@@ -137,21 +175,10 @@ impl<H: Host> Keeper<H> {
             if from == piece.bytes {
                 continue;
             }
-            let hidden = piece.path(path);
-            let may_link = piece.merges.is_none()
-                && entry.pieces().len() == 1
-                && (class == Class::Data || piece.bytes > COPIED_BYTES_MAX)
-                && !self.rules.is_rewritten(path)
-                && self.unlinked.as_deref() != Some(path);
-            let ahead = located.get(&hidden).filter(|_| may_link).and_then(|one| self.open_located(one).ok());
-            is_linked = ahead.is_some_and(|stored| stored.link(self.host.disk(), &entry, to));
-            if is_linked {
-                continue;
-            }
-            let Some(stored) = self.await_segment(head, &hidden, is_optional).await? else {
+            let Some(stored) = self.await_segment(head, &piece.path(path), is_optional).await? else {
                 return present(self.host.disk().remove(to)).map(|_| None).map_err(on(path));
             };
-            is_linked = may_link && stored.link(self.host.disk(), &entry, to);
+            is_linked = self.may_link(path, &entry) && stored.link(self.host.disk(), &entry, to);
             if !is_linked {
                 self.read_stored(&stored, from..piece.bytes, &mut |disk, bytes| disk.append(to, bytes))
                     .await?;
@@ -173,8 +200,17 @@ impl<H: Host> Keeper<H> {
             Some(_) | None => self.is_part_of(path, &entry).await?,
         };
         let (is_expendable, is_other) = (known.is_some() || is_part, is_ordered && old.is_some() && !is_part);
-        Ok(Some(Staged { entry, is_linked, old: listed, is_expendable, is_other, appends }))
+        Ok(Some(Staged { entry, is_linked, stat: None, old: listed, is_expendable, is_other, appends }))
     }
+}
+
+/// Creates the folder of a private path, unless that is the `last` one.
+fn have_parent(disk: &mut impl Disk, path: &str, last: &mut String) -> io::Result<()> {
+    if parent(path) == last.as_str() {
+        return Ok(());
+    }
+    parent(path).clone_into(last);
+    make_private(disk, last)
 }
 
 /// Gives a file or a folder the attributes of its entry, and flushes it.

@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::control::CutRequest;
 use super::files::{present, reads};
 use super::format::{Basis, Entry, Head, Id, Record};
-use super::host::{At, Disk, Host, Stat};
+use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::{BREATH, Keeper, TICK};
 use super::trouble::{FROM_BACKUP, Trouble, on};
 use crate::cluster::OfferedDirectory;
@@ -18,9 +18,6 @@ use crate::node::calls::find::Located;
 use crate::problems::{Problem, ProblemKind};
 use crate::types::error::LocateError;
 use crate::types::lookup::{SegmentFilter, SegmentInfo};
-
-/// Fewest segments that are located together. A small cut would often ask for pieces that are still on their way.
-const LOCATED_MIN: usize = 16;
 
 /// Open file of a segment.
 pub(super) struct Stored<D: Disk> {
@@ -46,6 +43,10 @@ impl Stat {
     }
 }
 
+fn is_verified(located: &Located, stat: &Stat) -> bool {
+    located.identity.is_none_or(|of| stat.facts().describes(of.bytes, of.inode, of.modified))
+}
+
 impl<H: Host> Keeper<H> {
     /// Opens the file that the store has verified.
     pub(super) async fn open_segment(&mut self, path: &str) -> Result<Stored<H::Disk>, LocateError> {
@@ -56,9 +57,9 @@ impl<H: Host> Keeper<H> {
         }
     }
 
-    /// Locates many segments with one call of the core. Leaves out those whose files a later open could not recognise.
-    pub(super) async fn locate_ahead(&self, paths: Vec<String>) -> BTreeMap<String, Located> {
-        if paths.len() < LOCATED_MIN {
+    /// Locates many segments with one call of the core. Leaves out those whose files have no known identity.
+    pub(super) async fn locate_ahead(&mut self, paths: Vec<String>) -> BTreeMap<String, Located> {
+        if paths.len() < self.host.disk().many() {
             return BTreeMap::new();
         }
         // `await_segment` meets the same error, and reports it.
@@ -66,15 +67,34 @@ impl<H: Host> Keeper<H> {
         all.into_iter().filter(|one| one.identity.is_some()).map(|one| (one.path.clone(), one)).collect()
     }
 
+    /// Gives a piece a further name and the attributes of its entry, without opening it. Returns `None` unless the
+    /// segment's own path has the verified file, with the time of the entry.
+    pub(super) fn link_located(
+        &mut self,
+        located: &Located,
+        entry: &Entry,
+        to: At<'_>,
+    ) -> io::Result<Option<Stat>> {
+        let (disk, mode) = (self.host.disk(), entry.mode | 0o400);
+        if disk.link_path(At::Directory(&located.path), to).is_err() {
+            return Ok(None);
+        }
+        let stat = disk.stat(to)?;
+        if stat.kind != Kind::File || !is_verified(located, &stat) || stat.modified != entry.modified {
+            return disk.remove(to).map(|()| None);
+        }
+        if stat.mode != mode || disk.has_owner() {
+            disk.set_attributes(to, mode, entry.modified)?;
+        }
+        Ok(Some(stat))
+    }
+
     /// Opens the first place of a segment that has the verified file.
-    pub(super) fn open_located(&mut self, located: &Located) -> Result<Stored<H::Disk>, String> {
+    fn open_located(&mut self, located: &Located) -> Result<Stored<H::Disk>, String> {
         let mut why = "it is not the verified file".to_owned();
         for place in &located.places {
-            let is_verified = |stat: &Stat| {
-                located.identity.is_none_or(|of| stat.facts().describes(of.bytes, of.inode, of.modified))
-            };
             match self.host.disk().open_stored(place) {
-                Ok((file, stat)) if is_verified(&stat) => {
+                Ok((file, stat)) if is_verified(located, &stat) => {
                     return Ok(Stored { id: located.id, path: located.path.clone(), file, stat });
                 }
                 Ok(_) => {}
@@ -129,7 +149,7 @@ impl<H: Host> Keeper<H> {
                 return Ok(None);
             }
             let remedy = "start the nodes that are down; if the file is lost, `ringway deletions confirm --shard N` \
-                          on this node lands the cut without it";
+                          on this node takes the cut without it";
             let waited = self.host.now().since(since);
             if waited > Nanos::SECOND {
                 self.offered = OfferedDirectory::Unknown;

@@ -3,8 +3,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
@@ -16,7 +18,7 @@ use serde_json::json;
 use super::pair::silent;
 use crate::cluster::fleet::Fleet;
 use crate::processes::edit_config;
-use support::binary::{Running, program, pull, refused, ringway, succeeded, warned, write};
+use support::binary::{Running, files, program, pull, refused, ringway, succeeded, warned, write};
 use support::ports;
 use support::wait::{PATIENCE, until, until_some};
 
@@ -220,4 +222,41 @@ fn slow_an_import_of_small_files_needs_no_more_open_files_than_its_node() {
     up.args(["--port", &ports::consecutive(2).to_string()]);
     let done = up.arg("--root").arg(dir.path().join("root")).output().expect("it runs");
     assert!(done.status.success(), "{done:?}");
+}
+
+/// Eight batches of a cut kept 2,048 files open. The cut also has files at the top, and folders that land as a whole.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_first_cut_of_many_files_needs_at_most_1024_open_files() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [source, root, log] = ["source", "root", "log"].map(|name| dir.path().join(name));
+    for number in 0..2300 {
+        let folder = ["", "a/", "a/b/", "c/d/"][number % 4];
+        write(&source, &format!("{folder}{number}"), number.to_string().as_bytes());
+    }
+    write(&source, "meta.json", b"{}");
+    let (expected, mut command) = (files(&source), after("ulimit -n 1024"));
+    command.args(["up", "-vv", "--exit-when-synced", "--engine", "tantivy", "--watch"]).arg(&source);
+    command.args(["--port", &ports::consecutive(6).to_string(), "--root"]).arg(&root);
+    let mut up = Running::spawn(command.stderr(File::create(&log).expect("made")));
+    let replicas = [2, 3].map(|node| root.join(format!("node-{node}/shard-0000/segments")));
+    until("the replicas have the marker", || {
+        let has_landed = replicas.iter().all(|replica| replica.join("meta.json").exists());
+        let logged = fs::read_to_string(&log).unwrap_or_default();
+        assert!(!logged.contains("Too many open files"), "{logged}");
+        has_landed
+    });
+    assert!(up.wait().success());
+    for replica in replicas {
+        let mut found = files(&replica);
+        found.retain(|path, _| !path.starts_with(".ringway-cuts/"));
+        assert!(found == expected, "{} has other files", replica.display());
+        let of = |top: &Path, path: &str| fs::metadata(top.join(path)).expect("there");
+        assert!(of(&replica, "a/b/2").nlink() > 1, "data is stored once");
+        for path in ["0", "a", "a/b", "a/b/2", "c/d"] {
+            let [ours, theirs] =
+                [of(&source, path), of(&replica, path)].map(|one| (one.mode(), one.modified().ok()));
+            assert_eq!(ours, theirs, "{path}");
+        }
+    }
 }

@@ -85,6 +85,7 @@ impl Markers {
             files: Files::new(cluster.sim.shared_world(), node, shard, Rng::new(rng.word())),
             history: Rc::clone(&history),
             has_notifications: seed % 8 < 4,
+            is_large: seed % 5 == 2,
             engine: None,
             may_commit: false,
             role: Role::Replica,

@@ -40,6 +40,8 @@ pub struct Site {
     pub files: Files,
     pub history: Rc<RefCell<History>>,
     pub has_notifications: bool,
+    /// Whether the keeper takes the ways of a large cut for every cut.
+    pub is_large: bool,
     pub engine: Option<Engine>,
     pub may_commit: bool,
     pub role: Role,
@@ -240,6 +242,11 @@ impl Disk for SimHost {
 
     fn sync(&mut self, at: At<'_>) -> io::Result<()> {
         self.call(OpKind::Sync, &[at], |files| files.sync(at))
+    }
+
+    fn many(&self) -> usize {
+        let site = self.0.borrow();
+        if site.is_large { 1 } else { site.files.many() }
     }
 }
 
