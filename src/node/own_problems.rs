@@ -195,7 +195,7 @@ fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
         add(Problem::new(ProblemKind::FileUnchecked, what, remedy).at_path(path));
     }
     for parted in shard.health.parted() {
-        let what = format!("the manifest of that node differs from this node's at index {}", parted.index);
+        let what = format!("that node has another list of files than this node at change {}", parted.index);
         let remedy = "stop the node that differs from all others, and run `ringway rejoin --config CONFIG \
                       --shard N` with its configuration";
         add(Problem::new(ProblemKind::ManifestDiffers, what, remedy).of_node(parted.node));

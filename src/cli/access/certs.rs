@@ -51,7 +51,7 @@ pub(crate) struct Certs {
     /// `1=10.0.0.1,db1.example`. Can be repeated.
     #[arg(long, value_name = "NODE", value_parser = certified)]
     node: Vec<Certified>,
-    /// Make a certificate for an end of `serve` and `pull` with this name. Can be repeated.
+    /// Make a certificate with this name for a `serve` or a `pull`. Can be repeated.
     #[arg(long, value_name = "NAME", value_parser = peer_name)]
     peer: Vec<String>,
     /// Days for which new certificates are valid. Also with a unit, as in 2w.

@@ -91,7 +91,7 @@ pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
         if args.undo {
             return writeln!(out, "node {node} takes new work again");
         }
-        let groups = count(done.transferred as u64, "group");
+        let groups = count(done.transferred as u64, "Raft group");
         writeln!(
             out,
             "node {node} leads nothing ({groups} handed over) and can be stopped; afterwards, run this with --undo"

@@ -72,7 +72,7 @@ fn write_survivor(out: &mut dyn Write, survivor: &ShardSurvivor) -> io::Result<(
     let ShardSurvivor { node, term, index, committed, missing, .. } = survivor;
     writeln!(out, "node {node}: last entry {index} of term {term}; committed up to {committed}")?;
     if *missing > 0 {
-        writeln!(out, "  it lacks {} of its manifest:", count(*missing, "file"))?;
+        writeln!(out, "  it lacks {} of the shard:", count(*missing, "file"))?;
         survivor.missing_paths.iter().take(PATHS_SHOWN).try_for_each(|path| writeln!(out, "    {path:?}"))?;
     }
     survivor.growing.iter().try_for_each(|file| {

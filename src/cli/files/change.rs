@@ -112,7 +112,7 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
     }
     let what = count(args.paths.len() as u64, "path");
     confirm(
-        &format!("Delete {what} of shard {} from the manifest and the replicas?", args.shard.id),
+        &format!("Delete {what} of shard {} from the list of files and the replicas?", args.shard.id),
         args.yes,
     )?;
     let endpoint = cluster_client(&args.node)?;

@@ -120,7 +120,7 @@ fn tell(endpoint: &Endpoint, to: Option<u64>, shards: &[u32]) {
         let (missing, installed) = (count(shard.missing, "segment"), shard.installed);
         let (fetching, fetched) = (shard.fetching, bytes(shard.bytes_fetched));
         eprintln!(
-            "shard {}: {installed} of {} installed, {missing} missing, {fetching} being fetched, {fetched} came",
+            "shard {}: at change {installed} of {}, {missing} missing, {fetching} being fetched, {fetched} received",
             shard.shard, shard.committed
         );
     }
@@ -133,7 +133,7 @@ fn tell_of(node: u64, status: &NodeStatus, shards: &[u32]) {
     for (replica, shard) in replicas.filter_map(|replica| Some((replica, replica.group.checked_sub(1)?))) {
         let of = status.shards.iter().find(|of| of.shard == shard && shards.contains(&shard));
         if let (Some(installed), Some(of)) = (replica.installed, of) {
-            eprintln!("shard {shard}: {installed} of {} installed on node {node}", of.committed);
+            eprintln!("shard {shard}: node {node} is at change {installed} of {}", of.committed);
         }
     }
 }

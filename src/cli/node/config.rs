@@ -43,13 +43,13 @@ pub(crate) struct Init {
     /// admin endpoint gets the next port that no node of the host uses.
     #[arg(long, value_name = "ADDRESS", required = true)]
     member: Vec<Address>,
-    /// Number of shards, which stays as it is.
+    /// Number of shards, which cannot be changed later.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
     shards: u32,
     /// Number of nodes that hold each shard. Without it, every node holds every shard.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
     copies: Option<u16>,
-    /// Directory of each node's own files on its host. If several nodes share a host, each gets its number as an end.
+    /// Directory of each node's own files on its host. If several nodes share a host, their numbers are appended.
     #[arg(long, default_value = "/var/lib/ringway/node")]
     root: PathBuf,
     /// Let each node serve S3 at the port after its admin port, and write an access key. Beyond loopback, write

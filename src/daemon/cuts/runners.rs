@@ -203,7 +203,7 @@ impl Connection {
         self.directory.control.permit_with_epoch().ok_or_else(|| match self.shard.writer() {
             None => format!("the node does not have the writer lease of shard {}", self.shard.id().0),
             Some(_) => {
-                "the node lands the last cut, or hands the lease over; see `ringway status`".to_owned()
+                "the node fetches the last cut, or hands the lease over; see `ringway status`".to_owned()
             }
         })
     }

@@ -129,7 +129,7 @@ pub(crate) fn vacancies(keeper: &DutyKeeper) -> Vec<Problem> {
     for id in unfenced(keeper).into_iter().rev() {
         let is_here = |shard: &ShardId| state.copy(keeper.group.node(), *shard).is_some();
         if let Some(shard) = id.shard.filter(is_here) {
-            let why = "this node has the lease, and the shard has not applied its fence here";
+            let why = "this node has the lease, and the shard has not learnt of that here yet";
             add(
                 id.kind,
                 shard,
