@@ -90,13 +90,13 @@ is UnitFileState enabled
 systemctl stop ringway
 is Result success
 
-: A root elsewhere needs the lines of docs/cluster.md.
+: A root elsewhere needs the lines of docs/deployment.md.
 install -d -o ringway /srv/ringway
 sed -i 's|/var/lib/ringway|/srv/ringway|' $config
 fails restart
 soon logged 'Read-only file system'
 mkdir /etc/systemd/system/ringway.service.d
-grep -m1 -A3 -Fx '[Unit]' /usr/share/doc/ringway/cluster.md >/etc/systemd/system/ringway.service.d/override.conf
+grep -m1 -A3 -Fx '[Unit]' /usr/share/doc/ringway/deployment.md >/etc/systemd/system/ringway.service.d/override.conf
 systemctl daemon-reload
 restart
 

@@ -17,6 +17,7 @@ mod capi;
 mod cluster;
 mod doctor;
 mod examples;
+mod guides;
 mod log;
 mod parquet;
 mod pull;

@@ -106,18 +106,10 @@ fn a_misspelt_key_is_refused_by_name() {
     assert!(error.to_string().contains("shard"), "{error}");
 }
 
+/// The shell blocks of the page run in `system::guides`.
 #[test]
-fn the_page_of_clusters_shows_a_configuration_that_loads() {
-    let (_, rest) = include_str!("../../../docs/cluster.md").split_once("```toml\n").expect("it shows one");
-    let (text, _) = rest.split_once("```").expect("it ends");
-    // The example's host name does not resolve, so the test replaces it by a number.
-    let loaded = load_text(|_| text.replace("node3.example", "10.0.0.3")).expect("it is right");
-    assert_eq!((loaded.node.members.len(), loaded.node.shards), (3, 2));
-}
-
-#[test]
-fn the_page_of_clusters_shows_a_registration_that_loads() {
-    let rest = include_str!("../../../docs/cluster.md").split("```toml\n").nth(2).expect("a second block");
+fn the_page_of_engines_shows_patterns_that_load() {
+    let (_, rest) = include_str!("../../../docs/engines.md").split_once("```toml\n").expect("it shows one");
     let (block, _) = rest.split_once("```").expect("it ends");
     let loaded = load_text(|text| format!("{text}\n{block}")).expect("it is right");
     assert_eq!(loaded.register.len(), 1);

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 
 use crate::processes::{Place, edit_config, start, status_of, status_or_null, up};
-use support::binary::{errors, json, pull, secret, succeeded, utf8};
+use support::binary::{errors, json, pull, ringway, run, secret, succeeded, utf8};
 use support::ports;
 use support::wait::until;
 
@@ -54,4 +54,23 @@ fn slow_a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
         let status = status_of(root, 1);
         status["warnings"] == serde_json::json!([]) && status["heard"][1]["heard"] == true
     });
+}
+
+/// In Kubernetes all nodes share one configuration, and each one's number comes from its pod.
+#[test]
+fn the_environment_names_the_node_and_the_endpoint() {
+    let place = Place::new();
+    let dir = place.root.join("made");
+    let dir = dir.to_str().expect("utf-8");
+    succeeded(&run(&["config", "init", dir, "--member", "10.0.0.1:7400", "--member", "10.0.0.2:7400"]));
+    let check = |node: &str| {
+        let mut command = ringway();
+        command.args(["config", "check", "--config", &format!("{dir}/node-1.toml"), "-o", "json"]);
+        command.env("RINGWAY_NODE", node).output().expect("it runs")
+    };
+    assert_eq!(json(&check("2"))["node"], 2);
+    assert!(errors(&check("two")).contains("RINGWAY_NODE"), "{}", errors(&check("two")));
+    let (mut asked, nobody) = (ringway(), ports::address().to_string());
+    let asked = asked.arg("status").env("RINGWAY_ENDPOINT", &nobody).output().expect("it runs");
+    assert!(errors(&asked).contains(&nobody), "{}", errors(&asked));
 }

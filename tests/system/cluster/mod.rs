@@ -15,7 +15,6 @@ mod drain;
 mod engine_moves;
 mod engine_section;
 mod failover;
-mod first_cluster;
 mod first_start;
 pub mod fleet;
 mod kept_cuts;

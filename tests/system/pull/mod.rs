@@ -5,7 +5,6 @@ mod archive;
 mod chance;
 mod chosen;
 mod cores;
-mod documented;
 mod fresh;
 mod kept;
 mod limits;
