@@ -100,7 +100,8 @@ pub trait Disk {
         sync_one_by_one(self, paths)
     }
     /// Begins or ends a pass over many files. In a pass, a call may reach a folder that another process has moved since
-    /// an earlier call. So a pass waits for nothing, and begins after the changes were taken that it has to see.
+    /// an earlier call. So a pass waits for nothing, and begins after the changes were taken that it has to see. The
+    /// beginning of a pass ends the one before.
     fn keep_folders(&mut self, _keeps: bool) {}
     /// Returns the number of files from which on they share their steps.
     fn many(&self) -> usize {

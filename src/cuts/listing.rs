@@ -124,6 +124,8 @@ impl Listing {
             }
         }
         while let Some(folder) = unread.pop() {
+            // An open folder may have been replaced before its parent was watched. No notification would tell of that.
+            host.disk().keep_folders(true);
             let paths = self.read(host, rules, &folder)?;
             unread.extend(paths.into_iter().filter(|path| self.is_folder(path)));
         }
