@@ -161,9 +161,14 @@ impl<H: Host> Keeper<H> {
             draft.links.extend(is_linked.then(|| (hidden.clone(), path.clone())));
             draft.unsent.insert(hidden, (segment, piece.bytes));
         }
+        if !is_moved {
+            return Ok(());
+        }
         // After a power cut, the folder must not be the private one again, which a start empties.
         let parents = [At::Directory(""), At::Private(parent(CAPTURED))];
-        parents.into_iter().filter(|_| is_moved).try_for_each(|at| disk.sync(at)).map_err(on(CUTS_FOLDER))
+        parents.into_iter().try_for_each(|at| disk.sync(at)).map_err(on(CUTS_FOLDER))?;
+        // The next cut may have to free a full disk, and the ballast has no block for a folder.
+        have_folder(disk, At::Private(CAPTURED)).map_err(on(CAPTURED))
     }
 
     /// Makes the engine's own files and names durable. After a power cut, this node would otherwise take an older state
