@@ -14,7 +14,7 @@ use super::keeper::Keeper;
 use super::memory::Known;
 use super::rules::Class;
 use super::trouble::{Trouble, on};
-use crate::host::paths::parent;
+use crate::host::paths::{below, parent};
 
 /// Entry that waits in the staging folder, under its own path.
 pub(super) struct Staged {
@@ -73,7 +73,10 @@ impl<H: Host> Keeper<H> {
         };
         for (path, one) in all.extract_if(.., is_stale) {
             let is_folder = |entry: &Entry| entry.content == Content::Folder;
-            if !is_folder(&one.entry) || !wanted.get(&path).is_some_and(is_folder) {
+            // The staged entries below a folder need it, also if the folder itself no longer differs.
+            let is_needed =
+                || wanted.get(&path).is_some_and(is_folder) || below(wanted, &path).next().is_some();
+            if !is_folder(&one.entry) || !is_needed() {
                 remove_private(self.host.disk(), &staged_path(&path)).map_err(on(&path))?;
             }
         }
