@@ -252,7 +252,7 @@ impl Objects {
     }
 
     /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
-    /// time-out without progress.
+    /// time-out without progress. A member that works through earlier entries makes progress too.
     async fn wait_while_bytes_move(
         &self,
         ids: &[SegmentId],
@@ -262,8 +262,9 @@ impl Objects {
         let stats = self.replication.stats();
         let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
         let (mut done, mut most, first) = (0, None, moved());
+        let index = ids.iter().map(|id| id.index).max().unwrap_or_default();
         loop {
-            let before = (done, moved());
+            let (before, behind) = ((done, moved()), self.replication.behind(index));
             let all = self.replica.changed.until(|| {
                 done += ids[done..]
                     .iter()
@@ -276,7 +277,9 @@ impl Objects {
             }
             // The counters include other files, whose traffic must not prolong the wait for ever.
             let most = *most.get_or_insert_with(|| moved() - first + self.bytes_to_move(ids));
-            if done == before.0 && (moved() == before.1 || moved() - first > most) {
+            let catches_up = (self.replication.behind(index).iter())
+                .any(|(node, installed)| behind.get(node).is_some_and(|then| then < installed));
+            if done == before.0 && !catches_up && (moved() == before.1 || moved() - first > most) {
                 return Err(done);
             }
         }

@@ -1,5 +1,7 @@
 //! Counts the nodes on which segments have landed, by their announcements.
 
+use std::collections::BTreeMap;
+
 use super::state::Replication;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::types::change::{Committed, Durability};
@@ -54,6 +56,17 @@ impl Replication {
             })
         };
         u32::try_from(members.iter().filter(holds).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the installed index of each other member that lacks entries before this one. Its announcements may not
+    /// reach that far, even if it has the entry's segments.
+    pub(crate) fn behind(&self, index: LogIndex) -> BTreeMap<NodeId, LogIndex> {
+        let Some(driver) = self.driver() else { return BTreeMap::new() };
+        driver.with_sources(|sources| {
+            let installed =
+                sources.nodes().filter_map(|node| Some((node, sources.announced(node)?.installed)));
+            installed.filter(|(_, installed)| installed.0.saturating_add(1) < index.0).collect()
+        })
     }
 
     /// Returns whether a majority of the voters has announced each of these segments, without this node.

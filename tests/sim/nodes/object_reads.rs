@@ -2,6 +2,7 @@
 //! scene also runs with the injected fault that it has to find.
 
 use ringway::broken::Broken;
+use ringway::engine::Durability;
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::uring::Errno;
@@ -160,6 +161,10 @@ fn a_large_put_waits_for_replicas_that_land_earlier_objects() {
         }
         let put = handle(&cluster, WRITER).within(secs(1)).commit(Batch::new().put("large", vec![7; 20_000]));
         cluster.answer_of(put)?.expect("the replicas make progress");
+        // No range reaches a file that is not hidden.
+        let landed = Batch::new().put("last", "").durability(Durability::LandedQuorum);
+        let put = handle(&cluster, WRITER).within(secs(1)).commit(landed);
+        cluster.answer_of(put)?.expect("the replicas still make progress");
         Ok(())
     });
 }
