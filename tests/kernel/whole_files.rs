@@ -45,6 +45,8 @@ fn only_small_new_files_with_the_right_content_are_staged_whole() {
             (landings.len(), rest.len(), staged(root)),
             (20, 0, if first == FirstName::Final { 0 } else { 20 })
         );
+        // The trash once got no labels of a file that was deleted during such a landing.
+        assert!(landings.iter().all(|one| store.partial(one.want().id, one.want().root).is_some()));
         assert!(store.land_all(landings).await.iter().all(Result::is_ok));
         for at in 1..=20 {
             let path = root.join(format!("segments/a/{at}"));

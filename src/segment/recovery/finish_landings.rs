@@ -105,7 +105,9 @@ impl Inner {
     async fn landed_by(&self, intent: Record, folders: &Folders) -> Result<Option<Record>, DiskError> {
         let Some(found) = self.look_at_path(&intent.path, folders).await? else { return Ok(None) };
         // The inode of a file that ended without a name may be another file's by now, even with the same time.
-        let may_be_other = self.options.whole_files.is_some() && intent.len < SEGMENT_BYTES_DIRECT_MIN;
+        // Only a pull makes such files. A node, which keeps replaced versions, gives each file a name.
+        let is_pull = self.options.whole_files.is_some() && !self.options.keeps_replaced;
+        let may_be_other = is_pull && intent.len < SEGMENT_BYTES_DIRECT_MIN;
         if found == intent.identity && !may_be_other {
             return Ok(Some(intent));
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::digest::VerifiedChunks;
 use crate::ids::Digest;
-use crate::limits::{LANDINGS_MAX, SEGMENT_BYTES_DIRECT_MIN};
+use crate::limits::{INLINE_FILE_BYTES_MAX, LANDINGS_MAX, SEGMENT_BYTES_DIRECT_MIN};
 use crate::uring::{Buffer, Core, Dir, FirstName, Priority, Reach, Room, join_in_groups};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -44,7 +44,10 @@ impl Store {
         if !fitting.is_empty() {
             let need =
                 fitting.iter().map(|one| Room::of_file(one.want.len)).fold(Room::default(), Room::plus);
-            let Ok(_room) = self.grant(need, Reach::ToReserve).await else {
+            // The files of the log may use the reserve, so the trash need not give way to them.
+            let are_logged = fitting.iter().all(|one| one.want.len <= INLINE_FILE_BYTES_MAX);
+            let reach = if are_logged { Reach::IntoReserve } else { Reach::ToReserve };
+            let Ok(_room) = self.grant(need, reach).await else {
                 rest.extend(fitting);
                 return (landings, rest);
             };
@@ -77,7 +80,9 @@ impl Store {
         staging.is_unnamed = is_unnamed;
         staging.is_exact.set(true);
         staging.state.get_mut().written.insert(0);
-        Ok(Landing(Rc::new(staging)))
+        let staging = Rc::new(staging);
+        self.0.landings.borrow_mut().insert(id, Rc::downgrade(&staging));
+        Ok(Landing(staging))
     }
 }
 
