@@ -115,6 +115,12 @@ impl Rule {
         self.path.is_some()
     }
 
+    /// Returns whether the rule names this kind of operation.
+    #[must_use]
+    pub fn is_on(&self, kind: OpKind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
     /// Returns the fault if the rule applies to this operation.
     pub fn strike(&mut self, kind: OpKind, path: &str) -> Option<Fault> {
         let matches = (self.kinds.is_empty() || self.kinds.contains(&kind))

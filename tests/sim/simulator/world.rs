@@ -8,7 +8,7 @@ use ringway::ids::{Nanos, NodeId, UnixNanos};
 use ringway::uring::{Completion, Errno, Handle, Op, Outcome};
 
 use super::faults::{Fault, How, Rule};
-use super::job::{CoreKey, Job, OpKind};
+use super::job::{CoreKey, Job, OpKind, Request};
 use super::net::{Net, NetEvent};
 use super::node::{Node, State, WALL_START_SECONDS};
 use super::options::SimOptions;
@@ -200,7 +200,12 @@ impl World {
         }
         let named = node.rules.iter().any(Rule::needs_path);
         let path = if named { node.path_of(job) } else { String::new() };
-        let fault = node.rules.iter_mut().find_map(|rule| rule.strike(job.kind, &path))?;
+        // The job that creates a file with its content also meets the faults of writes.
+        let writes = matches!(job.request, Request::CreateWhole { .. });
+        let fault = node.rules.iter_mut().find_map(|rule| {
+            let kind = if writes && rule.is_on(OpKind::Write) { OpKind::Write } else { job.kind };
+            rule.strike(kind, &path)
+        })?;
         self.note(job.key.node, "fault", &[job.kind as u64]);
         Some(fault)
     }
