@@ -107,6 +107,8 @@ pub(super) struct Keeper<H: Host> {
     pub(super) has_captures: bool,
     /// Whether the staging folder may have files, which a power cut can bring back too.
     pub(super) has_staged: bool,
+    /// Whether a landing may have ended between its renames and their flush, by an error or with its process.
+    pub(super) has_unflushed_names: bool,
     /// Whether segments were deleted since the last sweep, and the earliest time of the next one.
     pub(super) has_deletions: bool,
     pub(super) sweep_at: Nanos,
@@ -207,6 +209,7 @@ impl<H: Host> Keeper<H> {
             has_losses: false,
             has_captures: true,
             has_staged: true,
+            has_unflushed_names: true,
             has_deletions: true,
             sweep_at: Nanos::default(),
             staged: BTreeMap::new(),

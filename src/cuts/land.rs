@@ -154,6 +154,9 @@ impl<H: Host> Keeper<H> {
             order.late.contains(path) || (broken::is(Broken::CutMarkersFirst) && *class == Class::Data)
         });
         have_folder(self.host.disk(), At::Directory("")).map_err(on(""))?;
+        if mem::replace(&mut self.has_unflushed_names, true) {
+            self.flush_all_folders()?;
+        }
         self.remember_linked(&staged).map_err(on_memory)?;
         let mut touched = BTreeSet::new();
         // A plan has the path of each file.
@@ -170,12 +173,24 @@ impl<H: Host> Keeper<H> {
         }
         let touched = self.in_pass(|keeper| keeper.place_each(&others, &staged, touched))?;
         self.settle(touched)?;
+        self.has_unflushed_names = false;
         if !order.is_usual() {
             self.remove_plan()?;
         }
         self.look()?;
         staged.into_keys().for_each(|path| self.compare(path));
         self.remove_staged()
+    }
+
+    /// Makes the names durable that an interrupted landing has given. They no longer differ, so no other step would.
+    fn flush_all_folders(&mut self) -> Result<(), Trouble> {
+        if broken::is(Broken::CutUnflushed) {
+            return Ok(());
+        }
+        let below =
+            self.listing.entries.iter().filter(|(_, stat)| stat.is_folder()).map(|(path, _)| path.clone());
+        let folders = Vec::from_iter(below.chain([String::new()]));
+        self.host.disk().sync_all(&folders).map_err(on_path)
     }
 
     /// Places entries in this order. `touched` has the folders whose names are not durable yet, before and after.
