@@ -187,8 +187,10 @@ impl<H: Host> Keeper<H> {
         if broken::is(Broken::CutUnflushed) {
             return Ok(());
         }
-        let below =
-            self.listing.entries.iter().filter(|(_, stat)| stat.is_folder()).map(|(path, _)| path.clone());
+        // A folder that the node's user cannot read cannot be flushed either.
+        let is_readable =
+            |path: &&String| self.listing.is_folder(path) && !self.listing.skipped.contains_key(*path);
+        let below = self.listing.entries.keys().filter(is_readable).cloned();
         let folders = Vec::from_iter(below.chain([String::new()]));
         self.host.disk().sync_all(&folders).map_err(on_path)
     }
