@@ -267,3 +267,63 @@ fn is_skipped(error: &io::Error, rules: &Rules) -> bool {
 pub(super) fn shown(path: &str) -> String {
     if path.contains(char::is_control) { path.escape_debug().to_string() } else { path.to_owned() }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::copy::path_filter::PathFilter;
+    use crate::cuts::local::LocalDisk;
+    use crate::cuts::rules::Patterns;
+
+    /// Directory `data` in `top`. Its engine puts `top/next` in the place of `a/b`, just before `a` gets its watch.
+    struct Replacing {
+        top: PathBuf,
+        disk: LocalDisk,
+        changes: Changes,
+    }
+
+    impl Source for Replacing {
+        type Disk = LocalDisk;
+
+        fn disk(&mut self) -> &mut LocalDisk {
+            &mut self.disk
+        }
+
+        fn watch(&mut self, folder: &str) {
+            if folder == "a" && self.top.join("next").exists() {
+                for (from, to) in [("data/a/b", "former"), ("next", "data/a/b")] {
+                    fs::rename(self.top.join(from), self.top.join(to)).expect("renamed");
+                }
+            }
+        }
+
+        fn take_changes(&mut self, _: &PathFilter) -> Changes {
+            mem::take(&mut self.changes)
+        }
+    }
+
+    /// A look opened a folder for a reported path, and read it later. The engine replaced it in between, without a
+    /// notification. The new names were looked up in the former folder, and stayed missing from the listing.
+    #[test]
+    fn a_look_finds_the_files_of_a_folder_that_is_replaced_after_the_look_has_opened_it() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (top, rules) = (dir.path(), Rules::new(Patterns::default()).expect("no pattern"));
+        fs::create_dir_all(top.join("data/a/b")).expect("made");
+        let disk = LocalDisk::new(&top.join("data"), (None, None));
+        let mut source = Replacing { top: top.to_owned(), disk, changes: Changes::default() };
+        let mut listing = Listing::default();
+        listing.look(&mut source, &rules).expect("looked");
+        fs::create_dir(top.join("next")).expect("made");
+        for path in ["data/a/b/old", "next/new"] {
+            fs::write(top.join(path), "content").expect("written");
+        }
+        source.changes.paths.extend(["a", "a/b/old"].map(str::to_owned));
+        source.changes.written.insert("a".to_owned());
+        let seen = listing.look(&mut source, &rules).expect("looked");
+        assert_eq!(seen.get("a/b/old"), Some(&Seen::Gone), "the look has been in both folders");
+        assert_eq!(Vec::from_iter(listing.entries.keys().map(String::as_str)), ["a", "a/b", "a/b/new"]);
+    }
+}

@@ -6,6 +6,7 @@
 //! - `model` starts and stops keepers and engines, and checks what a failover keeps. `ending` checks the end of a run.
 //! - `stops` has planned stops and crash loops, for a third of the seeds.
 //! - `scene` is a small test of the model. The campaign has it as the item `Markers`.
+//! - `scripted` has the scenes of single bugs, in which the test makes the commits.
 
 mod ending;
 mod engine;
@@ -13,6 +14,7 @@ mod files;
 mod history;
 mod model;
 mod scene;
+mod scripted;
 mod site;
 mod stops;
 
