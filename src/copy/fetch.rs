@@ -106,7 +106,6 @@ impl Fetching {
         });
         let driver = Driver::new(fetcher, Box::new(move |_| Some(peer)), hook, Rc::clone(&self.stats));
         driver.set_sources([SOURCE]);
-        let _descriptors = driver.widen();
         driver.narrow(fetches_max());
         let running = Core::current().spawn(Priority::Bulk, Rc::clone(&driver).run());
         let mut next = Some(SegmentId::default());

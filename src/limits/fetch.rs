@@ -4,7 +4,8 @@ use crate::ids::Nanos;
 
 use super::{CHUNK_BYTES, PROGRESS_TIMEOUT};
 
-/// Segments that one shard fetches at a time. Credit and the slab bound the bytes of large ones in flight.
+/// Segments that one shard fetches at a time. Credit and the slab bound the bytes of large ones in flight. A process
+/// with a high limit of open files fetches further small ones.
 pub const FETCHES_MAX: usize = 256;
 /// Concurrent fetches of one shard that are not live. The others are kept for segments that are registered just now.
 pub const FETCHES_BEHIND_MAX: usize = FETCHES_MAX / 4 * 3;

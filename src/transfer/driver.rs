@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::config::{Spread, Work};
 use crate::ids::{Nanos, NodeId, SegmentId};
-use crate::limits::{FETCHES_MAX, LINKS_MAX};
+use crate::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, LINKS_MAX};
 use crate::segment::{self, RelativePath};
 use crate::stats::{LogThrottle, TransferStats};
 use crate::transport::Peer;
@@ -23,6 +23,9 @@ use super::share::{Share, Told};
 use super::small_segments::Batches;
 use super::source::{Announced, Sources};
 use super::spread::Part;
+
+/// Small segments that are fetched at a time beyond `FETCHES_MAX`.
+const FURTHER_MAX: usize = 3 * FETCHES_MAX;
 
 /// Callback for the result of each fetch.
 pub type Hook = Box<dyn Fn(SegmentId, Result<(), Failure>)>;
@@ -44,6 +47,8 @@ pub struct Driver {
     /// Segments of batches in progress that were not forgotten since.
     members: RefCell<BTreeMap<SegmentId, BatchNumber>>,
     next_batch: Cell<BatchNumber>,
+    /// Spare descriptors of the core, one for each further place of the plan.
+    spare: RefCell<Vec<Permit>>,
     changed: Notify,
     stopped: Cell<bool>,
     aside_told: LogThrottle,
@@ -76,6 +81,7 @@ impl Driver {
             batches: RefCell::default(),
             members: RefCell::default(),
             next_batch: Cell::default(),
+            spare: RefCell::default(),
             changed: Notify::default(),
             stopped: Cell::new(false),
             aside_told: LogThrottle::default(),
@@ -90,16 +96,6 @@ impl Driver {
         if spread != Spread::Never {
             self.plan.borrow_mut().spread(me);
         }
-    }
-
-    /// Fetches more segments at a time, if the core can keep their files open. The next files then arrive while others
-    /// are flushed. The caller keeps the permits.
-    #[must_use]
-    pub fn widen(&self) -> Vec<Permit> {
-        let spare = std::iter::from_fn(|| Core::current().spare_descriptors().try_take());
-        let permits = Vec::from_iter(spare.take(3 * FETCHES_MAX));
-        self.plan.borrow_mut().widen(permits.len());
-        permits
     }
 
     /// Fetches at most `most` segments at a time.
@@ -151,8 +147,20 @@ impl Driver {
         }
     }
 
+    /// Returns the next fetch. A busy plan gets further places for the time in which it uses them. The next files then
+    /// arrive while others are flushed, and more files share each flush.
     fn next(&self, now: Nanos) -> Option<Start> {
-        self.plan.borrow_mut().next(&mut self.sources.borrow_mut(), now)
+        let (mut plan, mut spare) = (self.plan.borrow_mut(), self.spare.borrow_mut());
+        if plan.len() >= FETCHES_BEHIND_MAX && spare.len() == plan.further() && spare.len() < FURTHER_MAX {
+            spare.extend(Core::current().spare_descriptors().try_take());
+        }
+        plan.widen(spare.len());
+        let start = plan.next(&mut self.sources.borrow_mut(), now);
+        if start.is_none() {
+            spare.truncate(plan.further());
+            plan.widen(spare.len());
+        }
+        start
     }
 
     async fn one(self: Rc<Self>, start: Start) {

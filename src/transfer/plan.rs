@@ -115,11 +115,14 @@ pub struct Unavailable {
 pub struct Plan {
     items: BTreeMap<SegmentId, Item>,
     ready: BTreeSet<Due>,
-    in_flight: BTreeMap<SegmentId, NodeId>,
-    /// Number of fetches in flight that are not live.
+    /// Source of each fetch in flight, and whether the fetch has a further place.
+    in_flight: BTreeMap<SegmentId, (NodeId, bool)>,
+    /// Number of fetches in flight that are not live, and of those among them that have a further place.
     behind: usize,
-    /// Fetches that may be in flight beyond `FETCHES_MAX`.
+    further_behind: usize,
+    /// Number of places beyond `FETCHES_MAX`, and of the fetches that have one.
     more: usize,
+    further: usize,
     /// Number of fetches for which the process has descriptors, if it is known.
     most: Option<usize>,
     paused_until: Option<Nanos>,
@@ -141,6 +144,12 @@ impl Plan {
     /// Allows `more` fetches at a time than `FETCHES_MAX`, of at most one leaf each: their content waits in memory.
     pub fn widen(&mut self, more: usize) {
         self.more = more;
+    }
+
+    /// Returns the number of fetches that have one of these further places.
+    #[must_use]
+    pub fn further(&self) -> usize {
+        self.further
     }
 
     /// Allows at most `most` fetches at a time.
@@ -230,7 +239,7 @@ impl Plan {
 
     /// Returns the next fetch to begin, or `None` if none can begin now.
     pub fn next(&mut self, sources: &mut Sources, now: Nanos) -> Option<Start> {
-        if self.in_flight.len() >= fetches_max().saturating_add(self.more)
+        if !(self.has_place(Work::Live) || self.further < self.more)
             || self.most.is_some_and(|most| self.in_flight.len() >= most)
             || self.paused_until.is_some_and(|until| until > now)
         {
@@ -241,9 +250,11 @@ impl Plan {
         let mut after = None;
         while let Some(due) = self.first_due(after, now) {
             after = Some(due);
-            let (.., id) = due;
+            let ((.., id), has_place) = (due, self.has_place(due.0));
             let item = self.items.get_mut(&id).expect("what is ready is known");
-            if self.in_flight.len() >= fetches_max() && item.want.bytes > LEAF_BYTES as u64 {
+            // Small segments take further places first, and leave the others to large ones.
+            let is_further = self.further < self.more && item.want.bytes <= LEAF_BYTES as u64;
+            if !is_further && !has_place {
                 return None;
             }
             if item.tried.len() >= sources.count().min(NODES_MAX) {
@@ -276,8 +287,7 @@ impl Plan {
             }
             let start = Start { want: item.want.clone(), source, parts };
             self.ready.remove(&due);
-            self.in_flight.insert(id, source);
-            self.behind += usize::from(start.want.work != Work::Live);
+            self.begin_flight(&start, is_further);
             sources.begin(source);
             self.check();
             return Some(start);
@@ -297,16 +307,35 @@ impl Plan {
             }
             self.ready.range((behind, Bound::Included(until))).next().copied()
         };
-        let has_room = |work: &Work| *work == Work::Live || self.behind < behind_max();
+        let has_room = |work: &Work| self.has_place(*work) || self.further < self.more;
         let from = after.map_or(Work::Live, |(work, ..)| work);
         Work::ALL.into_iter().filter(|work| *work >= from).filter(has_room).find_map(first)
     }
 
     /// Ends a fetch in progress. Returns its source, if there was a fetch.
     fn end_flight(&mut self, want: &Want) -> Option<NodeId> {
-        let source = self.in_flight.remove(&want.id)?;
-        self.behind -= usize::from(want.work != Work::Live);
+        let (source, is_further) = self.in_flight.remove(&want.id)?;
+        self.further -= usize::from(is_further);
+        if want.work != Work::Live {
+            self.behind -= 1;
+            self.further_behind -= usize::from(is_further);
+        }
         Some(source)
+    }
+
+    fn begin_flight(&mut self, start: &Start, is_further: bool) {
+        self.in_flight.insert(start.want.id, (start.source, is_further));
+        self.further += usize::from(is_further);
+        if start.want.work != Work::Live {
+            self.behind += 1;
+            self.further_behind += usize::from(is_further);
+        }
+    }
+
+    /// Returns whether a fetch of any size may begin.
+    fn has_place(&self, work: Work) -> bool {
+        self.in_flight.len() - self.further < fetches_max()
+            && (work == Work::Live || self.behind - self.further_behind < behind_max())
     }
 
     fn end_look(&mut self, want: &Want) {
@@ -425,7 +454,7 @@ impl Plan {
     /// Returns the source that a segment is being fetched from.
     #[must_use]
     pub fn source_of(&self, id: SegmentId) -> Option<NodeId> {
-        self.in_flight.get(&id).copied()
+        self.in_flight.get(&id).map(|(source, _)| *source)
     }
 
     /// Returns the time until which all fetches wait for space on the disk.
@@ -507,7 +536,7 @@ impl Plan {
     fn check(&self) {
         debug_assert!(self.items.len() <= FETCH_QUEUE_MAX, "{} segments planned", self.items.len());
         debug_assert!(
-            self.in_flight.len() <= fetches_max().saturating_add(self.more),
+            self.further <= self.more && self.in_flight.len() - self.further <= fetches_max(),
             "{} fetches",
             self.in_flight.len()
         );

@@ -229,6 +229,24 @@ fn a_live_retry_keeps_its_deadline_while_a_catch_up_segment_does_not_fit() {
 }
 
 #[test]
+fn a_wide_catch_up_leaves_the_places_of_live_segments_free() {
+    let (mut plan, mut from, now) = (Plan::default(), sources(&[1]), Nanos(1));
+    plan.widen(300);
+    for index in 1..=600 {
+        let bytes = if index % 10 == 0 { 2 * LEAF_BYTES as u64 } else { 100 };
+        assert!(plan.want(Want { bytes, work: Work::CatchUp, ..want(index) }, now));
+    }
+    let mut begin_all = |plan: &mut Plan| Vec::from_iter(std::iter::from_fn(|| plan.next(&mut from, now)));
+    let mut begun = begin_all(&mut plan);
+    assert_eq!((begun.len(), plan.further()), (FETCHES_BEHIND_MAX + 300, 300), "large ones hold up none");
+    (1000..1100).for_each(|index| assert!(plan.want(Want { bytes: 1 << 20, ..want(index) }, now)));
+    begun.extend(begin_all(&mut plan));
+    assert_eq!(begun.len(), FETCHES_MAX + 300);
+    begun.iter().for_each(|start| plan.forget(start.want.id, &mut from));
+    assert_eq!((plan.in_flight(), plan.in_flight_behind(), plan.further()), (0, 0, 0));
+}
+
+#[test]
 fn only_segments_of_one_leaf_get_the_places_of_a_wider_plan() {
     for (bytes, expected) in [(LEAF_BYTES as u64, FETCHES_MAX + 10), (LEAF_BYTES as u64 + 1, FETCHES_MAX)] {
         let (mut plan, mut from) = (Plan::default(), sources(&[1]));

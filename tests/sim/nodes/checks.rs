@@ -94,6 +94,8 @@ pub type SharedChecks = Rc<RefCell<Checks>>;
 
 impl Default for Checks {
     fn default() -> Self {
+        // Each spare descriptor allows one further small fetch.
+        let spare = crate::simulator::SimOptions::default().spare_descriptors;
         Self {
             leaders: OneLeader::default(),
             commits: NoLostCommit::default(),
@@ -101,8 +103,8 @@ impl Default for Checks {
             bytes: NoUnverifiedByte::default(),
             marks: WatermarkOrder::default(),
             bounds: Bounded::default()
-                .gauge("fetches of a shard", FETCHES_MAX as u64)
-                .gauge("fetches of a shard that are not live", FETCHES_BEHIND_MAX as u64)
+                .gauge("fetches of a shard", (FETCHES_MAX + spare) as u64)
+                .gauge("fetches of a shard that are not live", (FETCHES_BEHIND_MAX + spare) as u64)
                 .gauge("proposals of a shard", PROPOSALS_IN_FLIGHT_MAX as u64)
                 .gauge("entries of a log behind its snapshot", 200),
             converges: Converges::within(secs(90)),
