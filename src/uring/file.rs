@@ -307,6 +307,14 @@ impl File {
             .inspect(|stat| self.0.device.set(Some(stat.device)))
     }
 
+    /// Returns the metadata that the file had when `Dir::open` opened it, or else the present one.
+    pub(crate) async fn stat_at_open(&self) -> Result<Stat, Errno> {
+        match self.0.opened_as.get() {
+            Some(stat) => Ok(stat),
+            None => self.stat().await,
+        }
+    }
+
     /// Gives the file a further name.
     ///
     /// # Errors
@@ -385,6 +393,7 @@ impl Dir {
         if stat.kind != FileKind::Regular {
             return Err(Errno::INVALID);
         }
+        file.0.opened_as.set(Some(stat));
         Ok((file, stat))
     }
 

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::fmt;
 
 use super::core::{Core, WeakCore};
-use super::op::Op;
+use super::op::{Op, Stat};
 
 /// Open descriptor of one core's ring.
 pub struct Handle {
@@ -18,6 +18,8 @@ pub struct Handle {
     pub(super) is_created: Cell<bool>,
     /// Device of the file, once a stat has told it.
     pub(super) device: Cell<Option<u64>>,
+    /// Metadata that `Dir::open` has read.
+    pub(super) opened_as: Cell<Option<Stat>>,
     core: WeakCore,
 }
 
@@ -29,6 +31,7 @@ impl Handle {
             direct: Cell::default(),
             is_created: Cell::default(),
             device: Cell::default(),
+            opened_as: Cell::default(),
             core: core.downgrade(),
         }
     }

@@ -161,6 +161,11 @@ pub(in crate::segment) async fn identity_of(file: &File, path: &str) -> Result<I
     Ok(file.stat().await.map_err(failed(Doing::Stat, path))?.into())
 }
 
+/// Returns the identity of a file that was opened just now, without a second look at it.
+pub(in crate::segment) async fn identity_at_open(file: &File, path: &str) -> Result<Identity, DiskError> {
+    Ok(file.stat_at_open().await.map_err(failed(Doing::Stat, path))?.into())
+}
+
 /// Returns the number of chunks in a file. A file that is longer than any segment is refused with the file system's own
 /// error for it.
 fn bounded(path: &str, len: u64) -> Result<u32, DiskError> {

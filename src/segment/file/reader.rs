@@ -8,7 +8,7 @@ use crate::uring::{Buffer, Dir, Errno, Extent, File, OpenOptions};
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed_at};
 use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
-use crate::segment::file::hash::identity_of;
+use crate::segment::file::hash::{identity_at_open, identity_of};
 use crate::segment::file::stat::absent;
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::inventory::table::RecordState;
@@ -70,9 +70,11 @@ impl Store {
         record: &Record,
         may_be_resident: bool,
     ) -> Result<(File, bool), ReadError> {
+        let was_open = self.0.held_open.borrow().contains_key(&record.id);
         let opened = self.0.open_record(record, may_be_resident).await?;
         let found = match &opened {
-            Some((file, _)) => Some(identity_of(file, record.path.as_str()).await?),
+            Some((file, _)) if was_open => Some(identity_of(file, record.path.as_str()).await?),
+            Some((file, _)) => Some(identity_at_open(file, record.path.as_str()).await?),
             None => None,
         };
         match (opened, found) {

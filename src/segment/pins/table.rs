@@ -17,7 +17,7 @@ use crate::uring::{Dir, Errno, File, FileKind, Member};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::hash::identity_of;
+use crate::segment::file::hash::{identity_at_open, identity_of};
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::{RelativePath, is_put_file};
@@ -93,7 +93,7 @@ impl Store {
             if let Some(member) = member {
                 member.arrive().await;
             }
-            check_unchanged(&file, path, identity).await?;
+            check_same(identity, identity_of(&file, path.as_str()).await?)?;
             // A registered file has to survive a power cut here, although the engine may not have synced it.
             self.0.sync_draft(&file, path, (identity, digests.0.root())).await?;
             Ok(digests)
@@ -281,7 +281,7 @@ impl Store {
         expected: Identity,
         with_flat: bool,
     ) -> Result<(VerifiedChunks, Option<Digest>), DigestError> {
-        check_unchanged(file, path, expected).await?;
+        check_same(expected, identity_at_open(file, path.as_str()).await?)?;
         let digests = if !with_flat
             && expected.bytes >= IMPORTED_BYTES_MIN
             && let Some(chunks) = Box::pin(self.0.imported_list(file)).await
@@ -299,11 +299,8 @@ impl Store {
     }
 }
 
-async fn check_unchanged(file: &File, path: &RelativePath, expected: Identity) -> Result<(), DigestError> {
-    match identity_of(file, path.as_str()).await? {
-        found if found == expected => Ok(()),
-        found => Err(DigestError::Changed { expected, found }),
-    }
+fn check_same(expected: Identity, found: Identity) -> Result<(), DigestError> {
+    if found == expected { Ok(()) } else { Err(DigestError::Changed { expected, found }) }
 }
 
 impl Inner {
