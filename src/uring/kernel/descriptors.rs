@@ -1,6 +1,5 @@
 //! Descriptors that a ring closes when it is dropped, and the process's limit of them.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 
@@ -47,9 +46,10 @@ pub(super) fn spare() -> usize {
     (limits().rlim_cur.saturating_sub(USUAL) / 4 / cores).min(SPARE_MAX) as usize
 }
 
-/// Descriptors that the ring opened or adopted, and that are still open.
+/// Descriptors that the ring opened or adopted, and that are still open. The kernel gives out the lowest free number, so
+/// a flag for each number takes little room.
 #[derive(Default)]
-pub(super) struct Descriptors(BTreeSet<i32>);
+pub(super) struct Descriptors(Vec<bool>);
 
 impl Descriptors {
     /// Records that an operation begins. A descriptor is removed when its close begins: the kernel may reuse the number
@@ -76,15 +76,19 @@ impl Descriptors {
     }
 
     pub(super) fn release(&mut self, raw: i32) {
-        self.0.remove(&raw);
+        if let Some(is_open) = self.0.get_mut(raw.cast_unsigned() as usize) {
+            *is_open = false;
+        }
     }
 
     pub(super) fn adopt(&mut self, raw: i32) {
-        self.0.insert(raw);
+        let index = usize::try_from(raw).expect("a descriptor is not negative");
+        self.0.resize(self.0.len().max(index + 1), false);
+        self.0[index] = true;
     }
 
     pub(super) fn close_all(&mut self) {
-        for raw in std::mem::take(&mut self.0) {
+        for (raw, _) in (0..).zip(std::mem::take(&mut self.0)).filter(|(_, is_open)| *is_open) {
             sys::close(raw);
         }
     }
