@@ -24,7 +24,7 @@ use crate::cli::process::open_files;
 /// Number of parallel copies, so that their waits for the disk overlap.
 const WORKERS: usize = 4;
 /// Number of files or folders that share a flush, and the size from which such a group takes no further file.
-const GROUP_FILES: usize = 128;
+const GROUP_FILES: usize = 512;
 const GROUP_BYTES: u64 = 16 << 20;
 
 /// File of node 1 that may not be registered yet.

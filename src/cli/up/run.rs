@@ -24,6 +24,8 @@ use crate::cli::process::stop::stop_signal;
 
 /// Interval between two checks of the nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+/// Number of files that a fast node lands in that interval.
+const FILES_OF_A_LOOK: u64 = 1000;
 /// Time for the nodes to recover, elect leaders and found the cluster.
 const FOUND_TIME: Duration = Duration::from_secs(90);
 
@@ -198,7 +200,8 @@ impl RunningCluster<'_> {
             if done(&view)? {
                 return Ok(view);
             }
-            thread::sleep(LOOK_INTERVAL);
+            // Each look takes the nodes' processors from their work.
+            thread::sleep(LOOK_INTERVAL * (view.missing() / FILES_OF_A_LOOK).clamp(1, 10) as u32);
         }
     }
 

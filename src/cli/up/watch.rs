@@ -79,6 +79,11 @@ impl View {
         self.answers.iter().map(of).max().map_or((0, 0), |(_, segments, bytes)| (segments, bytes))
     }
 
+    /// Number of segments that the nodes lack, together.
+    pub(super) fn missing(&self) -> u64 {
+        self.answers.iter().flat_map(|node| &node.shards).map(|at| at.missing).sum()
+    }
+
     /// Number of payload bytes that the nodes have received since they started.
     pub(super) fn bytes_fetched(&self) -> u64 {
         self.answers.iter().flat_map(|node| &node.shards).map(|at| at.bytes_fetched).sum()
