@@ -266,6 +266,8 @@ fn work(
         }
         running.look_at_certificates();
         log_problem.set(log::problem());
+        // The allocator returns freed memory when more is freed, which an idle node does not do.
+        mimalloc::collect(false);
         pause(STOP_INTERVAL);
     }
     Ok(End::Stopped)
