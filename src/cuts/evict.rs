@@ -122,6 +122,7 @@ impl<H: Host> Keeper<H> {
 
     fn evict_all(&mut self, paths: Vec<Rank>) -> Result<(), Trouble> {
         let Some((mut last, ..)) = paths.first().cloned() else { return Ok(()) };
+        self.begin_names()?;
         let mut touched = BTreeSet::new();
         for (class, _, path) in paths {
             if mem::replace(&mut last, class) != Class::Data {
@@ -136,6 +137,7 @@ impl<H: Host> Keeper<H> {
             touched.insert(parent(&path).to_owned());
         }
         self.settle(touched)?;
+        self.has_unflushed_names = false;
         self.look().map(drop)
     }
 

@@ -107,7 +107,7 @@ pub(super) struct Keeper<H: Host> {
     pub(super) has_captures: bool,
     /// Whether the staging folder may have files, which a power cut can bring back too.
     pub(super) has_staged: bool,
-    /// Whether a landing may have ended between its renames and their flush, by an error or with its process.
+    /// Whether a step may have ended between its changes of names and their flush, by an error or with its process.
     pub(super) has_unflushed_names: bool,
     /// Whether segments were deleted since the last sweep, and the earliest time of the next one.
     pub(super) has_deletions: bool,

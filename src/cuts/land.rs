@@ -154,9 +154,7 @@ impl<H: Host> Keeper<H> {
             order.late.contains(path) || (broken::is(Broken::CutMarkersFirst) && *class == Class::Data)
         });
         have_folder(self.host.disk(), At::Directory("")).map_err(on(""))?;
-        if mem::replace(&mut self.has_unflushed_names, true) {
-            self.flush_all_folders()?;
-        }
+        self.begin_names()?;
         self.remember_linked(&staged).map_err(on_memory)?;
         let mut touched = BTreeSet::new();
         // A plan has the path of each file.
@@ -182,9 +180,10 @@ impl<H: Host> Keeper<H> {
         self.remove_staged()
     }
 
-    /// Makes the names durable that an interrupted landing has given. They no longer differ, so no other step would.
-    fn flush_all_folders(&mut self) -> Result<(), Trouble> {
-        if broken::is(Broken::CutUnflushed) {
+    /// Makes durable what an interrupted step has named or removed. That no longer differs, so no other step would.
+    /// The caller clears `has_unflushed_names` after its own last flush.
+    pub(super) fn begin_names(&mut self) -> Result<(), Trouble> {
+        if !mem::replace(&mut self.has_unflushed_names, true) || broken::is(Broken::CutUnflushed) {
             return Ok(());
         }
         // A folder that the node's user cannot read cannot be flushed either.
