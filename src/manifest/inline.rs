@@ -12,7 +12,7 @@ use super::conditional::Condition;
 use super::outcome::Outcome;
 use super::state::State;
 use crate::ids::{LogIndex, NodeId, UnixNanos};
-use crate::wire::{DecodeError, ValueBytes, access_value, encode_value_in};
+use crate::wire::{AsContent, DecodeError, ValueBytes, access_value, encode_value_in};
 
 /// Batch with the content of small files. It is performed if all conditions hold.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -35,6 +35,7 @@ pub struct InlineFile {
     /// Time of the file's last change at its origin. Both tell a file that a power cut has damaged from a newer one.
     pub modified: UnixNanos,
     /// Content of the file.
+    #[rkyv(with = AsContent)]
     pub content: Vec<u8>,
 }
 

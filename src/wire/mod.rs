@@ -20,6 +20,7 @@ mod body;
 #[cfg(test)]
 pub(crate) mod chance;
 mod codec;
+mod content;
 mod field;
 mod frame;
 mod header;
@@ -37,6 +38,7 @@ pub use body::{
     Welcome,
 };
 pub use codec::{CodecError, Reader, Writer, field_at};
+pub use content::AsContent;
 pub use field::{Cursor, Text};
 pub use frame::{EncodeError, Envelope, FrameError};
 pub use header::{

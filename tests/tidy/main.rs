@@ -33,8 +33,9 @@ const ROW_OF_BINARY: u32 = 15;
 const EXPORTS: [&str; 2] = ["admin", "status"];
 /// Rooms of the binary, which uses the library as an embedder does.
 const BINARY: [&str; 3] = ["cli", "daemon", "main"];
-const UNSAFE_ROOMS: [&str; 6] = [
+const UNSAFE_ROOMS: [&str; 7] = [
     "src/capi/",
+    "src/wire/content.rs",
     "src/uring/",
     "src/digest/lanes_aarch64.rs",
     "src/digest/lanes_avx2.rs",
