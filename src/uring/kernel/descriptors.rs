@@ -46,8 +46,8 @@ pub(super) fn spare() -> usize {
     (limits().rlim_cur.saturating_sub(USUAL) / 4 / cores).min(SPARE_MAX) as usize
 }
 
-/// Descriptors that the ring opened or adopted, and that are still open. The kernel gives out the lowest free number, so
-/// a flag for each number takes little room.
+/// Descriptors that the ring opened or adopted, and that are still open. The kernel gives out the lowest free number,
+/// so a flag for each number takes little room.
 #[derive(Default)]
 pub(super) struct Descriptors(Vec<bool>);
 
