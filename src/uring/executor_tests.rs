@@ -194,7 +194,7 @@ fn operations_above_the_bound_wait_in_order_and_can_be_given_up_or_cancelled_the
     let first: Vec<_> = (0..OPERATIONS_IN_FLIGHT_MAX).map(|_| core.submit(path())).collect();
     let given_up = core.submit(receive(&core, core.slab().try_take().expect("two are free")));
     let cancelled = core.submit(receive(&core, core.slab().try_take().expect("one is free")));
-    let last = core.submit(Op::MakeDir { dir: Rc::new(Handle::new(&core, 80)), name: c"d".into(), mode: 0 });
+    let last = core.submit(Op::RemoveDir { dir: Rc::new(Handle::new(&core, 80)), name: c"d".into() });
     assert_eq!(script.borrow().held.len(), OPERATIONS_IN_FLIGHT_MAX);
     drop(given_up);
     assert_eq!(core.slab().free(), 1, "the ring never saw it");
@@ -204,7 +204,7 @@ fn operations_above_the_bound_wait_in_order_and_can_be_given_up_or_cancelled_the
     assert_eq!(core.slab().free(), 1, "the task's output has the other");
     script.borrow_mut().answer(Ok(Outcome::Done));
     core.turn();
-    assert!(matches!(script.borrow().held.last(), Some((_, Op::MakeDir { .. }))));
+    assert!(matches!(script.borrow().held.last(), Some((_, Op::RemoveDir { .. }))));
     assert!(script.borrow().cancelled.is_empty());
     drop((first, last));
 }

@@ -112,7 +112,7 @@ fn the_page_of_engines_shows_patterns_that_load() {
     let (_, rest) = include_str!("../../../docs/engines.md").split_once("```toml\n").expect("it shows one");
     let (block, _) = rest.split_once("```").expect("it ends");
     let loaded = load_text(|text| format!("{text}\n{block}")).expect("it is right");
-    assert_eq!(loaded.register.len(), 1);
+    assert_eq!((loaded.cuts.len(), loaded.register.len()), (1, 0));
 }
 
 /// Without the expansion, `~/data` created a folder named `~` beside the file.
