@@ -8,7 +8,7 @@ use std::{fmt, fs};
 
 use super::delete::{Deletion, Gone, keep_left_out, take_in_the_way};
 use super::fetch::Files;
-use super::listing::Listed;
+use super::listing::Boxed;
 use super::other_file_systems::{PART, Place};
 use super::path_filter::PathFilter;
 use super::remote_listing::Listing;
@@ -46,7 +46,7 @@ impl Destination {
     pub(crate) async fn compare(
         store: &Rc<Store>,
         Place { root, prefix }: Place,
-        listed: Vec<Listed>,
+        listed: Vec<Boxed>,
         entries: Entries,
         listing: &Listing,
         filter: &PathFilter,
@@ -236,7 +236,7 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
 /// Compares the destination with the list: returns files that are complete, files to fetch, and files that the source
 /// no longer lists. New ids are above all old ones, because a later version of a path supersedes an earlier one. The
 /// list is in the order of its paths.
-fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
+fn sort_out(store: &Store, listed: Vec<Boxed>) -> (Files, Files, Gone) {
     let has_records = store.last_and_count().is_some();
     // A record whose file changed keeps its id, so it counts here too.
     let known = |path: &str| if has_records { store.id_at(&RelativePath::parse(path).ok()?) } else { None };
@@ -257,7 +257,7 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
     let (mut have, mut want) = (Files::new(), Files::new());
     for (ordinal, file) in listed.into_iter().enumerate() {
         match known(&file.path) {
-            Some(id) if store.is_held(id, file.root) => drop(have.insert(id, Box::new(file))),
+            Some(id) if store.is_held(id, file.root) => drop(have.insert(id, file)),
             superseded => {
                 let new = SegmentId {
                     index: LogIndex(generation.0 + 1),
@@ -271,7 +271,7 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
                         && superseded.is_none_or(|by| by < *id)
                 };
                 let id = staged.get(&file.root).copied().filter(is_free).unwrap_or(new);
-                want.insert(id, Box::new(file));
+                want.insert(id, file);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::endpoint::SOURCE;
-use super::listing::Listed;
+use super::listing::{Boxed, Listed};
 use super::remote_listing::Busy;
 use super::report::{FileFailure, PullError, PullOptions, PullProgress};
 use crate::config::Work;
@@ -18,7 +18,7 @@ use crate::transport::{Peer, Transport};
 use crate::uring::{Core, DESCRIPTORS, Notify, Priority};
 
 /// Files by the id that they land under. The tree holds boxes, because a tree that grows at its end is half empty.
-pub(crate) type Files = BTreeMap<SegmentId, Box<Listed>>;
+pub(crate) type Files = BTreeMap<SegmentId, Boxed>;
 
 /// Files that could not be fetched, with the reason.
 pub(crate) type Losses = Vec<(Listed, FileFailure)>;

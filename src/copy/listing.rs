@@ -52,6 +52,9 @@ pub(crate) struct Listed {
     pub(crate) attributes: Option<Attributes>,
 }
 
+/// File in a whole list. It stays in this box until it has landed, so no table of a pull holds a second copy.
+pub(crate) type Boxed = Box<Listed>;
+
 /// Row of the list.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Row {

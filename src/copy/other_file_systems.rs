@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::listing::Listed;
+use super::listing::Boxed;
 use crate::copy::archive::entry::{Entries, Entry, ROOT};
 use crate::copy::archive::record::Record;
 use crate::segment::{PRIVATE_FOLDER, is_inside_link};
@@ -34,7 +34,7 @@ pub(crate) struct Places {
 }
 
 /// Finds all places of a destination. `listed` are the source's files, sorted by path, and `entries` its folders.
-pub(crate) fn places(dest: &Path, listed: &[Listed], entries: &Entries) -> Places {
+pub(crate) fn places(dest: &Path, listed: &[Boxed], entries: &Entries) -> Places {
     let root = Place { root: dest.to_owned(), prefix: String::new() };
     let places = Places { found: vec![root], refused: Vec::new() };
     let user = fs::metadata("/proc/self").map(|facts| facts.uid()).ok();
@@ -71,7 +71,7 @@ fn unescaped(text: &str) -> String {
 }
 
 struct Finder<'a> {
-    listed: &'a [Listed],
+    listed: &'a [Boxed],
     entries: &'a Entries,
     /// Record of the searched place and the length of its prefix, if the place may have links of a source.
     record: Option<(Record, usize)>,
@@ -163,11 +163,11 @@ impl Finder<'_> {
 }
 
 /// Splits the files by the place that each belongs to, and makes their paths relative to it.
-pub(crate) fn split(places: &[Place], mut listed: Vec<Listed>) -> Vec<(Place, Vec<Listed>)> {
+pub(crate) fn split(places: &[Place], mut listed: Vec<Boxed>) -> Vec<(Place, Vec<Boxed>)> {
     let (dest, inner) = places.split_first().expect("the destination itself is a place");
     let mut parts = Vec::new();
     for place in inner {
-        let is_own = |file: &mut Listed| place_of(places, &file.path) == place;
+        let is_own = |file: &mut Boxed| place_of(places, &file.path) == place;
         let mut files = Vec::from_iter(listed.extract_if(.., is_own));
         files.iter_mut().for_each(|file| drop(file.path.drain(..place.prefix.len())));
         parts.push((place.clone(), files));
@@ -195,16 +195,17 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+    use crate::copy::listing::Listed;
     use crate::ids::Digest;
 
-    fn listed(paths: &[&str]) -> Vec<Listed> {
+    fn listed(paths: &[&str]) -> Vec<Boxed> {
         let file = |path: &&str| Listed {
             path: (*path).to_owned(),
             bytes: 1,
             root: Digest([1; 32]),
             attributes: None,
         };
-        paths.iter().map(file).collect()
+        paths.iter().map(file).map(Box::new).collect()
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use futures_util::future::try_join;
 
 use super::left_out::{LeftOutReason, Omitted};
-use super::listing::{Answer, ListRequest, Listed, ListingError, Row};
+use super::listing::{Answer, Boxed, ListRequest, ListingError, Row};
 use super::report::{PullError, PullProgress};
 use crate::copy::archive::entry::{Entries, Entry, ROOT};
 use crate::copy::listing;
@@ -75,7 +75,7 @@ async fn open(transport: &Transport, peer: Peer, tell: &dyn Fn(PullProgress)) ->
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
     /// Files, in the order of their paths.
-    pub(crate) files: Vec<Listed>,
+    pub(crate) files: Vec<Boxed>,
     /// Folders and links, for a pull with `archive`.
     pub(crate) entries: Entries,
     /// Modes of the folders, for a pull without `archive` from a source of format 3.
@@ -101,7 +101,7 @@ pub(crate) async fn list(
     let broken =
         |error: &dyn fmt::Display| PullError::Unreachable { why: format!("{}: {error}", peer.address) };
     let bad = |why: &dyn fmt::Display| PullError::List { why: why.to_string() };
-    let (mut rows, mut skipped, mut has_sticky) = (Vec::new(), None, false);
+    let (mut list, mut skipped) = (Listing::default(), None);
     let mut first = ListRequest::Archive(b"");
     let (mut after, mut busy) = (first.encode(), Busy::default());
     loop {
@@ -129,7 +129,7 @@ pub(crate) async fn list(
                 more
             }
             Answer::Rows(more, is_told) => {
-                has_sticky = is_told;
+                list.has_sticky = is_told;
                 more
             }
             Answer::Wait(bytes_done) => {
@@ -143,11 +143,9 @@ pub(crate) async fn list(
             }
             Answer::Name(_) => return Err(bad(&"it answers another question")),
         };
-        extend(&mut rows, more, page.end, ENTRIES_MAX).map_err(|error| bad(&error))?;
+        extend(&mut list, more, page.end, ENTRIES_MAX).map_err(|error| bad(&error))?;
         if page.end {
-            return Listing { has_sticky, ..Listing::of(rows, skipped) }
-                .fit(archive)
-                .map_err(|error| bad(&error));
+            return list.ended(skipped).fit(archive).map_err(|error| bad(&error));
         }
         // A source of format 1 answers a cursor of format 2 with its first page, and that cursor is above all of its
         // own.
@@ -160,21 +158,14 @@ pub(crate) async fn list(
 }
 
 impl Listing {
-    /// Creates a listing. `skipped` is the number of left-out entries that a source of format 1 gives.
-    fn of(rows: Vec<Row>, skipped: Option<u64>) -> Self {
-        let mut listing = Self { names_left_out: skipped.is_none(), ..Self::default() };
-        let files = rows.into_iter().filter_map(|row| {
-            match row {
-                Row::File(file) => return Some(file),
-                Row::LeftOut(omitted) => listing.left_out.push(omitted),
-                Row::Entry(path, entry) => drop(listing.entries.insert(path, entry)),
-            }
-            None
-        });
-        // `collect` leaves the files in the memory of the rows.
-        listing.files = files.collect();
-        listing.skipped = skipped.unwrap_or(listing.left_out.len() as u64);
-        listing
+    /// Completes a listing that has all rows. `skipped` is the number of left-out entries that a source of format 1
+    /// gives.
+    fn ended(self, skipped: Option<u64>) -> Self {
+        Self {
+            names_left_out: skipped.is_none(),
+            skipped: skipped.unwrap_or(self.left_out.len() as u64),
+            ..self
+        }
     }
 
     /// Leaves out the links that may lead out of the tree. `start` returns the offset in a link's path at which the
@@ -205,6 +196,13 @@ impl Listing {
     /// Returns the mode of the served directory, if the source tells it.
     pub(crate) fn root_mode(&self) -> Option<u32> {
         self.entries.get(ROOT).map(|root| root.attributes.mode).or(self.folder_modes.get(ROOT).copied())
+    }
+
+    /// Returns the path of the last row.
+    fn last_path(&self) -> Option<&[u8]> {
+        let file = self.files.last().map(|file| file.path.as_bytes());
+        let entry = self.entries.last_key_value().map(|(path, _)| path.as_bytes());
+        file.max(entry).max(self.left_out.last().map(|omitted| &omitted.path[..]))
     }
 
     /// Returns the list in the form that a pull with or without `archive` uses.
@@ -288,18 +286,22 @@ pub(crate) async fn names_exist(
 }
 
 /// Appends a page to the list. Paths must be in ascending order, so that no path comes twice and the list ends.
-fn extend(rows: &mut Vec<Row>, page: Vec<Row>, is_last: bool, most: usize) -> Result<(), ListingError> {
+fn extend(list: &mut Listing, page: Vec<Row>, is_last: bool, most: usize) -> Result<(), ListingError> {
     if page.is_empty() && !is_last {
         return Err(ListingError::NoEnd);
     }
     for row in page {
-        if rows.last().is_some_and(|last| last.path() >= row.path()) {
+        if list.last_path().is_some_and(|last| last >= row.path()) {
             return Err(ListingError::Order { path: row.path().escape_ascii().to_string() });
         }
-        if rows.len() >= most {
+        if list.files.len() + list.entries.len() + list.left_out.len() >= most {
             return Err(ListingError::TooMany { most });
         }
-        rows.push(row);
+        match row {
+            Row::File(file) => list.files.push(Box::new(file)),
+            Row::LeftOut(omitted) => list.left_out.push(omitted),
+            Row::Entry(path, entry) => drop(list.entries.insert(path, entry)),
+        }
     }
     Ok(())
 }
@@ -307,7 +309,14 @@ fn extend(rows: &mut Vec<Row>, page: Vec<Row>, is_last: bool, most: usize) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::copy::listing::Listed;
     use crate::ids::Digest;
+
+    fn listing_of(rows: Vec<Row>) -> Listing {
+        let mut list = Listing::default();
+        extend(&mut list, rows, true, 9).expect("the rows ascend");
+        list.ended(None)
+    }
 
     fn files(paths: &[&str]) -> Vec<Row> {
         let file = |path: &&str| {
@@ -323,7 +332,7 @@ mod tests {
             let row = |(path, target): (&str, Option<&str>)| {
                 Row::Entry(path.to_owned(), Entry { target: target.map(str::to_owned), attributes })
             };
-            Listing::of([(".", None), ("a", target), ("a/b", Some(".."))].map(row).into(), None)
+            listing_of([(".", None), ("a", target), ("a/b", Some(".."))].map(row).into())
         };
         assert!(listing(None).checked().is_ok());
         assert!(listing(Some(".")).checked().is_err());
@@ -333,7 +342,7 @@ mod tests {
 
     #[test]
     fn a_list_without_order_or_end_is_refused() {
-        let mut listed = files(&["a", "b"]);
+        let mut listed = listing_of(files(&["a", "b"]));
         let order = |path: &str| Err(ListingError::Order { path: path.to_owned() });
         assert_eq!(extend(&mut listed, files(&["b"]), false, 9), order("b"), "twice");
         assert_eq!(extend(&mut listed, files(&["d", "c"]), false, 9), order("c"));
@@ -351,5 +360,22 @@ mod tests {
         assert_eq!(busy.again(6, at(20)).length, at(0), "something came meanwhile");
         let long = busy.again(5, at(10).plus(SOURCE_BUSY_MAX));
         assert!(long.length >= SOURCE_BUSY_MAX);
+    }
+
+    #[test]
+    fn rows_of_all_kinds_share_one_order_and_one_limit() {
+        let attributes = crate::segment::Attributes { mode: 0o777, modified: 0 };
+        let row = |kind: usize, path: &str| match kind {
+            0 => files(&[path]).remove(0),
+            1 => Row::Entry(path.to_owned(), Entry { target: None, attributes }),
+            _ => Row::LeftOut(Omitted { path: path.into(), reason: LeftOutReason::Symlink, last: None }),
+        };
+        for case in 0..27 {
+            let mut list = listing_of(vec![row(case / 9, "a"), row(case / 3 % 3, "c")]);
+            let mut add = |path: &str, most| extend(&mut list, vec![row(case % 3, path)], false, most);
+            assert_eq!(add("c", 9), Err(ListingError::Order { path: "c".to_owned() }), "case {case}");
+            assert_eq!(add("d", 2), Err(ListingError::TooMany { most: 2 }), "case {case}");
+            assert_eq!(add("d", 3), Ok(()), "case {case}");
+        }
     }
 }

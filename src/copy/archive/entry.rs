@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 
-use crate::copy::listing::Listed;
+use crate::copy::listing::Boxed;
 use crate::copy::path_filter::PathFilter;
 use crate::host::paths::folders;
 use crate::segment::Attributes;
@@ -51,7 +51,7 @@ pub(crate) fn folders_above(path: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the entries that the filter selects, and the folders that lead to them or to one of `files`.
-pub(crate) fn select(entries: &Entries, files: &[Listed], filter: &PathFilter) -> Entries {
+pub(crate) fn select(entries: &Entries, files: &[Boxed], filter: &PathFilter) -> Entries {
     if entries.is_empty() {
         return Entries::new();
     }
