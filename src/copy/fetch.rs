@@ -17,6 +17,9 @@ use crate::transfer::{Driver, Failure, Fetcher, Helpers, Pacer, Plan, Unavailabl
 use crate::transport::{Peer, Transport};
 use crate::uring::{Core, DESCRIPTORS, Notify, Priority};
 
+/// Fewest files that land before the inventory is packed again. Fewer leave about a MiB unused.
+const UNPACKED_FILES_MIN: u64 = 16 * 1024;
+
 /// Files by the id that they land under. The tree holds boxes, because a tree that grows at its end is half empty.
 pub(crate) type Files = BTreeMap<SegmentId, Boxed>;
 
@@ -109,6 +112,7 @@ impl Fetching {
         driver.narrow(fetches_max());
         let running = Core::current().spawn(Priority::Bulk, Rc::clone(&driver).run());
         let mut next = Some(SegmentId::default());
+        let mut packed = self.progress.get().segments_done;
         let done = loop {
             let changed = self.changed.notified();
             self.give_up(&driver);
@@ -117,6 +121,10 @@ impl Fetching {
             next = next.and_then(|first| self.plan_from(first, &driver));
             if let Some(done) = self.verdict(&driver, next.is_some()) {
                 break done;
+            }
+            if is_packing_due(self.progress.get(), packed) {
+                self.store.pack_records();
+                packed = self.progress.get().segments_done;
             }
             changed.await;
         };
@@ -210,6 +218,13 @@ impl Fetching {
     }
 }
 
+/// Returns whether to pack the inventory, which had `packed` records at the last time. Packing needs a pass over all
+/// records, and memory for one tree. So it waits for an eighth of new ones, and is left out near the end of a pull.
+fn is_packing_due(progress: PullProgress, packed: u64) -> bool {
+    let done = progress.segments_done;
+    done >= packed + (done / 8).max(UNPACKED_FILES_MIN) && progress.segments >= done + done / 4
+}
+
 /// Returns the number of fetches for which the process has descriptors. A fetch needs up to three: its file, its
 /// folder, and its map of chunks or a folder above. A third of the free ones, at most 128, stays for connections and
 /// other cores.
@@ -241,5 +256,33 @@ fn wanted(id: SegmentId, file: &Listed) -> Want {
         root: file.root,
         origin: SOURCE,
         work: Work::Live,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the number of records at each packing, in a pull that has `have` of its files at the start.
+    fn packings(have: u64, segments: u64) -> Vec<u64> {
+        let mut all = Vec::new();
+        for segments_done in (have..=segments).step_by(512) {
+            let progress = PullProgress { segments, segments_done, ..PullProgress::default() };
+            if is_packing_due(progress, all.last().copied().unwrap_or(have)) {
+                all.push(segments_done);
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn a_large_pull_packs_most_records_with_little_work_for_each() {
+        for files in [200_000, 1_000_000, 10_000_000] {
+            let all = packings(0, files);
+            assert!(all.last().is_some_and(|last| 3 * last > 2 * files), "{all:?}");
+            assert!(all.iter().sum::<u64>() < 7 * files, "{all:?}");
+        }
+        assert!(packings(0, 20_000).is_empty());
+        assert!(packings(900_000, 1_000_000).is_empty());
     }
 }

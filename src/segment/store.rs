@@ -262,6 +262,11 @@ impl Store {
         Some((last, table.len() as u64))
     }
 
+    /// Frees the unused memory among the records. The call blocks the core for a pass over all of them.
+    pub(crate) fn pack_records(&self) {
+        self.0.inventory.pack();
+    }
+
     /// Returns the held segments after an id.
     pub fn held_after(&self, mut after: Option<SegmentId>) -> impl Iterator<Item = Held> + use<> {
         let store = self.clone();

@@ -192,6 +192,11 @@ impl Inventory {
         self.0.table.borrow_mut().set_standing(id, standing);
     }
 
+    /// Frees the unused memory of the table.
+    pub(in crate::segment) fn pack(&self) {
+        self.0.table.borrow_mut().pack();
+    }
+
     /// Believes all records, whose files are then looked at later.
     pub(in crate::segment) fn believe_all(&self) {
         self.0.table.borrow_mut().believe_all();

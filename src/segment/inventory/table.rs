@@ -213,6 +213,13 @@ impl Table {
         self.intents = intents;
     }
 
+    /// Builds the trees again with full nodes. Keys that come in ascending order leave each node half empty.
+    pub(super) fn pack(&mut self) {
+        self.by_id = std::mem::take(&mut self.by_id).into_iter().collect();
+        self.by_path = std::mem::take(&mut self.by_path).into_iter().collect();
+        self.by_root = std::mem::take(&mut self.by_root).into_iter().collect();
+    }
+
     /// Marks all records as held.
     pub(in crate::segment) fn believe_all(&mut self) {
         self.by_id.values_mut().for_each(|row| row.standing = RecordState::Held);
@@ -563,5 +570,22 @@ mod tests {
         table.set_pin(other, false);
         assert_eq!(table.last_with_content(kept.root, None), Some(kept.id));
         assert_eq!(table.last_with_content(other.root, None), None);
+    }
+
+    #[test]
+    fn packing_changes_no_record_state_or_pin() {
+        let filled = || {
+            let mut table = Table::default();
+            for number in 0..200_u8 {
+                let record = record(number.into(), &number.to_string(), number % 7);
+                table.set_pin(record.version(), number.is_multiple_of(3));
+                let standing = if number < 50 { RecordState::Suspect } else { RecordState::Held };
+                table.apply(Change::Put(record), standing);
+            }
+            table
+        };
+        let mut packed = filled();
+        packed.pack();
+        assert_eq!(packed, filled());
     }
 }
