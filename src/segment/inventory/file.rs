@@ -91,7 +91,7 @@ impl Inventory {
         let file = folder.open(INVENTORY, options).await.map_err(failed(Doing::Open, INVENTORY))?;
         let (bytes, unreadable) = content(&file).await?;
         let (end, has_header) = (bytes.len() as u64, bytes.starts_with(&header()));
-        let read = move || Table::read(&bytes);
+        let read = move || Table::read(bytes);
         let (table, records, damage) = if end < LARGE_BYTES { read() } else { beside(read).await };
         let damage = damage.or(unreadable);
         // The next flush replaces a file of an older version by one of the current version.

@@ -1,7 +1,7 @@
 //! In-memory table of the segments on this disk: their records, their pins, and the intents of landings.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, Deref};
 
 use crate::heap::grow_ahead;
 use crate::ids::{Digest, LogIndex, SegmentId};
@@ -74,13 +74,16 @@ struct Replay {
 
 impl Table {
     /// Reads the inventory's file. Returns a table in which all records are suspect, the number of changes, and the
-    /// position from which the file is unreadable.
-    pub(in crate::segment) fn read(file: &[u8]) -> (Self, usize, Option<InventoryDamage>) {
+    /// position from which the file is unreadable. The file is dropped before the trees take their memory.
+    pub(in crate::segment) fn read(
+        file: impl Deref<Target = [u8]>,
+    ) -> (Self, usize, Option<InventoryDamage>) {
         let (mut replay, mut changes) = (Replay::default(), 0);
-        let damage = decode_all(file, |change| {
+        let damage = decode_all(&file, |change| {
             replay.apply(change);
             changes += 1;
         });
+        drop(file);
         (replay.into_table(), changes, damage)
     }
 
@@ -487,7 +490,7 @@ mod tests {
                 table.apply(change.clone(), RecordState::Suspect);
             }
             seen.insert((ids(&table), table.intents().count()));
-            assert_eq!(Table::read(&file), (table, length as usize, None), "case {case}");
+            assert_eq!(Table::read(file), (table, length as usize, None), "case {case}");
         }
         assert!(seen.len() > 10, "{seen:?}");
     }
