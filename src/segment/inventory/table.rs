@@ -245,6 +245,8 @@ impl Table {
 
     /// Returns the record of a path, and its state.
     pub(in crate::segment) fn at_path(&self, path: &RelativePath) -> Option<Known<'_>> {
+        // A landing asks several times. New paths mostly follow all others, which one comparison shows.
+        self.by_path.last_key_value().filter(|(last, _)| path <= *last)?;
         self.by_path.get(path).and_then(|key| self.known(key.id()))
     }
 
@@ -590,5 +592,15 @@ mod tests {
         let mut packed = filled();
         packed.pack();
         assert_eq!(packed, filled());
+    }
+
+    #[test]
+    fn the_first_and_the_last_path_are_found_and_their_neighbours_are_not() {
+        let mut table = Table::default();
+        assert!(table.at_path(&at("b")).is_none());
+        table.apply(Change::Put(record(1, "d", 7)), RecordState::Held);
+        table.apply(Change::Put(record(2, "b", 7)), RecordState::Held);
+        let found = ["a", "b", "c", "d", "d0"].map(|path| table.at_path(&at(path)).is_some());
+        assert_eq!(found, [false, true, false, true, false]);
     }
 }
