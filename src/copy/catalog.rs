@@ -100,7 +100,7 @@ fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> Li
 /// Returns the row of a listed file.
 fn row_of(file: &KnownFile) -> Option<Row> {
     let (served, attributes) = (&file.served, Some(file.attributes()?));
-    let path = String::from(&*served.path);
+    let path = served.path().to_owned();
     Some(Row::File(Listed { path, bytes: served.stamp.bytes, root: served.root(), attributes }))
 }
 

@@ -77,14 +77,14 @@ pub(super) fn save(table: &[KnownFile], path: &Path, magic: Magic) -> io::Result
 
 fn encode(served: &Served, out: &mut Vec<u8>) -> Result<(), CodecError> {
     let (mut writer, stamp) = (Writer::new(out), served.stamp);
-    writer.bytes(served.path.as_bytes(), PATH_BYTES_MAX)?;
+    writer.bytes(served.path_bytes(), PATH_BYTES_MAX)?;
     writer.u64(stamp.bytes);
     writer.u64(stamp.inode);
     writer.u64(stamp.modified.0);
     writer.u64(stamp.changed.0);
     writer.put(&served.root().0);
     writer.count(served.digests().len(), CHUNKS_MAX)?;
-    served.digests().iter().for_each(|digest| writer.put(&digest.0));
+    served.digests().for_each(|digest| writer.put(&digest.0));
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-use crate::digest::{ChunkList, VerifiedChunks};
+use crate::digest::{ChunkList, VerifiedChunks, chunk_count};
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::PAYLOAD_PACKED_BYTES_MAX;
 use crate::segment::{ChunkedFile, is_resident};
@@ -47,22 +47,36 @@ impl From<&Metadata> for Stamp {
 /// File of the directory.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Served {
-    /// Path relative to the directory.
-    pub path: Box<str>,
     /// Metadata of the file when it was digested.
     pub stamp: Stamp,
     root: Digest,
-    digests: Box<[Digest]>,
+    /// Digests of the chunks, followed by the path. One allocation takes less memory than two.
+    rest: Box<[u8]>,
 }
 
-const _: () = assert!(size_of::<Served>() == 96, "a million files have one each");
+const _: () = assert!(size_of::<Served>() == 80, "a million files have one each");
 
 impl Served {
     /// Creates a file from its digests, and the metadata that it had when it was digested.
     #[must_use]
     pub fn new(path: Box<str>, chunks: &VerifiedChunks, stamp: Stamp) -> Self {
         assert_eq!(chunks.len(), stamp.bytes, "a file is digested as a whole");
-        Self { path, stamp, root: chunks.root(), digests: chunks.digests().into() }
+        let mut rest = Vec::with_capacity(chunks.digests().len() * Digest::BYTES + path.len());
+        chunks.digests().iter().for_each(|digest| rest.extend_from_slice(&digest.0));
+        rest.append(&mut path.into_string().into_bytes());
+        Self { stamp, root: chunks.root(), rest: rest.into() }
+    }
+
+    /// Returns the path relative to the directory.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        std::str::from_utf8(self.path_bytes()).expect("the path was a text")
+    }
+
+    /// Returns the bytes of the path, which are cheaper to get than its text.
+    #[must_use]
+    pub fn path_bytes(&self) -> &[u8] {
+        self.parts().1
     }
 
     /// Returns the root of the content.
@@ -73,8 +87,14 @@ impl Served {
 
     /// Returns the digests of the chunks.
     #[must_use]
-    pub fn digests(&self) -> &[Digest] {
-        &self.digests
+    pub fn digests(&self) -> impl ExactSizeIterator<Item = Digest> {
+        self.parts().0.as_chunks().0.iter().copied().map(Digest)
+    }
+
+    /// Returns the bytes of the digests, and those of the path.
+    fn parts(&self) -> (&[u8], &[u8]) {
+        let count = chunk_count(self.stamp.bytes).and_then(|count| usize::try_from(count).ok());
+        self.rest.split_at(count.expect("it was digested within the limits") * Digest::BYTES)
     }
 }
 
@@ -85,7 +105,9 @@ pub struct ServedFiles(Vec<Arc<Served>>);
 impl FromIterator<Arc<Served>> for ServedFiles {
     fn from_iter<T: IntoIterator<Item = Arc<Served>>>(files: T) -> Self {
         let mut files = Vec::from_iter(files);
-        files.sort_unstable_by(|one, other| (&one.root, &one.path).cmp(&(&other.root, &other.path)));
+        files.sort_unstable_by(|one, other| {
+            one.root.cmp(&other.root).then_with(|| one.path_bytes().cmp(other.path_bytes()))
+        });
         Self(files)
     }
 }
@@ -148,7 +170,7 @@ impl Directory {
     pub(super) fn chunk_list(&self, root: Digest) -> Result<VerifiedChunks, Refusal> {
         let files = self.files.borrow();
         let served = files.get(root, 0).ok_or(Refusal::NotHere)?;
-        let list = ChunkList { len: served.stamp.bytes, chunks: served.digests.to_vec() };
+        let list = ChunkList { len: served.stamp.bytes, chunks: served.digests().collect() };
         Ok(list.verify(root).expect("the digests come from a verified list"))
     }
 
@@ -174,10 +196,10 @@ impl Directory {
     async fn open_one(&self, served: &Arc<Served>) -> Result<ChunkedFile, Refusal> {
         let (bytes, root) = (served.stamp.bytes, self.root());
         let open = async |direct| {
-            root.open_with_stat(&served.path, OpenOptions { direct, ..OpenOptions::default() }).await
+            root.open_with_stat(served.path(), OpenOptions { direct, ..OpenOptions::default() }).await
         };
         let refuse = |errno: Errno| {
-            tracing::warn!(path = %served.path, %errno, "cannot serve a file");
+            tracing::warn!(path = %served.path(), %errno, "cannot serve a file");
             Refusal::NotHere
         };
         let (mut file, stat) = match open(false).await {
@@ -190,7 +212,7 @@ impl Directory {
             }
         };
         if Stamp::from(stat) != served.stamp {
-            tracing::info!(path = %served.path, "the file changed since it was digested; it is digested again");
+            tracing::info!(path = %served.path(), "the file changed since it was digested; it is digested again");
             self.note_stale();
             return Err(Refusal::Superseded);
         }
@@ -202,7 +224,7 @@ impl Directory {
                 Err(Errno::INVALID) => {
                     direct = false;
                     if self.direct.replace(false) {
-                        let path = &*served.path;
+                        let path = served.path();
                         tracing::warn!(
                             path,
                             "the file system refuses O_DIRECT: files are read through the page cache"
@@ -214,5 +236,28 @@ impl Directory {
             }
         }
         Ok(ChunkedFile::new(file, direct, bytes).expect("it was digested within the limits"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::digest::root_digest;
+    use crate::limits::CHUNK_BYTES;
+
+    fn served(path: &str, bytes: u64, chunks: &[Digest]) -> Served {
+        let list = ChunkList { len: bytes, chunks: chunks.to_vec() };
+        let stamp = Stamp { bytes, inode: 1, modified: UnixNanos(1), changed: UnixNanos(1) };
+        Served::new(path.into(), &list.verify(root_digest(bytes, chunks)).expect("its own root"), stamp)
+    }
+
+    #[test]
+    fn a_served_file_returns_its_path_and_its_digests_for_any_number_of_chunks() {
+        let (chunk, digests) = (CHUNK_BYTES as u64, [Digest([0xff; 32]), Digest([2; 32])]);
+        for (bytes, count) in [(0, 0), (1, 1), (chunk, 1), (chunk + 1, 2)] {
+            let file = served("a/ü", bytes, &digests[..count]);
+            assert_eq!(file.path(), "a/ü");
+            assert_eq!(Vec::from_iter(file.digests()), digests[..count]);
+        }
     }
 }
