@@ -79,10 +79,16 @@ pub(super) struct Findings {
     is_same: Vec<bool>,
     /// Whether a file is new, or has other metadata.
     has_news: bool,
-    /// Paths and sizes of the files to digest.
-    unread: Vec<(Box<str>, u64)>,
+    unread: Unread,
     progress: DigestProgress,
 }
+
+/// Paths and sizes of the files to digest, in blocks that are not empty. One vector would be copied as it grows, and
+/// would keep its memory until the last file is digested.
+type Unread = Vec<Vec<(Box<str>, u64)>>;
+
+/// Number of files in a block of `Unread`.
+const BLOCK_FILES: usize = 2048;
 
 /// Result of the threads that digest.
 struct Done {
@@ -186,14 +192,15 @@ impl Scanner {
     /// Digests files until all are done or `is_over` returns true, and adds them to `done`.
     fn digest(
         &self,
-        unread: Vec<(Box<str>, u64)>,
+        unread: Unread,
         done: Done,
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
     ) -> Done {
         tell(done.progress);
-        let threads = thread::available_parallelism().map_or(1, NonZero::get).min(unread.len());
-        let (unread, done) = (Mutex::new(unread.into_iter()), Mutex::new(done));
+        let count = unread.iter().map(Vec::len).sum();
+        let threads = thread::available_parallelism().map_or(1, NonZero::get).min(count);
+        let (unread, done) = (Mutex::new(unread.into_iter().flatten()), Mutex::new(done));
         let work = || {
             while !is_over() {
                 let Some((path, bytes)) = lock(&unread).next() else { return };
@@ -263,7 +270,11 @@ impl Findings {
             None => self.has_news = true,
         }
         let Some(at) = same.filter(|at| known[*at].lasts) else {
-            return self.unread.push((path.into(), stamp.bytes));
+            let file = (path.into_boxed_str(), stamp.bytes);
+            return match self.unread.last_mut().filter(|block| block.len() < BLOCK_FILES) {
+                Some(block) => block.push(file),
+                None => self.unread.push(vec![file]),
+            };
         };
         if !known[at].is_listed() {
             let mut attributes = attributes_of(facts);
@@ -385,5 +396,18 @@ mod tests {
         let (second, after) = scan_with("b");
         assert!(Arc::ptr_eq(&before, &after));
         drop((first, second));
+    }
+
+    #[test]
+    fn a_scan_digests_the_files_of_all_blocks() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for number in 0..=BLOCK_FILES {
+            File::create(dir.path().join(number.to_string())).expect("made");
+        }
+        let mut scanner = Scanner::new(dir.path(), None).expect("there");
+        let findings = scanner.survey().expect("readable");
+        assert_eq!(Vec::from_iter(findings.unread.iter().map(Vec::len)), [BLOCK_FILES, 1]);
+        assert!(scanner.scan_changes(findings, &|| false, &|_| {}).is_some());
+        assert_eq!(scanner.known.len(), BLOCK_FILES + 1);
     }
 }
