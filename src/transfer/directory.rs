@@ -100,7 +100,15 @@ impl Served {
 
 /// Files in the order of their roots. Files with equal content replace each other.
 #[derive(Debug, Default)]
-pub struct ServedFiles(Vec<Arc<Served>>);
+pub struct ServedFiles {
+    files: Vec<Arc<Served>>,
+    /// Position of the first file of each bucket, and the number of files. Roots are spread evenly, so a search in one
+    /// bucket reads a few files. A search in all of them would miss the processor's cache at most steps.
+    starts: Vec<usize>,
+}
+
+/// Mean number of files in a bucket.
+const BUCKET_FILES: usize = 4;
 
 impl FromIterator<Arc<Served>> for ServedFiles {
     fn from_iter<T: IntoIterator<Item = Arc<Served>>>(files: T) -> Self {
@@ -108,16 +116,30 @@ impl FromIterator<Arc<Served>> for ServedFiles {
         files.sort_unstable_by(|one, other| {
             one.root.cmp(&other.root).then_with(|| one.path_bytes().cmp(other.path_bytes()))
         });
-        Self(files)
+        let count = files.len() / BUCKET_FILES + 1;
+        let mut starts = Vec::with_capacity(count + 1);
+        for (at, file) in files.iter().enumerate() {
+            starts.resize(bucket(file.root, count) + 1, at);
+        }
+        starts.resize(count + 1, files.len());
+        Self { files, starts }
     }
 }
 
 impl ServedFiles {
     /// Returns the file at `index` among those with this root.
     fn get(&self, root: Digest, index: usize) -> Option<&Arc<Served>> {
-        let first = self.0.partition_point(|served| served.root < root);
-        self.0.get(first + index).filter(|served| served.root == root)
+        let bucket = bucket(root, self.starts.len().checked_sub(1)?);
+        let files = &self.files[self.starts[bucket]..self.starts[bucket + 1]];
+        let first = files.partition_point(|served| served.root < root);
+        files.get(first + index).filter(|served| served.root == root)
     }
+}
+
+/// Returns the bucket of a root among `count` buckets. A greater root never has an earlier one.
+fn bucket(root: Digest, count: usize) -> usize {
+    let beginning = u32::from_be_bytes(*root.0.first_chunk().expect("a digest is longer"));
+    usize::try_from((u64::from(beginning) * count as u64) >> u32::BITS).expect("it is less than the count")
 }
 
 /// Directory that is served.
@@ -258,6 +280,24 @@ mod tests {
             let file = served("a/ü", bytes, &digests[..count]);
             assert_eq!(file.path(), "a/ü");
             assert_eq!(Vec::from_iter(file.digests()), digests[..count]);
+        }
+    }
+
+    #[test]
+    fn each_file_is_found_by_its_root_and_equal_ones_in_the_order_of_their_paths() {
+        let file = |path: &str, bytes: u64| Arc::new(served(path, bytes, &[Digest([1; 32])]));
+        assert!(ServedFiles::default().get(Digest::default(), 0).is_none());
+        for count in [0, 1, 2, 7, 300] {
+            let files: ServedFiles =
+                (1..=count).flat_map(|bytes| [file("b", bytes), file("a", bytes)]).collect();
+            for bytes in 1..=count {
+                let (first, second) = (file("a", bytes), file("b", bytes));
+                let found = [0, 1, 2].map(|index| files.get(first.root, index));
+                assert_eq!(found, [Some(&first), Some(&second), None], "{bytes} of {count}");
+            }
+            for root in [Digest([0; 32]), Digest([0xff; 32]), file("a", count + 1).root] {
+                assert!(files.get(root, 0).is_none(), "{count} files");
+            }
         }
     }
 }
