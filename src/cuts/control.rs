@@ -1,6 +1,6 @@
 //! Handle by which other threads ask the keeper of a directory, and tell it about the engine.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
@@ -43,8 +43,10 @@ pub struct CutStatus {
     pub held: Arc<BTreeMap<String, u64>>,
     /// Cuts that are kept after a large loss, the oldest first. A node that makes no cuts knows them after a `List`.
     pub kept: Vec<KeptCut>,
-    /// Whether that list is current without such a request.
+    /// Whether that list is complete without such a request, as of the writer's last cut.
     pub has_all_kept: bool,
+    /// Files that the last `Discard` has brought back.
+    pub returned: Arc<BTreeSet<String>>,
 }
 
 /// Cut that the manifest keeps after a large loss.
@@ -72,7 +74,7 @@ pub enum CutRequest {
     /// Brings the files of the last cut back that the directory lacks. If it gives cuts, also those of a kept one,
     /// which is the answer then.
     Discard,
-    /// Answers when the status has the kept cuts.
+    /// Answers when the status has the kept cuts. A writer first looks, and makes the cut for the files that have gone.
     List,
 }
 

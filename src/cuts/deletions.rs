@@ -28,11 +28,25 @@ impl<H: Host> Keeper<H> {
     pub(super) fn note_refusal(&mut self, gives_no_cut: bool) {
         self.status.gives_no_cut = gives_no_cut;
         if gives_no_cut {
-            let gone = self.differing.iter().filter(|path| !self.listing.entries.contains_key(*path));
-            let files = gone
-                .filter_map(|path| self.tree.entries.get_key_value(path))
-                .filter(|(_, entry)| entry.lineage().is_some());
-            self.status.held = Arc::new(files.map(|(path, entry)| (path.clone(), entry.bytes())).collect());
+            let held = self.gone_files().map(|(path, entry)| (path.clone(), entry.bytes())).collect();
+            self.status.held = Arc::new(held);
+        }
+    }
+
+    /// Returns the files of the last cut that the listing lacks.
+    pub(super) fn gone_files(&self) -> impl Iterator<Item = (&String, &Entry)> {
+        let gone = self.differing.iter().filter(|path| !self.listing.entries.contains_key(*path));
+        gone.filter_map(|path| self.tree.entries.get_key_value(path))
+            .filter(|(_, entry)| entry.lineage().is_some())
+    }
+
+    /// Notes the staged files that a `Discard` is about to bring back.
+    pub(super) fn note_returning(&mut self) {
+        if self.is_asked(CutRequest::Discard) {
+            let files = self.staged.iter().filter(|(_, one)| one.entry.lineage().is_some());
+            let lacking =
+                files.map(|(path, _)| path).filter(|path| !self.listing.entries.contains_key(*path));
+            Arc::make_mut(&mut self.status.returned).extend(lacking.cloned());
         }
     }
 

@@ -546,6 +546,9 @@ impl<H: Host> Keeper<H> {
         self.requests.retain(|one| !one.replier.is_abandoned());
         let new = std::mem::take(&mut self.control.lock().requests);
         let has_wait = new.iter().any(|one| one.request == CutRequest::Wait);
+        if !self.is_asked(CutRequest::Discard) && new.iter().any(|one| one.request == CutRequest::Discard) {
+            self.status.returned = Arc::default();
+        }
         self.requests.extend(new);
         if has_wait {
             self.doubt_commits();

@@ -144,6 +144,7 @@ impl<H: Host> Keeper<H> {
 
     /// Gives the staged entries their names.
     pub(super) fn place_all(&mut self, order: &Order) -> Result<(), Trouble> {
+        self.note_returning();
         let (staged, rules) = (mem::take(&mut self.staged), Rc::clone(&self.rules));
         let is_folder =
             |path: &&String| staged[*path].entry.content == Content::Folder && rules.unit(path).is_none();

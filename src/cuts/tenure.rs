@@ -221,14 +221,15 @@ impl<H: Host> Keeper<H> {
         if is_last {
             self.doubt_commits();
         }
-        if self.is_asked(CutRequest::List) {
+        let decided = Box::pin(self.decide(tenure)).await?;
+        let is_asked = self.requests.iter().any(|one| one.request != CutRequest::List);
+        let cut = self.cut(tenure, is_last || is_asked).await;
+        self.note_refusal(matches!(&cut, Err(Trouble::Failed { remedy, .. }) if *remedy != CLUSTER));
+        self.report_left_out(tenure);
+        if self.is_asked(CutRequest::List) && !matches!(cut, Err(Trouble::Outdated)) {
             let read = self.read_kept().await.map(|()| None).map_err(|trouble| trouble.to_string());
             self.answer(|request| request == CutRequest::List, &read);
         }
-        let decided = Box::pin(self.decide(tenure)).await?;
-        let cut = self.cut(tenure, is_last || !self.requests.is_empty()).await;
-        self.note_refusal(matches!(&cut, Err(Trouble::Failed { remedy, .. }) if *remedy != CLUSTER));
-        self.report_left_out(tenure);
         let is_whole = matches!(cut, Ok(None));
         let cut = match cut {
             Ok(lack) => self.answer_after_cut(tenure, lack, decided).await,
@@ -274,7 +275,10 @@ impl<H: Host> Keeper<H> {
         let since = self.status.uncut_since.unwrap_or(self.host.wall());
         self.status.uncut_since = (has_commit || has_log).then_some(since);
         let is_quiet = now.since(tenure.changed_at.max(tenure.whole_at)) >= DATA_QUIET;
-        let takes_data = is_asked || has_commit || is_quiet || now.since(tenure.whole_at) >= DATA_WAIT_MAX;
+        // Only their cut shows whether deletions are a large loss, which a confirmation would then end unseen.
+        let lists_loss = self.is_asked(CutRequest::List) && self.gone_files().next().is_some();
+        let is_late = now.since(tenure.whole_at) >= DATA_WAIT_MAX;
+        let takes_data = is_asked || has_commit || is_quiet || is_late || lists_loss;
         if !has_any || !self.has_markers(tenure)? {
             (tenure.whole_at, tenure.was_bare) = (now, false);
             tenure.unreadable.clear();

@@ -10,13 +10,16 @@ use std::time::{Duration, Instant};
 
 use ringway::engine::{Engine, NodeStatus, Reply};
 use ringway::ids::ShardId;
-use ringway::internal::cuts::{About, CutAnswer, CutRequest, CutSummary, KeptCut};
+use ringway::internal::cuts::{About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut};
 use serde::{Deserialize, Serialize};
 
 use super::{Directory, all, run_keeper};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, unavailable};
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport};
+
+/// Longest wait for a writer's look. A writer does not look while its cut waits for a majority.
+const LOOK_TIME: Duration = Duration::from_secs(5);
 
 /// Cuts of a shard, as this node knows them.
 #[derive(Serialize, Deserialize, Debug)]
@@ -169,16 +172,13 @@ fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result
     let (about, time) =
         (About { paths: Vec::new(), cut: args.cut }, Duration::from_millis(args.timeout_millis));
     let send = |request| answer_within(control.ask_about(request, about.clone()), time);
-    // A node that cannot land the last cut lists nothing, and still takes the other requests.
-    let status = control.status();
-    let listed = (!status.has_all_kept && status.landed == status.last).then(|| send(CutRequest::List));
-    let before = control.status();
-    let knows = status.has_all_kept || listed.as_ref().is_some_and(Result::is_ok);
-    let mut kept = if knows { before.kept } else { Vec::new() };
+    let before = match listed(control, args) {
+        Ok(status) => status,
+        Err(refusal) if args.action == DeletionsAction::List => return Err(refusal),
+        Err(_) => CutStatus { kept: Vec::new(), ..control.status() },
+    };
+    let (mut kept, mut returned) = (before.kept, None);
     match args.action {
-        DeletionsAction::List if listed.as_ref().is_some_and(Result::is_err) => {
-            return Err(listed.and_then(Result::err).unwrap_or_default());
-        }
         DeletionsAction::List => kept.retain(|one| args.cut.is_none_or(|cut| cut == one.cut.number)),
         DeletionsAction::Confirm => {
             send(CutRequest::Confirm)?;
@@ -188,12 +188,16 @@ fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result
         DeletionsAction::Discard => {
             let back = send(CutRequest::Discard)?;
             kept.retain(|one| Some(one.cut) == back);
+            returned = Some(control.status().returned);
         }
     }
     // A decision without a number is about the directory if that gives no cut, and leaves the kept cuts alone.
     let of_kept =
         kept.iter().filter(|_| !before.gives_no_cut || args.cut.is_some()).flat_map(|one| one.files.keys());
-    let paths = BTreeSet::from_iter(before.held.keys().filter(|_| args.cut.is_none()).chain(of_kept));
+    let paths = match &returned {
+        Some(returned) => BTreeSet::from_iter(returned.iter()),
+        None => BTreeSet::from_iter(before.held.keys().filter(|_| args.cut.is_none()).chain(of_kept)),
+    };
     let report = |one: &KeptCut| KeptReport {
         cut: one.cut.number,
         age_millis: age(one.cut.time),
@@ -208,6 +212,27 @@ fn decide(Directory { control, .. }: &Directory, args: &DeletionsBody) -> Result
         gives_no_cut: before.gives_no_cut && args.cut.is_none(),
         ..DeletionsReport::of(paths.into_iter().cloned().collect())
     })
+}
+
+/// Returns the status with the kept cuts, and with the losses of a look that has begun after the call.
+fn listed(control: &CutControl, args: &DeletionsBody) -> Result<CutStatus, Refusal> {
+    let (status, time) = (control.status(), Duration::from_millis(args.timeout_millis));
+    let list = |time| answer_within(control.ask(CutRequest::List), time).map(|_| control.status());
+    if !status.has_all_kept {
+        // A node that cannot land the last cut lists nothing, and still takes the other requests.
+        return if status.landed == status.last {
+            list(time)
+        } else {
+            Ok(CutStatus { kept: Vec::new(), ..status })
+        };
+    } else if args.action == DeletionsAction::Discard {
+        // The cut of a list would delete the files that are to return.
+        return Ok(status);
+    }
+    Ok(list(LOOK_TIME.min(time / 2)).unwrap_or_else(|(_, why)| {
+        tracing::warn!(shard = args.shard, why, "the list of deletions is that of the writer's last look");
+        status
+    }))
 }
 
 /// Returns the directory of a shard whose cuts this node may make.

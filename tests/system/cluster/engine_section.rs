@@ -85,6 +85,11 @@ fn slow_kept_cuts_of_a_single_node_are_listed_discarded_and_confirmed() {
     replace(&ours, "HEAD", b"1");
     assert!(fleet.run(1, &["cuts", "wait"]).status.success());
     assert_eq!([files("list"), files("confirm"), files("discard")], [0, 0, 0]);
+    // The report once lacked the files whose deletion was in no cut yet.
+    fs::rename(ours.join("data"), dir.path().join("early")).expect("moved");
+    assert_eq!(files("discard"), 4);
+    assert!(fleet.run(1, &["cuts", "wait"]).status.success());
+    fleet.wait("no cut is kept", |_| files("list") == 0);
     for (action, is_back) in [("discard", true), ("confirm", false)] {
         fs::rename(ours.join("data"), dir.path().join(action)).expect("moved");
         fleet.wait("the cut is kept", |_| files("list") == 4);

@@ -1,15 +1,18 @@
 //! Scenes in which the test makes the engine's commits, and one fault meets a keeper at a chosen call.
 
 use std::cell::RefMut;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::task::{Context, Wake, Waker};
 
 use ringway::ids::NodeId;
-use ringway::internal::cuts::{At, CUTS_FOLDER, CutStatus, Disk as _};
+use ringway::internal::cuts::{At, CUTS_FOLDER, CutControl, CutRequest, CutStatus, Disk as _};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
-use crate::nodes::host::{Shape, three};
+use crate::nodes::host::{Shape, poll, three};
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::disk::Disk;
@@ -26,6 +29,18 @@ struct Script {
     markers: Markers,
     writer: NodeId,
     replica: NodeId,
+}
+
+/// Waker that notes a keeper's status at the moment of an answer. The thread of a request may read it that early.
+struct Asker {
+    control: Mutex<CutControl>,
+    seen: OnceLock<CutStatus>,
+}
+
+impl Wake for Asker {
+    fn wake(self: Arc<Self>) {
+        self.seen.get_or_init(|| self.control.lock().expect("sound").status());
+    }
 }
 
 impl Script {
@@ -88,6 +103,23 @@ impl Script {
         version.state = state;
         history.versions.push(version);
         state
+    }
+
+    /// Removes a file on the writer.
+    fn remove(&self, path: &str) {
+        self.site(self.writer).files.remove(At::Directory(path)).expect("removed");
+    }
+
+    /// Asks the writer for a list, and returns its status at the moment of the answer.
+    fn list(&mut self) -> Result<CutStatus, Found> {
+        let control = self.markers.processes[&self.writer].control.clone();
+        let mut reply = control.ask(CutRequest::List);
+        let asker = Arc::new(Asker { control: Mutex::new(control), seen: OnceLock::new() });
+        let waker = Waker::from(Arc::clone(&asker));
+        assert!(Future::poll(Pin::new(&mut reply), &mut Context::from_waker(&waker)).is_pending());
+        self.until("the writer answers", |_| asker.seen.get().is_some())?;
+        assert!(matches!(poll(&mut reply), Some(Ok(Ok(None)))), "the list is refused");
+        Ok(asker.seen.get().expect("it has answered").clone())
     }
 
     /// Changes the mode of a path on the writer.
@@ -236,6 +268,43 @@ fn staged_data_lands_although_the_folder_above_it_no_longer_differs() {
             Some(folder),
             "it has come by one rename"
         );
+        Ok(())
+    });
+}
+
+/// A list had the losses of the writer's last look, which had met the beginning of a removal. A confirmation then asked
+/// about one file, and deleted all.
+#[test]
+fn a_list_has_every_file_that_a_directory_without_markers_has_lost_before_the_request() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut script = Script::new(seed)?;
+        let (writer, first) = (script.writer, script.commit(&["data"], &["data/1", "data/2"]));
+        script.land(first)?;
+        script.until("the writer knows its cut", |script| script.status(writer).landed.is_some())?;
+        script.remove("meta");
+        script.until("the marker is missed", |script| script.status(writer).held.contains_key("meta"))?;
+        script.remove("data/1");
+        script.remove("data/2");
+        let listed = script.list()?;
+        assert_eq!(Vec::from_iter(listed.held.keys().map(String::as_str)), ["data/1", "data/2", "meta"]);
+        Ok(())
+    });
+}
+
+/// Deletions without a new marker waited a second for their cut, and a list lacked them until then. A confirmation
+/// asked nothing, made that cut, and ended the kept one.
+#[test]
+fn a_list_follows_the_cut_of_earlier_deletions() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut script = Script::new(seed)?;
+        let writer = script.writer;
+        script.site(writer).files.append(At::Directory("unnamed"), b"in no marker").expect("written");
+        let first = script.commit(&["data"], &["data/1"]);
+        script.land(first)?;
+        let before = script.list()?.landed.expect("the writer has made a cut");
+        script.remove("unnamed");
+        let after = script.list()?.landed.expect("the writer has made a cut");
+        assert!(after.number > before.number, "{after:?} is the cut before the deletion");
         Ok(())
     });
 }
