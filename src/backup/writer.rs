@@ -10,6 +10,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::claims::{Claim, other_claim};
@@ -106,6 +107,10 @@ impl Writer {
     fn name(&self, copier: usize, file: File, entry: &Entry) -> Result<(), BackupError> {
         let unfinished = self.unfinished(copier);
         let path = self.backups.stored(&entry.sha256).map_err(BackupError::disk(&unfinished))?;
+        // Most names are free and have their folder. The steps below meet any other error again.
+        if self.has_syncfs && renameat_with(CWD, &unfinished, CWD, &path, RenameFlags::NOREPLACE).is_ok() {
+            return Ok(());
+        }
         // A network file system reports a failed write only once, and a close would swallow it. A file that is
         // replaced may be one that earlier backups rely on.
         if !self.has_syncfs || path.exists() {
