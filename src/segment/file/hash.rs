@@ -93,8 +93,9 @@ impl Inner {
         len: u64,
         with_flat: bool,
     ) -> Result<(Tree, Option<Digest>), DiskError> {
+        let read = || read_chunk(&file.0, file.1, path, 0..len, Buffer::scratch(len as usize));
         let (count, mut content) =
-            read_chunk(&file.0, file.1, path, 0..len, Buffer::scratch(len as usize)).await;
+            if with_flat { Box::pin(self.lanes.read_together(read())).await } else { read().await };
         content.set_filled(count?);
         let len = content.filled().len() as u64;
         let (chunks, flat) = if len == 0 {

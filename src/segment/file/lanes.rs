@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use crate::digest::{Kernel, chunk_digests, flat_digests};
 use crate::ids::Digest;
-use crate::limits::{CHUNK_LEAVES, LEAF_BYTES};
-use crate::uring::{Buffer, Core, OneshotSender, Priority, oneshot, yield_now};
+use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, LEAF_BYTES};
+use crate::uring::{Buffer, Convoy, Core, OneshotSender, Priority, oneshot, yield_now};
 
 /// Leaves of one call with flat digests, each of which takes one lane. A longer call would delay other tasks.
 const FLAT_LEAVES_MAX: usize = 2 * CHUNK_LEAVES;
@@ -22,15 +22,29 @@ struct Waiting {
 
 /// Files that wait for their digests. They wait only until the tasks that are ready have run.
 #[derive(Default)]
-pub(in crate::segment) struct Lanes(Rc<RefCell<Vec<Waiting>>>);
+pub(in crate::segment) struct Lanes {
+    waiting: Rc<RefCell<Vec<Waiting>>>,
+    /// Reads of files that get a flat digest.
+    reading: Convoy,
+}
 
 impl Lanes {
+    /// Ends a file's read together with up to fifteen others that were begun with it. A flat digest takes one lane,
+    /// and reads from the disk would end a few at a time.
+    pub(super) async fn read_together<T>(&self, read: impl Future<Output = T>) -> T {
+        // Each file counts as a chunk, so that a round has one file for each lane.
+        let member = self.reading.join([CHUNK_BYTES as u64]);
+        let content = read.await;
+        member.arrive().await;
+        content
+    }
+
     /// Returns the digests of a content of one chunk. Returns `None` if the core ends.
     pub(super) async fn digest(&self, kernel: Kernel, content: Buffer, with_flat: bool) -> Option<Digests> {
         let (answer, digested) = oneshot();
-        self.0.borrow_mut().push(Waiting { content, with_flat, answer });
-        if self.0.borrow().len() == 1 {
-            let waiting = Rc::clone(&self.0);
+        self.waiting.borrow_mut().push(Waiting { content, with_flat, answer });
+        if self.waiting.borrow().len() == 1 {
+            let waiting = Rc::clone(&self.waiting);
             drop(
                 Core::current()
                     .spawn(Priority::Urgent, async move { digest_all(kernel, waiting.take()).await }),
@@ -58,5 +72,29 @@ async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
             let _given_up = one.answer.give((chunk, flats.next(), one.content));
         }
         yield_now().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::uring::test_ring::{core, settle};
+
+    /// The files of a restore were hashed as their reads ended, which left a third of the lanes empty.
+    #[test]
+    fn sixteen_reads_end_together_and_wait_for_no_further_one() {
+        let ((core, ..), lanes) = (core(), Rc::new(Lanes::default()));
+        let (mut disk, mut reads) = (Vec::new(), Vec::new());
+        for _ in 0..17 {
+            let ((end, read), lanes) = (oneshot::<()>(), Rc::clone(&lanes));
+            reads.push(core.spawn(Priority::Urgent, async move { lanes.read_together(read).await }));
+            disk.push(end);
+        }
+        settle(&core);
+        for (count, ended) in [(15, 0), (1, 16), (1, 17)] {
+            core.enter(|| disk.drain(..count).for_each(|end| end.give(()).expect("the read waits")));
+            settle(&core);
+            assert_eq!(reads.iter().filter(|read| read.is_ended()).count(), ended);
+        }
     }
 }
