@@ -8,7 +8,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
-use super::shapes::{deleted_shapes, place_shapes};
+use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage};
 use crate::cuts::has_cuts;
 use crate::handles::admin::EngineAdmin;
@@ -84,7 +84,7 @@ impl EngineAdmin<'_> {
         );
         let shapes =
             watched_by.is_empty().then(|| deleted_shapes(self.engine, id, &silent, selection, &names));
-        let shapes = shapes.transpose()?.unwrap_or_default();
+        let (shapes, has_lost) = shapes.transpose()?.unwrap_or_default();
         let unmatched = selection.unmatched(&names, &shapes);
         let mut done = TrashRestored { unasked, watched_by, ..TrashRestored::default() };
         let is_wanted = |file: &TrashedFile| file.cause != TrashCause::GivenUp || selection.names(file);
@@ -114,8 +114,11 @@ impl EngineAdmin<'_> {
         } else if files.is_empty() {
             shapes.0.into_keys().for_each(|path| done.fail(path, "ask the node with the writer lease"));
         }
+        let unknown = if has_lost { missing_folders(shard.directory(), &names) } else { BTreeSet::new() };
         let mut restore = Restore { engine: self.engine, has_cuts, shard: &shard, selection, placer, done };
         files.chunks(BATCH).try_for_each(|batch| restore.batch(batch))?;
+        let made = unknown.into_iter().filter(|folder| shard.directory().join(folder).is_dir());
+        made.for_each(|folder| restore.done.fail(folder, MODE_LOST));
         Ok(restore.done)
     }
 }

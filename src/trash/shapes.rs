@@ -10,7 +10,7 @@ use super::selection::TrashSelection;
 use super::source::{PENDING_PAUSE, PENDING_TIME, Pieces, TrashSource};
 use crate::handles::engine::Engine;
 use crate::host::outline::{Outline, Shape};
-use crate::host::paths::with_folders;
+use crate::host::paths::{folders, with_folders};
 use crate::host::placer::FilePlacer;
 use crate::ids::ShardId;
 use crate::segment::TrashCause;
@@ -21,15 +21,20 @@ pub(super) fn is_outline(file: &TrashedFile) -> bool {
     file.path.starts_with(Outline::GONE_PREFIX)
 }
 
-/// Returns the deleted folders and links that a selection has, and the folders above these files.
+/// Reason why a folder is named although its files are back.
+pub(super) const MODE_LOST: &str =
+    "the trash has lost the mode of this folder, its links and its empty folders; check its mode";
+
+/// Returns the deleted folders and links that a selection has, and the folders above these files. Also returns whether
+/// an outline is lost. A trash that lacks space drops an outline before the files that were deleted after it.
 pub(super) fn deleted_shapes<S: TrashSource + ?Sized>(
     source: &S,
     shard: ShardId,
     skipped: &[u64],
     selection: &TrashSelection,
     files: &[String],
-) -> Result<Outline, TrashError> {
-    let (began, mut all) = (Instant::now(), Outline::default());
+) -> Result<(Outline, bool), TrashError> {
+    let (began, mut all, mut has_lost) = (Instant::now(), Outline::default(), false);
     let mut outlines = list(source, shard, skipped)?;
     while outlines.iter().any(|one| one.pending && one.nodes.is_empty()) && began.elapsed() < PENDING_TIME {
         thread::sleep(PENDING_PAUSE);
@@ -46,9 +51,18 @@ pub(super) fn deleted_shapes<S: TrashSource + ?Sized>(
                 is_recent && selection.has_path(path) && !with_folders(path).any(|at| names.contains(at))
             }
         };
-        all.0.extend(read(source, &file).unwrap_or_default().0.into_iter().filter(is_wanted));
+        let outline = read(source, &file);
+        has_lost |= outline.is_none();
+        all.0.extend(outline.unwrap_or_default().0.into_iter().filter(is_wanted));
     }
-    Ok(all)
+    Ok((all, has_lost))
+}
+
+/// Returns the folders above these files that a directory lacks.
+pub(super) fn missing_folders<'a>(directory: &Path, files: &'a [String]) -> BTreeSet<&'a str> {
+    let mut all = BTreeSet::from_iter(files.iter().flat_map(|file| folders(file)));
+    all.retain(|folder| directory.join(folder).symlink_metadata().is_err());
+    all
 }
 
 /// Returns the outlines in the trashes, the oldest first.
@@ -108,8 +122,12 @@ pub fn restore_folders(engine: &Engine, shard: ShardId, files: &[String]) -> Res
     // The other members may be down, and this node has made the outlines.
     let others = Vec::from_iter(others.filter(|node| *node != engine.config().node.0));
     let nothing = TrashSelection { since: Some(u64::MAX), ..TrashSelection::default() };
-    let shapes = deleted_shapes(engine, shard, &others, &nothing, files)?;
+    let (shapes, has_lost) = deleted_shapes(engine, shard, &others, &nothing, files)?;
     let mut placer = FilePlacer::open(&directory).map_err(TrashError::failed)?;
     place_shapes(&mut placer, &directory, &shapes, false, &mut TrashRestored::default());
+    let unknown = if has_lost { missing_folders(&directory, files) } else { BTreeSet::new() };
+    if let Some(first) = unknown.first() {
+        tracing::warn!(%shard, folders = unknown.len(), first, "{MODE_LOST}");
+    }
     placer.flush().map_err(TrashError::failed)
 }

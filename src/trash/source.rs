@@ -81,7 +81,7 @@ pub trait TrashSource {
             Vec::from_iter(files.iter().map(TrashedFile::name)),
             Vec::from_iter(unasked.iter().map(|one| one.node)),
         );
-        let shapes = deleted_shapes(self, shard, &silent, selection, &names)?;
+        let (shapes, _) = deleted_shapes(self, shard, &silent, selection, &names)?;
         let mut done = TrashRestored { unasked, ..TrashRestored::default() };
         selection.unmatched(&names, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
         if files.is_empty() && shapes.0.is_empty() {
