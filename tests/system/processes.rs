@@ -13,6 +13,10 @@ use support::binary::{Running, errors, files, json, ringway, run, succeeded, utf
 use support::ports;
 use support::wait::until_or_tell;
 
+/// Line among the first keys of a configuration with which the trash works although the machine's disk is nearly full.
+/// The node would otherwise keep no deleted file, and report a notice.
+pub const ROOMY_TRASH: &str = "trash.free_percent = 0\n";
+
 /// Paths for a test's cluster. Neither the files to import nor the root exist yet.
 pub struct Place {
     pub dir: TempDir,

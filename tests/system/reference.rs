@@ -12,6 +12,8 @@ use support::binary::{
 use support::page::{fields, table};
 use support::wait::until_some;
 
+use crate::processes::{ROOMY_TRASH, reconfigure};
+
 /// Compares a document with the rows of a table whose first cell is `name`. An empty list does not show the fields of
 /// its items, so it matches all of their rows.
 #[track_caller]
@@ -86,6 +88,7 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
     as_told("Command output", "up", told(&[&up[..], &[utf8(&import)]].concat()));
     let (node, secret) = (root.join("node-1"), root.join("secret"));
     let config = node.join("node.toml");
+    reconfigure(&root, 1, |text| format!("{ROOMY_TRASH}{text}"));
     as_told("Command output", "config check", told(&["config", "check", "--config", utf8(&config)]));
 
     let mut command = ringway();

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ringway::internal::{Attributes, Outline, Shape};
 
-use crate::processes::{Place, ask, config, finish, is_ready, reconfigure, segments, start, up};
+use crate::processes::{Place, ROOMY_TRASH, ask, config, finish, is_ready, reconfigure, segments, start, up};
 use support::binary::{Running, chmod, content, errors, ringway, succeeded, utf8, write};
 use support::seeds::Seeds;
 use support::wait::{until, until_or_tell};
@@ -26,7 +26,9 @@ pub(super) fn configure(root: &Path, sections: &[&str]) {
     let (nodes, empty) = (sections.len().to_string(), tempfile::tempdir().expect("a directory"));
     succeeded(&up(root, &["--nodes", &nodes, "--shards", "1", "--import", utf8(empty.path())]));
     for (node, section) in (1..).zip(sections) {
-        reconfigure(root, node, |text| text.replace("[segments]\n", "") + "\n" + section);
+        reconfigure(root, node, |text| {
+            format!("{ROOMY_TRASH}{}\n{section}", text.replace("[segments]\n", ""))
+        });
     }
 }
 

@@ -40,7 +40,7 @@ fn with_tls(root: &Path) -> Fleet {
     fleet
 }
 
-fn found(mut fleet: Fleet, section: &str) -> Fleet {
+pub(super) fn found(mut fleet: Fleet, section: &str) -> Fleet {
     fleet.found();
     write(&fleet.segments(1), "HEAD", b"0");
     configure(&mut fleet, &format!("[register.0]\n{section}"));

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use crate::cluster::asked::{Asked, index};
 use crate::cluster::space::Space;
-use crate::processes::{Place, add_config, edit_config};
+use crate::processes::{Place, ROOMY_TRASH, add_config, edit_config};
 use support::binary::{Running, appending, secret, write};
 use support::ports;
 
@@ -81,7 +81,8 @@ impl Fleet {
             let at = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port() + 1));
             let text = format!(
                 "cluster = \"{CLUSTER}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\nadmin = \"{at}\"\n\
-                 secret_file = \"../secret\"\nshards = 1\n[members]\n{members}[cores]\nslab_buffers = 16\n"
+                 secret_file = \"../secret\"\n{ROOMY_TRASH}shards = 1\n[members]\n{members}\
+                 [cores]\nslab_buffers = 16\n"
             );
             write(root, &format!("node-{number}/node.toml"), text.as_bytes());
             admin.push(at);
@@ -100,6 +101,11 @@ impl Fleet {
     pub fn set_shards(&self, value: &str) {
         let line = format!("shards = {value}\n");
         self.numbers().for_each(|number| edit_config(&self.root, number, "shards = 1\n", &line));
+    }
+
+    /// Gives a node the default trash, for a disk of its own or for a section `[trash]`.
+    pub fn use_default_trash(&self, number: u64) {
+        edit_config(&self.root, number, ROOMY_TRASH, "");
     }
 
     /// Adds lines to the end of each configuration.

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::cuts::{SECTION, commit, cut, hidden, pinned, steer, tree, until_same, with_sections};
-use super::fleet::Fleet;
+use super::cuts::{SECTION, commit, cut, found, hidden, pinned, steer, tree, until_same, with_sections};
+use super::fleet::{Fleet, loopback};
 use super::mass_deletion::problems_of;
 use crate::disk::Disk;
 use crate::processes::Place;
@@ -48,6 +48,9 @@ fn slow_replicas_follow_a_large_loss_and_the_next_writer_brings_the_kept_cut_bac
     lose(&fleet, "old");
     until_same(&fleet, 1);
     assert_eq!((kept(&fleet, 1), kept(&fleet, 2)), (vec!["old/1".into()], vec!["old/1".into()]));
+    fleet.wait("a replica names the writer", |_| {
+        errors(&fleet.run(2, &["cuts", "wait"])).contains("ask node 1")
+    });
     let cuts = &fleet.status(1).expect("it runs")["cuts"][0];
     assert_eq!((&cuts["kept_cuts"], &cuts["kept_bytes"]), (&1.into(), &300_000.into()));
     assert_eq!(problems_of(root, 1, "deletions_held"), [Value::Null; 0]);
@@ -129,7 +132,9 @@ fn slow_a_deletion_frees_a_disk_without_a_free_block_and_the_kept_cut_gives_way(
     let Place { root, .. } = &Place::new();
     fs::create_dir_all(root.join("node-1/shard-0000")).expect("made");
     let Some(disk) = Disk::in_memory(&root.join("node-1/shard-0000"), 96 << 10, 10_000) else { return };
-    let mut fleet = pinned(with_sections(root, SECTION));
+    let fleet = Fleet::new(root, &loopback(3));
+    fleet.use_default_trash(1);
+    let mut fleet = pinned(found(fleet, SECTION));
     let ours = fleet.segments(1);
     fill(&ours, "old", 4 << 20);
     commit(&fleet, 1, "1");

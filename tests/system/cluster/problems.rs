@@ -8,14 +8,6 @@ use crate::processes::{admin, edit_config, reconfigure};
 use support::binary::json;
 use support::http::request;
 
-/// Founds a cluster whose trash has room even if the machine's disk is nearly full.
-fn founded(nodes: u8) -> Fleet {
-    let mut fleet = Fleet::temporary(nodes);
-    fleet.add_to_all("[trash]\nfree_percent = 0\n");
-    fleet.found();
-    fleet
-}
-
 /// Returns the kind and the node of each problem in a list.
 fn kinds(problems: &serde_json::Value) -> Vec<String> {
     let one =
@@ -34,7 +26,7 @@ fn text(fleet: &Fleet, args: &[&str]) -> String {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
-    let mut fleet = founded(3);
+    let mut fleet = Fleet::founded(3);
     let lost = ["member_lost 3"];
     let sample = |count: u32| format!("ringway_problems{{kind=\"member_lost\"}} {count}\n");
     let endpoint = admin(&fleet.root, 1);
@@ -78,7 +70,7 @@ fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
 
 #[test]
 fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
-    let fleet = founded(1);
+    let fleet = Fleet::founded(1);
     reconfigure(&fleet.root, 1, |sound| format!("no such line\n{sound}"));
     fleet.signal(1, libc::SIGHUP);
     fleet.wait("the node names the file", |fleet| own_kinds(fleet, 1) == ["config_not_in_force null"]);
@@ -93,7 +85,7 @@ fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
 /// `fetch` once emptied its target before it asked the node.
 #[test]
 fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
-    let fleet = founded(1);
+    let fleet = Fleet::founded(1);
     let target = fleet.root.join("precious");
     fs::write(&target, "precious").expect("written");
     let fetched = fleet.run(1, &["fetch", "unknown", "--to", target.to_str().expect("utf-8")]);
@@ -104,7 +96,7 @@ fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_was_removed_while_it_was_down_says_so() {
-    let mut fleet = founded(3);
+    let mut fleet = Fleet::founded(3);
     fleet.stop(3);
     fleet.retry("node 3 is removed", 1, &["members", "remove", "--node", "3", "--yes"]);
     fleet.start(3);

@@ -49,7 +49,6 @@ fn ends_healthy(fleet: &Asked) {
 fn watching() -> (Fleet, std::path::PathBuf) {
     let mut fleet = Fleet::temporary(2);
     fleet.set_shards("2");
-    fleet.add_to_all("[trash]\nfree_percent = 0\n");
     add_config(&fleet.root, 2, "[register.1]\nquiet_seconds = 1\n");
     fleet.found();
     let watched = fleet.root.join("node-2/shard-0001/segments");

@@ -214,7 +214,6 @@ fn slow_a_full_disk_is_one_cause_and_critical_while_its_node_is_the_writer() {
     let Some(disk) = Disk::mount(&place.root.join("small"), 96) else { return };
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     edit_config(&place.root, 3, "root = \".\"", "root = \"../small/root\"");
-    fleet.add_to_all("[trash]\nfree_percent = 0\n");
     fleet.found();
     fleet.retry_line(1, "cluster lease writer --mode manual");
     fleet.retry_line(1, "cluster hand-over writer --to 1");

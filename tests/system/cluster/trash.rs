@@ -21,6 +21,7 @@ const WATCHED: &str = "[register.0]\nquiet_seconds = 1\n";
 fn founded(more: &[&str]) -> Fleet {
     let mut fleet = Fleet::temporary(u8::try_from(more.len()).expect("few"));
     for (node, more) in (1..).zip(more) {
+        fleet.use_default_trash(node);
         // The machine's own disk may be nearly full.
         let free = if more.contains("[segments]") { "" } else { "free_percent = 0\n" };
         add_config(&fleet.root, node, &format!("[trash]\n{free}{more}"));
@@ -140,6 +141,37 @@ fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_that_eve
     tree.insert("later".to_owned(), b"2".to_vec());
     assert_eq!(fleet.told(1, &["trash", "restore", "./db/"])["restored"], 1);
     everywhere(&fleet, &tree);
+}
+
+/// A trash that lacked space dropped the outline of a folder before its file. The folder returned with a wider mode,
+/// without a word.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_restore_names_a_folder_whose_mode_the_trash_has_lost() {
+    let fleet = founded(&[WATCHED]);
+    let (ours, rows) = (fleet.segments(1), content(2, 5000));
+    write(&ours, "stays", &content(1, 100_000));
+    write(&ours, "private/file", &rows);
+    fleet.wait("the watcher knows the files", |fleet| {
+        ["stays", "private/file"].iter().all(|path| watcher_knows(&fleet.root, 1, path))
+    });
+    fs::rename(ours.join("private"), fleet.root.join("away")).expect("moved");
+    let outlines = || {
+        let all = files(&folder(&fleet, 1)).into_iter();
+        Vec::from_iter(all.filter(|(name, bytes)| !name.contains("notes") && *bytes != rows))
+    };
+    fleet.wait("the trash has the file and the outline", |fleet| {
+        trashed(fleet, 1) == ["private/file"] && !outlines().is_empty()
+    });
+    outlines().iter().for_each(|(name, _)| fs::remove_file(folder(&fleet, 1).join(name)).expect("there"));
+    ends(
+        &fleet,
+        1,
+        &["trash", "restore", "private"],
+        9,
+        &["restored 1", "private: the trash has lost the mode"],
+    );
+    assert!(has_segment(&fleet.root, 1, "private/file", &rows));
 }
 
 #[test]

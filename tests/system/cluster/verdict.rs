@@ -13,6 +13,7 @@ use ringway::Engine;
 use ringway::testing::TestCluster;
 
 use crate::nodes::{CLUSTER, SECRET};
+use crate::processes::ROOMY_TRASH;
 use support::binary::{Running, content, errors, json, refused, ringway, run, secret, succeeded, write};
 use support::ports;
 use support::wait::{PATIENCE, until_or_tell, until_some};
@@ -21,8 +22,6 @@ use support::wait::{PATIENCE, until_or_tell, until_some};
 pub fn placed(nodes: u8, shards: u32, copies: usize) -> Fleet {
     let mut fleet = Fleet::temporary(nodes);
     fleet.set_shards(&format!("{shards}\ncopies = {copies}"));
-    // The machine's disk may be nearly full.
-    fleet.add_to_all("[trash]\nfree_percent = 0\n");
     fleet.found();
     let is_placed = |shard: &Value| shard["copies"].as_array().map(Vec::len) == Some(copies);
     fleet.wait("the shards are placed", |fleet| {
@@ -47,7 +46,7 @@ impl Mixed {
         fs::write(secret(dir.path(), "secret"), SECRET).expect("written");
         let text = format!(
             "cluster = '{CLUSTER}'\nnode = 1\nroot = 'root'\nlisten = '{one}'\nadmin = '{admin}'\n\
-         secret_file = 'secret'\nshards = 1\n[members]\n1 = '{one}'\n2 = '{two}'\n"
+         secret_file = 'secret'\nshards = 1\n{ROOMY_TRASH}[members]\n1 = '{one}'\n2 = '{two}'\n"
         );
         write(dir.path(), "node.toml", text.as_bytes());
         let (embedded, mut command) = (nodes.open(2).clone(), ringway());

@@ -155,6 +155,7 @@ fn slow_full_disks_refuse_puts_and_take_them_again_after_a_deletion() {
     let Some(disks) = (1..=3).map(mount).collect::<Option<Vec<_>>>() else { return };
     let (mut store, bytes) =
         (Store::prepare(Fleet::new(&place.root, &loopback(3)), "1"), |key| content(key, 4 << 20));
+    (1..=3).for_each(|node| store.fleet.use_default_trash(node));
     store.fleet.found();
     store.done(1, "PUT /data", b"");
     let put =
