@@ -20,7 +20,7 @@ use super::rules::{Patterns, Rules};
 use super::stage::Staged;
 use super::tree::Tree;
 use super::trouble::{FROM_BACKUP, Trouble, on, on_memory};
-use crate::cluster::{Level, OfferedDirectory, WriterOffer};
+use crate::cluster::{LeaseId, Level, OfferedDirectory, WriterOffer};
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
@@ -532,13 +532,20 @@ impl<H: Host> Keeper<H> {
             self.answer(|request| request == CutRequest::Wait, &Ok(self.status.landed));
         }
         let waits = first.is_some() && self.section.is_some();
-        let refusal = Err("this node does not hold the shard's writer lease".to_owned());
+        let refusal = Err(self.with_writer("this node does not hold the shard's writer lease"));
         // The survivor of a recovery is about to get the lease.
         let confirms = waits && self.abandoned == self.tree.head;
         let stays =
             |request| (request == CutRequest::Wait && waits) || (request == CutRequest::Confirm && confirms);
         self.answer(|request| !stays(request) && request != CutRequest::List, &refusal);
         self.memory.store(self.host.disk()).map_err(on_memory)
+    }
+
+    /// Adds the holder of the writer lease to a refusal, if that is another node.
+    pub(super) fn with_writer(&self, why: &str) -> String {
+        let holder = self.shard.duties.tenure(LeaseId::writer(self.shard.id())).holder;
+        let other = holder.filter(|node| *node != self.engine.config().node);
+        other.map_or_else(|| why.to_owned(), |node| format!("{why}; ask node {node}"))
     }
 
     /// Takes the new requests. A look has to follow before a wait is answered.

@@ -22,7 +22,8 @@ use crate::types::lookup::SegmentInfo;
 impl<H: Host> Keeper<H> {
     /// Makes the directory equal to the tree.
     pub(super) async fn land(&mut self, head: Head) -> Result<(), Trouble> {
-        self.answer(|request| request == CutRequest::Wait, &Err("another node makes the cuts".to_owned()));
+        let refusal = Err(self.with_writer("another node makes the cuts"));
+        self.answer(|request| request == CutRequest::Wait, &refusal);
         if self.host.has_engine() {
             return Err(Trouble::new("the engine still runs on this node", "end its processes"));
         }
