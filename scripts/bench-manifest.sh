@@ -1,8 +1,8 @@
 #!/bin/bash
-# Compares durable registrations of Ringway with durable puts of etcd, alternating in one run on one disk.
+# Compares durable registrations and puts of Ringway with durable puts of etcd, alternating in one run on one disk.
 #
 #   scripts/bench-manifest.sh [--seconds 3] [--rounds 3] [--nodes "1 3"] [--in-flight "1 256"] [--connections 4]
-#                             [--dir DIR] [--install]
+#                             [--ways "etcd register queue delete put"] [--dir DIR] [--programs DIR] [--install]
 #
 # All nodes of a cluster are on this machine and on the disk of DIR. Each measurement has its own nodes and files. One
 # client sends requests to the leader: --in-flight of them at a time, for --seconds, after a warm-up of half a second.
@@ -13,22 +13,26 @@
 # - delete: deletions of a path without a file. The log gets the same entry, but no file is involved.
 # - queue: the same files as for register, through the registrar. The latency is the time until a change is durable on
 #   this node. The rate counts until the last change is registered.
+# - put: at most 10,000 puts of 4 KiB from memory, without a warm-up (benches/landed.rs). The rate counts until every
+#   node has every file on its disk.
 #
 # Both systems flush a log once for all waiting entries. The output has the medians of the rounds. CPU time is that of
 # the whole machine, including the clients; flushes are those of the disk. --install installs Debian's etcd with apt-get
-# (needs root).
+# (needs root). --programs names a folder with the built benchmarks `commits`, `etcd` and `landed`.
 set -euo pipefail
 seconds=3 rounds=3 nodes='1 3' in_flight='1 256' connections=4 dir='' install=''
+ways='etcd register queue delete put' programs=''
 usage() { sed -n '4,5s/^# *//p' "$0" >&2; exit 2; }
 while [ $# -gt 0 ]; do
     case $1 in
         --install) install=1; shift; continue ;;
-        --seconds|--rounds|--nodes|--in-flight|--connections|--dir) [ $# -gt 1 ] || usage ;;
+        --seconds|--rounds|--nodes|--in-flight|--connections|--dir|--ways|--programs) [ $# -gt 1 ] || usage ;;
         *) usage ;;
     esac
     case $1 in
         --seconds) seconds=$2 ;; --rounds) rounds=$2 ;; --nodes) nodes=$2 ;; --in-flight) in_flight=$2 ;;
-        --connections) connections=$2 ;; --dir) dir=$2/bench-manifest.$$ ;;
+        --connections) connections=$2 ;; --dir) dir=$2/bench-manifest.$$ ;; --ways) ways=$2 ;;
+        --programs) programs=$(realpath "$2") ;;
     esac
     shift 2
 done
@@ -41,10 +45,11 @@ for tool in etcd etcdctl; do [ -n "$(type -P $tool)" ] || missing="$missing $too
 cd "$(dirname "$0")/.."
 # built NAME: prints the path of a benchmark's program.
 built() {
+    [ -z "$programs" ] || { echo "$programs/$1"; return; }
     cargo bench -p ringway-benches --quiet --no-run --bench "$1" --message-format=json |
         sed -n 's/.*"name":"'"$1"'".*"executable":"\([^"]*\)".*/\1/p' | tail -1
 }
-commits=$(built commits) rival=$(built etcd)
+commits=$(built commits) rival=$(built etcd) landed=$(built landed)
 [ -n "$dir" ] || dir=$(mktemp -d)
 mkdir -p "$dir"
 started=()
@@ -91,9 +96,11 @@ run_etcd() {
 # All files stay until the end: ext4 does not reuse the inode of a removed file for minutes, and searches longer and
 # longer for others.
 run_ringway() {
+    local program=("$commits" --case "$3")
+    [ "$3" != put ] || program=("$landed" --put --files 10000)
     turn=$((turn + 1))
     mkdir "$dir/ringway-$turn"
-    "$commits" --case "$3" --dir "$dir/ringway-$turn" --seconds "$seconds" --nodes "$1" --in-flight "$2" \
+    "${program[@]}" --dir "$dir/ringway-$turn" --seconds "$seconds" --nodes "$1" --in-flight "$2" \
         >"$dir/out" 2>"$dir/error"
 }
 # measure WAY NODES IN_FLIGHT: appends one sample, or an entry to the failures.
@@ -109,8 +116,7 @@ measure() {
 : >"$dir/samples"
 : >"$dir/failures"
 turn=0
-ways='etcd register queue delete'
-[ -z "$missing" ] || ways='register queue delete'
+[ -z "$missing" ] || ways=${ways/etcd/}
 for _ in $(seq "$rounds"); do
     for count in $nodes; do
         for flight in $in_flight; do
