@@ -32,6 +32,17 @@ fn a_wrong_output_or_exit_code_is_found() {
     assert!(!is_true("ringway --version    # exits with 2"));
 }
 
+/// The pages failed on a host with less than a tenth of its disk free.
+#[test]
+fn the_pages_have_an_empty_disk_of_their_own() {
+    let mut shell = match Shell::start(&[]) {
+        Ok(shell) => shell,
+        Err(lack) => return support::skip(lack),
+    };
+    let page = steps("```sh\ndf --output=pcent . | tail -n 1 | tr -d ' '\n# 0%\n```\n");
+    assert_eq!(page.iter().try_for_each(|step| shell.follow(step)), Ok(()));
+}
+
 #[test]
 fn the_start_is_true() {
     follow("docs/start.md", &[]);
@@ -64,7 +75,7 @@ fn slow_the_guide_to_copies_is_true() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_deployment_is_true() {
-    follow("docs/deployment.md", &["mount"]);
+    follow("docs/deployment.md", &[]);
 }
 
 #[test]
@@ -76,5 +87,5 @@ fn slow_the_guide_to_operation_is_true() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_failures_is_true() {
-    follow("docs/when-it-breaks.md", &["mount"]);
+    follow("docs/when-it-breaks.md", &[]);
 }

@@ -19,6 +19,9 @@ use super::page::{Run, Step};
 
 /// Gives the loopback device the addresses that the pages use for three hosts.
 const NETWORK: &str = "ip link set lo up && ip address add 10.0.0.1/24 dev lo";
+/// Gives the working directory a file system of its own. The pages show nodes whose disk has room, and the host's disk
+/// may be so full that the nodes report it.
+const DISK: &str = r#"mount -t tmpfs -o size=8g,mode=755 tmpfs "$HOME" && cd "$HOME""#;
 /// Pause before a command is repeated. The nodes need the cores of a busy machine.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -48,7 +51,7 @@ impl Shell {
             command.env("AWS_EC2_METADATA_DISABLED", "true");
             command
         };
-        let tried = bash(&format!("{NETWORK} && hash bash {}", programs.join(" "))).output();
+        let tried = bash(&format!("{NETWORK} && {DISK} && hash bash {}", programs.join(" "))).output();
         let tried = tried.map_err(|error| format!("unshare ({error})"))?;
         if !tried.status.success() {
             return Err(format!(
@@ -56,7 +59,7 @@ impl Shell {
                 String::from_utf8_lossy(&tried.stderr).trim()
             ));
         }
-        let mut command = bash(&format!("{NETWORK} && exec bash"));
+        let mut command = bash(&format!("{NETWORK} && {DISK} && exec bash"));
         let bash = command.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it has just run");
         Ok(Self { bash, dir, commands_count: 0 })
     }
