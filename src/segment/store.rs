@@ -538,10 +538,13 @@ impl Inner {
 
     /// Returns the folders whose syncs make the name of a folder durable, from the bottom up.
     pub(super) fn unsynced_above<'a>(&self, folder: &'a str) -> impl Iterator<Item = &'a str> {
+        self.not_durable(folder).map(parent_folder)
+    }
+
+    /// Returns a folder and those above it, up to the first one whose name is known to be durable.
+    pub(super) fn not_durable<'a>(&self, folder: &'a str) -> impl Iterator<Item = &'a str> {
         let upwards = std::iter::successors(Some(folder), |at| Some(parent_folder(at)));
-        upwards
-            .take_while(|at| !at.is_empty() && !self.durable_folders.borrow().contains(*at))
-            .map(parent_folder)
+        upwards.take_while(|at| !at.is_empty() && !self.durable_folders.borrow().contains(*at))
     }
 
     pub(super) async fn sync_one(&self, folder: &str) -> Result<(), DiskError> {

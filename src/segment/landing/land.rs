@@ -177,9 +177,15 @@ impl Inner {
             }
         }
         let others = going(flights).map(|flight| flight.staging.want.path.folder());
-        let others = stream::iter(BTreeSet::from_iter(others.filter(|name| !open.contains_key(*name))));
-        // Each new folder waits for another thread several times, and many share these waits.
-        let others = others.map(async |name| (name.to_owned(), self.open_or_make_folder(name).await));
+        let mut others = BTreeSet::from_iter(others.filter(|name| !open.contains_key(*name)));
+        if others.len() > 1 {
+            for (name, dir) in Box::pin(self.make_together(&others)).await {
+                others.remove(name);
+                open.insert(name.to_owned(), Ok(dir));
+            }
+        }
+        let others =
+            stream::iter(others).map(async |name| (name.to_owned(), self.open_or_make_folder(name).await));
         open.extend(others.buffer_unordered(open_folders_max()).collect::<Vec<_>>().await);
         for flight in going(flights) {
             match &open[flight.staging.want.path.folder()] {

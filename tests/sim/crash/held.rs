@@ -6,7 +6,7 @@ use ringway::limits::{CHUNK_BYTES, LANDINGS_MAX};
 use ringway::segment::{
     BeginError, Gone, Health, LandError, NotReady, Ownership, ReadError, Reader, Store, WriteError,
 };
-use ringway::uring::{Buffer, Core, Priority, yield_now};
+use ringway::uring::{Buffer, Core, Errno, Priority, yield_now};
 use support::seeds::Seeds;
 
 use crate::crash::rig::{
@@ -82,6 +82,35 @@ fn slow_many_small_segments_land_together_with_one_fsync_for_each_folder() {
             assert!(reads_as(&store, segment).await);
         }
     });
+}
+
+#[test]
+fn landings_make_each_new_folder_once_and_durably_also_if_a_first_attempt_fails() {
+    for fails in [false, true] {
+        let (mut sim, node, core, store) = replica(2);
+        let fault = if fails { Fault::Fail(Errno::IO) } else { Fault::Slow(Nanos(1)) };
+        let made = sim.fault(node, Rule::new(fault).on(OpKind::MakeDir).times(if fails { 1 } else { 1000 }));
+        let segments = Vec::from_iter(
+            (1..=12).map(|index| segment(index, &format!("top/{}/{index}/a", index % 2), 100)),
+        );
+        let wanted = segments.clone();
+        let landed = sim.block_on(&core, async move {
+            let mut landings = Vec::new();
+            for segment in &wanted {
+                let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+                fill(&landing, segment).await;
+                landings.push(landing);
+            }
+            store.land_all(landings).await
+        });
+        assert!(landed.iter().all(Result::is_ok), "{landed:?}");
+        assert_eq!(sim.hits(node, made), if fails { 1 } else { 1 + 2 + 12 });
+        sim.power_cut_with(node, Loss::All);
+        for segment in &segments {
+            let found = sim.host(node).disk.file(&format!("{ROOT}/{}", segment.want.path));
+            assert_eq!(found.as_deref(), Some(&segment.bytes[..]), "{}", segment.want.path);
+        }
+    }
 }
 
 #[test]
