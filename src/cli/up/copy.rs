@@ -91,9 +91,10 @@ pub(super) fn place(
 ) -> Result<(), Failure> {
     let (mut wanted, mut equal, compared) = (Vec::new(), Vec::new(), Compared::load(plan));
     let folders = Vec::from_iter((0..plan.shards).map(|shard| plan.segments(shard)));
+    let are_empty = Vec::from_iter(folders.iter().map(|folder| is_empty(folder)));
     for item in items {
         let to = folders[item.shard as usize].join(&item.path);
-        if !is_copied(item, &to, &compared, &mut equal).map_err(at(&to))? {
+        if are_empty[item.shard as usize] || !is_copied(item, &to, &compared, &mut equal).map_err(at(&to))? {
             wanted.push((item, to));
         }
         check_stop(stop)?;
@@ -107,6 +108,14 @@ pub(super) fn place(
     }
     compared.save(equal);
     Ok(())
+}
+
+/// Whether a folder is known to have no entry. The node may not have made it yet.
+fn is_empty(folder: &Path) -> bool {
+    match fs::read_dir(folder) {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }
 
 fn check_stop(stop: &AtomicBool) -> Result<(), Failure> {
