@@ -41,7 +41,7 @@ impl Store {
             self.0.check_ours(path).await?;
         }
         let member = self.0.drafting.join([0]);
-        self.digest_kept(path, self.keep_taken(from).await?, with_flat, member).await
+        self.digest_kept(path, self.keep_taken(from).await?, with_flat, member, None).await
     }
 
     async fn keep_taken(&self, from: &str) -> Result<PinnedFile, DigestError> {

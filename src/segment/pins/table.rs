@@ -12,8 +12,8 @@ use std::rc::Rc;
 use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
-use crate::limits::{CHUNK_BYTES, DRAFTS_OF_FILE_MAX};
-use crate::uring::{Dir, Errno, File, FileKind, Member};
+use crate::limits::{CHUNK_BYTES, DRAFTS_OF_FILE_MAX, LEAF_BYTES};
+use crate::uring::{Dir, Errno, File, FileKind, Member, Semaphore};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -67,8 +67,18 @@ impl Store {
     /// # Errors
     /// The errors of `digest_file`.
     pub async fn digest_with(&self, path: &RelativePath, with_flat: bool) -> Result<Digested, DigestError> {
+        self.digest_among(path, with_flat, None).await
+    }
+
+    /// Digests a file as `digest_with` does. A file of more than one leaf is read only with a permit of `readers`.
+    pub(crate) async fn digest_among(
+        &self,
+        path: &RelativePath,
+        with_flat: bool,
+        readers: Option<&Semaphore>,
+    ) -> Result<Digested, DigestError> {
         let member = self.0.drafting.join([0]);
-        self.digest_kept(path, self.keep(path, with_flat).await?, with_flat, member).await
+        self.digest_kept(path, self.keep(path, with_flat).await?, with_flat, member, readers).await
     }
 
     /// Returns whether a file of the engine is being read for its digest.
@@ -83,13 +93,19 @@ impl Store {
         PinnedFile { file, direct, identity, name }: PinnedFile,
         with_flat: bool,
         member: Member,
+        readers: Option<&Semaphore>,
     ) -> Result<Digested, DigestError> {
         let member = (identity.bytes <= CHUNK_BYTES as u64).then_some(member);
         let hashed = async {
             if self.0.is_unflushed(&identity) {
                 Box::pin(self.0.check_unflushed(path, name.as_deref(), identity)).await?;
             }
+            let reader = match readers.filter(|_| identity.bytes > LEAF_BYTES as u64) {
+                Some(readers) => Some(readers.until(|| readers.try_take()).await),
+                None => None,
+            };
             let digests = self.hash_kept(&file, direct, path, identity, with_flat).await?;
+            drop(reader);
             if let Some(member) = member {
                 member.arrive().await;
             }

@@ -9,7 +9,7 @@ use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registratio
 use crate::replica::FileIdentity;
 use crate::segment::{DigestError, Digested, Identity, Keeping, RelativePath, SmallFile};
 use crate::types::change::ChangeError;
-use crate::uring::Core;
+use crate::uring::{Core, Semaphore};
 
 /// Paths and roots of digested files whose entry is not committed yet.
 pub(crate) type Drafts = Vec<(RelativePath, Digest)>;
@@ -32,6 +32,8 @@ pub(crate) enum FileError {
 pub(crate) enum FileSource<'a> {
     /// The engine's file.
     File,
+    /// The engine's file, as one of many. The permits bound the memory for reading the larger ones.
+    Among(&'a Semaphore),
     /// The engine's file. If it is small, its content travels in the log, for the change at this position. The
     /// second list gets each `SmallFile::keeping`.
     Inline(&'a mut Vec<InlineFile>, &'a mut Vec<Keeping>, u32),
@@ -83,6 +85,9 @@ impl Commits {
         self.replica.store.check_pins_have_room().map_err(refused)?;
         let digested = match source {
             FileSource::File => Box::pin(self.replica.store.digest_with(&relative, with_flat)).await,
+            FileSource::Among(readers) => {
+                Box::pin(self.replica.store.digest_among(&relative, with_flat, Some(readers))).await
+            }
             FileSource::Captured(name) => {
                 Box::pin(self.replica.store.digest_taken(&relative, name, with_flat)).await
             }

@@ -19,10 +19,13 @@ use crate::replica::{
 };
 use crate::segment::Keeping;
 use crate::types::change::{ChangeError, ChangeOptions, Committed};
-use crate::uring::{Core, deadline};
+use crate::uring::{Core, Semaphore, deadline};
 
 /// Wait for a commit after which small files get a draft. Their engine may stop waiting, and delete them.
 const KEEP_AFTER: Nanos = Nanos::from_millis(100);
+
+/// Most files of a batch that are digested at a time. Those beyond `REGISTRAR_DIGESTS_MAX` need spare descriptors.
+const DIGESTS_MAX: usize = 256;
 
 /// Batch that is being prepared, with the files that are kept for it.
 pub(crate) struct Pending<'a> {
@@ -146,12 +149,16 @@ impl<'a> Pending<'a> {
     /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
     /// so that all drafts are known after an error.
     async fn add_many(&mut self, asked: &[Change]) -> Result<(), FileError> {
-        let commits = self.commits;
-        for changes in asked.chunks(REGISTRAR_DIGESTS_MAX) {
+        let (commits, readers) = (self.commits, Semaphore::new(REGISTRAR_DIGESTS_MAX));
+        let further = REGISTRAR_DIGESTS_MAX..asked.len().min(DIGESTS_MAX);
+        let spare = Vec::from_iter(further.map_while(|_| Core::current().spare_descriptors().try_take()));
+        for changes in asked.chunks(REGISTRAR_DIGESTS_MAX + spare.len()) {
             let mut own = vec![Vec::new(); changes.len()];
             let each = changes.iter().zip(&mut own);
-            let done =
-                join_all(each.map(|(change, own)| commits.operation_of(change, FileSource::File, own))).await;
+            let done = join_all(
+                each.map(|(change, own)| commits.operation_of(change, FileSource::Among(&readers), own)),
+            )
+            .await;
             self.drafts.extend(own.into_iter().flatten());
             for digested in done {
                 let (operation, identity) = digested?;

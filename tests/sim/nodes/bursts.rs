@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ringway::engine::{ChangeError, ChangeOptions, Committed, NewSegment, Reply};
+use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, NewSegment, Reply};
 use ringway::ids::{NodeId, ShardId};
+use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, Loss, OpKind, Rule};
+use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -141,5 +142,44 @@ fn slow_files_that_their_engine_has_not_flushed_are_durable_with_their_answers()
             );
         }
         until_held(cluster, &paths)
+    });
+}
+
+/// With spare descriptors, the files of a long batch are digested 256 at a time, and the larger ones take turns.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_full_replica() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let options = SimOptions { spare_descriptors: 2048, ..SimOptions::default() };
+        let cluster = &mut Cluster::new(seed, options, Shape { has_placement: true, ..three() });
+        let (origin, replica) = (NodeId(1), NodeId(3));
+        cluster.working = false;
+        cluster.go_on(secs(10))?;
+        let paths =
+            Vec::from_iter((0..300).map(|number| format!("tree/{}/{}/{number}", number % 5, number % 40)));
+        let content =
+            |number: usize| paths[number].repeat(if number % 3 == 0 { 7000 } else { 1 }).into_bytes();
+        for (number, path) in paths.iter().enumerate() {
+            cluster.seal_bytes(origin, SHARD, path.clone(), &content(number), false);
+        }
+        let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::MakeDir).skip(seed * 5).times(30);
+        cluster.sim.fault(replica, full);
+        let shard = cluster.host(origin).engine().expect("it runs").shard(SHARD).expect("it exists");
+        let changes = paths.iter().map(Change::register).collect();
+        cluster
+            .answer_of(shard.batch(changes, ChangeOptions::default().within(secs(60))))?
+            .expect("it is committed");
+        cluster.power_cut_with(origin, Loss::All, millis(10));
+        cluster.go_on(secs(1))?;
+        cluster.settle()?;
+        for node in cluster.nodes() {
+            for (number, path) in paths.iter().enumerate() {
+                assert!(
+                    cluster.sim.host(node).disk.file(&file(SHARD, path)) == Some(content(number)),
+                    "{node}: {path}"
+                );
+            }
+        }
+        Ok(())
     });
 }
