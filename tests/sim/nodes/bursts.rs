@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, NewSegment, Reply};
 use ringway::ids::{NodeId, ShardId};
+use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -152,13 +153,19 @@ fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_fu
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let options = SimOptions { spare_descriptors: 2048, ..SimOptions::default() };
         let cluster = &mut Cluster::new(seed, options, Shape { has_placement: true, ..three() });
+        // The usual bounds count the default number of spare descriptors. A shard takes up to 768.
+        let bounds = std::mem::take(&mut cluster.checks.borrow_mut().bounds);
+        cluster.checks.borrow_mut().bounds = bounds
+            .gauge("fetches of a shard", FETCHES_MAX as u64 + 768)
+            .gauge("fetches of a shard that are not live", FETCHES_BEHIND_MAX as u64 + 768);
         let (origin, replica) = (NodeId(1), NodeId(3));
         cluster.working = false;
         cluster.go_on(secs(10))?;
         let paths =
             Vec::from_iter((0..300).map(|number| format!("tree/{}/{}/{number}", number % 5, number % 40)));
-        let content =
-            |number: usize| paths[number].repeat(if number % 3 == 0 { 7000 } else { 1 }).into_bytes();
+        let content = |number: usize| {
+            paths[number].repeat(if number.is_multiple_of(3) { 7000 } else { 1 }).into_bytes()
+        };
         for (number, path) in paths.iter().enumerate() {
             cluster.seal_bytes(origin, SHARD, path.clone(), &content(number), false);
         }
