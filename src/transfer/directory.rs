@@ -86,7 +86,6 @@ impl Served {
     }
 
     /// Returns the digests of the chunks.
-    #[must_use]
     pub fn digests(&self) -> impl ExactSizeIterator<Item = Digest> {
         self.parts().0.as_chunks().0.iter().copied().map(Digest)
     }
