@@ -50,6 +50,14 @@ impl<H: Host> Keeper<H> {
         }
     }
 
+    /// Answers the lists, also after a turn with trouble. A former writer answers once it has landed a cut.
+    pub(super) async fn answer_lists(&mut self, trouble: Option<&Trouble>) {
+        if self.is_asked(CutRequest::List) && !matches!(trouble, Some(Trouble::Outdated)) {
+            let read = self.read_kept().await.map(|()| None).map_err(|trouble| trouble.to_string());
+            self.answer(|request| request == CutRequest::List, &read);
+        }
+    }
+
     /// Prepares the next cut for an operator's requests.
     pub(super) async fn decide(&mut self, tenure: &mut Tenure) -> Result<Decision, Trouble> {
         tenure.is_confirmed = false;

@@ -221,15 +221,18 @@ impl<H: Host> Keeper<H> {
         if is_last {
             self.doubt_commits();
         }
-        let decided = Box::pin(self.decide(tenure)).await?;
+        let decided = match Box::pin(self.decide(tenure)).await {
+            Ok(decided) => decided,
+            Err(trouble) => {
+                self.answer_lists(Some(&trouble)).await;
+                return Err(trouble);
+            }
+        };
         let is_asked = self.requests.iter().any(|one| one.request != CutRequest::List);
         let cut = self.cut(tenure, is_last || is_asked).await;
         self.note_refusal(matches!(&cut, Err(Trouble::Failed { remedy, .. }) if *remedy != CLUSTER));
         self.report_left_out(tenure);
-        if self.is_asked(CutRequest::List) && !matches!(cut, Err(Trouble::Outdated)) {
-            let read = self.read_kept().await.map(|()| None).map_err(|trouble| trouble.to_string());
-            self.answer(|request| request == CutRequest::List, &read);
-        }
+        self.answer_lists(cut.as_ref().err()).await;
         let is_whole = matches!(cut, Ok(None));
         let cut = match cut {
             Ok(lack) => self.answer_after_cut(tenure, lack, decided).await,
