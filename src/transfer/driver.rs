@@ -516,6 +516,7 @@ impl Driver {
         for task in std::mem::take(&mut *self.tasks.borrow_mut()).into_values().chain(batches) {
             task.abort();
         }
+        self.spare.borrow_mut().clear();
         self.changed.notify();
     }
 }
