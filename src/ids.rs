@@ -381,7 +381,12 @@ const HEX: &[u8; 16] = b"0123456789abcdef";
 
 /// Returns the two lower-case hexadecimal digits of each byte.
 pub(crate) fn hex_encode<const N: usize>(bytes: [u8; N]) -> [[u8; 2]; N] {
-    bytes.map(|byte| [HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]])
+    // `map` is not inlined, and calls a function for each byte.
+    let mut pairs = [[0; 2]; N];
+    for (pair, byte) in pairs.iter_mut().zip(&bytes) {
+        *pair = [HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 15)]];
+    }
+    pairs
 }
 
 /// Value of each byte as a hexadecimal digit of either case, or `NO_DIGIT`.
