@@ -14,6 +14,7 @@ use super::plan::Plan;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError, each_segment};
 use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::open_files;
 use crate::daemon::ChangeBody;
 
 /// Maximum number of files in a batch.
@@ -87,7 +88,7 @@ impl Worker<'_> {
             items.iter().map(|item| ((item.shard, item.path.as_str()), item.bytes)).collect();
         let mut wanted: BTreeSet<(u32, &str)> = sizes.keys().copied().collect();
         wanted.extend(pending.iter().map(|placed| (placed.shard, placed.path.as_str())));
-        let mut jobs = VecDeque::new();
+        let (mut jobs, most) = (VecDeque::new(), batch_files());
         for shard in 0..self.plan.shards {
             let known = self.known(&endpoint, shard)?;
             let (mut new, mut changed) = (Vec::new(), Vec::new());
@@ -104,8 +105,8 @@ impl Worker<'_> {
                     true => {}
                 }
             }
-            jobs.extend(batches(shard, "register", new));
-            jobs.extend(batches(shard, "update", changed));
+            jobs.extend(batches(shard, "register", new, most));
+            jobs.extend(batches(shard, "update", changed, most));
         }
         Ok(jobs)
     }
@@ -132,6 +133,7 @@ impl Worker<'_> {
                 Err(_) => Err(Failure::from(refused)),
             };
         }
+        tracing::debug!(?refused, "the files of a refused batch are sent one by one");
         job.paths.iter().try_for_each(|path| {
             let one = Job { shard: job.shard, kind: job.kind, paths: vec![path.clone()], bytes: job.bytes };
             self.settle(endpoint, &one)
@@ -170,12 +172,19 @@ impl Worker<'_> {
     }
 }
 
-/// Splits the files of a shard into batches.
-fn batches(shard: u32, kind: &'static str, files: Vec<(String, u64)>) -> Vec<Job> {
+/// Returns the number of files in a batch. Node 1 keeps them open until their commit, and has this process's limit.
+/// All workers take half of it.
+fn batch_files() -> usize {
+    let limit = open_files::limit().and_then(|limit| usize::try_from(limit).ok());
+    limit.map_or(BATCH_FILES, |limit| (limit / 2 / WORKERS).clamp(1, BATCH_FILES))
+}
+
+/// Splits the files of a shard into batches of at most `most` files.
+fn batches(shard: u32, kind: &'static str, files: Vec<(String, u64)>, most: usize) -> Vec<Job> {
     let mut jobs: Vec<Job> = Vec::new();
     for (path, bytes) in files {
         match jobs.last_mut() {
-            Some(job) if job.paths.len() < BATCH_FILES && job.bytes + bytes <= BATCH_BYTES => {
+            Some(job) if job.paths.len() < most && job.bytes + bytes <= BATCH_BYTES => {
                 job.bytes += bytes;
                 job.paths.push(path);
             }
@@ -192,6 +201,7 @@ mod tests {
     #[test]
     fn a_batch_ends_before_it_has_too_many_files_or_bytes() {
         let files = |count: usize, bytes| (0..count).map(|index| (index.to_string(), bytes)).collect();
+        let batches = |shard, kind, files| batches(shard, kind, files, 1000);
         let sizes = |jobs: &[Job]| jobs.iter().map(|job| job.paths.len()).collect::<Vec<_>>();
         assert_eq!(sizes(&batches(0, "register", files(2001, 1))), [1000, 1000, 1]);
         assert_eq!(sizes(&batches(0, "register", files(3, BATCH_BYTES + 1))), [1, 1, 1]);

@@ -210,7 +210,8 @@ fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
     refused(&checked, 3, "and 4 are configured");
 }
 
-/// The workers of an import kept 512 files open for their shared flushes.
+/// The workers of an import kept 512 files open for their shared flushes. Its batches were too long for the node, which
+/// then got the files one by one.
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_import_of_small_files_needs_no_more_open_files_than_its_node() {
@@ -218,10 +219,11 @@ fn slow_an_import_of_small_files_needs_no_more_open_files_than_its_node() {
     let source = dir.path().join("source");
     (0..600).for_each(|number| write(&source, &number.to_string(), b"content"));
     let mut up = after("ulimit -n 256");
-    up.args(["up", "--nodes", "1", "--shards", "1", "--exit-when-synced", "--import"]).arg(&source);
+    up.args(["up", "-vv", "--nodes", "1", "--shards", "1", "--exit-when-synced", "--import"]).arg(&source);
     up.args(["--port", &ports::consecutive(2).to_string()]);
     let done = up.arg("--root").arg(dir.path().join("root")).output().expect("it runs");
-    assert!(done.status.success(), "{done:?}");
+    let logged = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success() && !logged.contains("Too many open files"), "{logged}");
 }
 
 /// Eight batches of a cut kept 2,048 files open. The cut also has files at the top, and folders that land as a whole.
