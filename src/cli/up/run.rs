@@ -95,10 +95,10 @@ fn tell(report: &ClusterSummary, plan: &Plan, output: Output, ends: bool) -> Res
         let ClusterSummary { bytes_fetched, skipped, seconds, .. } = report;
         let (nodes, shards) = (count(report.nodes as u64, "node"), count(report.shards, "shard"));
         let segments = count(report.segments, "segment");
-        let state = if report.synced { "synced" } else { "not synced" };
+        let (state, on) = if report.synced { ("synced", "on") } else { ("not synced", "for") };
         writeln!(
             out,
-            "{state}: {nodes}, {shards}, {segments}, {} on each node; {} fetched, {skipped} skipped, \
+            "{state}: {nodes}, {shards}, {segments}, {} {on} each node; {} fetched, {skipped} skipped, \
              in {seconds:.3} s",
             bytes(report.bytes),
             bytes(*bytes_fetched)
