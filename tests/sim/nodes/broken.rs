@@ -97,7 +97,7 @@ fn cut_off(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_fetched_once_finds_an_attempt_that_begins_anew() {
     seeds::campaign(Seeds::one_of(1..=8), cut_off);
-    found_by("fetched_once", Broken::ProgressForgotten, 1, cut_off);
+    found_by("fetched_once", Broken::ProgressForgotten, 3, cut_off);
 }
 
 /// Five nodes lose their leader again and again, so that several nodes become candidates at the same time.
@@ -141,7 +141,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
-    found_by("no_lost_commit", Broken::EntriesUnflushed, 4, darkness);
+    found_by("no_lost_commit", Broken::EntriesUnflushed, 6, darkness);
 }
 
 /// Cuts a follower's power after an acknowledgement. The leader then remembers more of the follower's log than the
@@ -165,7 +165,7 @@ fn slow_a_core_that_panics_ends_its_run_and_no_other() {
     // openraft's leader panics at a follower that has forgotten entries.
     with(Broken::EntriesUnflushed, || {
         let panics = |seed| catch_unwind(|| forgetful_follower(seed)).is_err().then_some(());
-        search("a panic of the leader", 2, 1..=12, panics)
+        search("a panic of the leader", 3, 1..=12, panics)
     });
     forgetful_follower(2).expect("what comes after a panic runs as ever");
 }

@@ -48,7 +48,7 @@ fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 170);
+    is_found_from(121, Broken::LogLossForgotten, 136);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 3);
+    is_found(Broken::FoundedUnheard, 7);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
@@ -81,14 +81,14 @@ fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 3);
+    is_found(Broken::QuorumLossUnprobed, 18);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
-    is_found_in(1, Broken::SnapshotOutrunsLog, 2, outruns);
+    is_found_in(1, Broken::SnapshotOutrunsLog, 3, outruns);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
@@ -103,5 +103,5 @@ fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 122);
+    is_found_from(121, Broken::NumbersRepeated, 134);
 }

@@ -57,8 +57,8 @@ macro_rules! faults {
 }
 
 faults! {
-    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 161, [Leave, LostFiles];
-    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 8511, [Leave, LostFiles];
+    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 256, [Leave, LostFiles];
+    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 2998, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     slow_a_writer_that_waits_for_other_shards_is_found:
@@ -74,8 +74,8 @@ faults! {
     slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
     slow_a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     slow_a_compactor_that_writes_through_the_queue_is_found:
-        "one_writer", QueueUnleased, 121, [WriterLease, CompactorLease, Queue];
-    slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 18, [RecoverCluster];
+        "one_writer", QueueUnleased, 137, [WriterLease, CompactorLease, Queue];
+    slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
         "acknowledged_records", TailCutUncounted, 60013, [Growing, Cut, Race, Partition];
@@ -84,12 +84,12 @@ faults! {
     slow_a_writer_that_begins_without_promises_is_found:
         "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 7894, [Growing, Partition, Race];
+        "late_acknowledgement", TailAcknowledgedAlone, 2581, [Growing, Partition, Race];
     slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 12561, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
-        "voters", TailLearnerDropped, 258336, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
+        "voters", TailLearnerDropped, 147528, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
@@ -98,11 +98,11 @@ faults! {
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
-    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
+    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 693, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
-    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 50, [Markers];
+    slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 26, [Markers];
     slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 21, [Markers];
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
@@ -110,7 +110,7 @@ faults! {
         "named_bytes", ObjectSourceDropped, 16, [Objects];
     slow_a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, Kill];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
-    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 366, [Objects, Kill];
+    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 62, [Objects, Kill];
     slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];
     slow_puts_that_take_the_last_block_are_found: "full_disks", ReserveIgnored, 13, [Store];
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
