@@ -24,7 +24,8 @@ impl Shard {
     }
 
     /// Performs all changes of a batch or none. The call succeeds only when a majority has the changes and every byte.
-    /// Its time-out limits the waits without progress, so a large file may take longer.
+    /// Its time-out limits the waits without progress, so a large file may take longer. Calls that wait at the same
+    /// time have no order.
     ///
     /// ```no_run
     /// # use ringway::{Batch, ChangeError, Condition, Shard};

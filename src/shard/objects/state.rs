@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::digest_queue::DigestQueue;
 use crate::limits::PUT_BYTES_WAITING_MAX;
 use crate::manifest::hidden_path;
 use crate::replica::{Proposals, Replica, Turns};
@@ -27,7 +26,6 @@ pub struct Objects {
     pub(super) is_sweeping: Cell<bool>,
     /// Turns of the calls that write private files.
     pub(super) turns: Rc<Turns>,
-    pub(super) digests: DigestQueue,
     /// Bytes that the calls have brought in memory.
     waiting_bytes: Cell<usize>,
 }
@@ -51,7 +49,6 @@ impl Objects {
             is_sweeping: Cell::default(),
             waiting_bytes: Cell::default(),
             turns: Rc::default(),
-            digests: DigestQueue::default(),
         }
     }
 

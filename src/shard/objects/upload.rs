@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use futures_util::future::join_all;
 
-use super::digest_queue::Queued;
 use super::plan::{ObjectContent, Uploaded};
 use super::state::{Claim, Objects};
+use crate::digest::TreeHasher;
 use crate::ids::Nanos;
 use crate::journal::Change;
 use crate::limits::{BATCH_OPERATIONS_MAX, INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
@@ -132,20 +132,22 @@ impl Objects {
                 }
             };
             room -= bytes.as_ref().map_or(0, Vec::len);
-            small.push(bytes.map(|bytes| self.digests.add(bytes)));
+            small.push(bytes.map(|bytes| Uploaded::Inline(self.digest_inline(bytes))));
         }
-        // Puts that may share an entry also share the kernel's lanes. Any other batch keeps its turn.
-        let is_plain = batch.conditions.is_empty() && batch.token.is_none() && !batch.compacts;
-        if is_plain && batch.steps.len() == 1 && matches!(small[..], [Some(_)]) {
-            uring::yield_now().await;
-        }
-        let kernel = self.replica.store.kernel();
-        let finish = |queued: Rc<Queued>| Uploaded::Inline(self.digests.finish(kernel, &queued));
-        small.into_iter().map(|one| one.map(finish)).collect()
+        small
     }
 
     pub(super) fn digest_inline(&self, content: Vec<u8>) -> ObjectContent {
-        self.digests.finish(self.replica.store.kernel(), &self.digests.add(content))
+        let mut hasher = TreeHasher::with_chunks(self.replica.store.kernel(), 1);
+        hasher.update(&content);
+        let (bytes, root) = (content.len() as u64, hasher.finish().root);
+        ObjectContent {
+            bytes,
+            root,
+            inline: (bytes > 0).then(|| Rc::new(content)),
+            copy_of: None,
+            put_at: None,
+        }
     }
 
     /// Registers the contents that `take_small` has left, each under a hidden path.
