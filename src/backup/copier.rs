@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io::Write;
 
 use super::create::Held;
 use super::document::Entry;
@@ -16,7 +15,6 @@ use super::writer::{COPIERS, Writer};
 use crate::digest::{TreeAndFlat, flat_digests, root_digests};
 use crate::handles::view::{APPENDED_BYTES_MAX, APPENDED_SEGMENTS_MAX};
 use crate::host::digests::kernel;
-use crate::host::new_file::create_anew;
 use crate::ids::Digest;
 use crate::limits::CHUNK_BYTES;
 
@@ -88,7 +86,7 @@ impl Copier<'_> {
         }
         let path = writer.unfinished(number);
         for _ in 0..ATTEMPTS {
-            let mut new = create_anew(&path, 0o666).map_err(BackupError::disk(&path))?;
+            let mut new = writer.create(number, file.bytes)?;
             let mut hasher = TreeAndFlat::new(kernel());
             for chunk in 0..u32::try_from(file.bytes.div_ceil(CHUNK_BYTES as u64)).unwrap_or(u32::MAX) {
                 let bytes = match held.handle.chunk(file, chunk) {
@@ -102,11 +100,12 @@ impl Copier<'_> {
                     }
                 };
                 hasher.update(&bytes);
-                new.write_all(&bytes).map_err(BackupError::disk(&path))?;
+                new.append(&bytes).map_err(BackupError::disk(&path))?;
             }
             let (tree, sha256) = hasher.finish();
             if tree.root == file.root {
                 let entry = entry(file, sha256.to_string());
+                let new = new.finish().map_err(BackupError::disk(&path))?;
                 return writer.store(number, new, &entry).map(|()| Ok(entry));
             }
         }

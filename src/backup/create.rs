@@ -112,9 +112,7 @@ struct Content {
 
 impl Content {
     /// Adds growing files, which are read before their digests are known.
-    fn add_grown(&mut self, catalog: &Catalog, grown: &[&Entry]) {
-        let listed = catalog.backups.iter().flat_map(|backup| backup.document.entries());
-        let listed: BTreeSet<&str> = listed.map(|entry| entry.sha256.as_str()).collect();
+    fn add_grown(&mut self, listed: &BTreeSet<String>, grown: &[&Entry]) {
         let (known, new): (Vec<_>, Vec<_>) = grown.iter().partition(|entry| listed.contains(&*entry.sha256));
         self.resumed.extend(known.into_iter().map(|entry: &&Entry| (*entry).clone()));
         self.copied.extend(new.into_iter().map(|entry| (*entry).clone()));
@@ -151,6 +149,8 @@ fn create(
     let shards: Vec<ShardId> = cluster.shards.iter().copied().filter(is_chosen).collect();
     let mut writer = Writer::open(dir)?;
     let catalog = writer.backups.catalog()?;
+    let listed = catalog.backups.iter().flat_map(|backup| backup.document.entries());
+    writer.listed = listed.map(|entry| entry.sha256.clone()).collect();
     let mut document = Document {
         version: VERSION,
         cluster: cluster.cluster,
@@ -181,7 +181,7 @@ fn create(
     }
     drop(slots);
     let grown: Vec<&Entry> = document.entries().filter(|entry| entry.growing).collect();
-    content.add_grown(&catalog, &grown);
+    content.add_grown(&writer.listed, &grown);
     writer.leftovers.append(&mut given_up);
     let name = number_and_name(&mut document, &writer.backups, catalog);
     writer.finish(&name, &document, &content.copied.iter().chain(&content.resumed).collect::<Vec<_>>())?;

@@ -9,7 +9,7 @@
 //! - [`settings`] are the cluster's leases and pins, which a backup records and a restore compares.
 //! - [`claims`] replaces file locks where a file system has none.
 //!
-//! All calls block, and use ordinary system calls: a directory of backups is often on a network file system.
+//! All calls block, and need no ring: a directory of backups is often on a network file system.
 
 mod claims;
 mod copier;

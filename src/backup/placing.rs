@@ -39,7 +39,7 @@ impl Restore<'_> {
         to: Destination<'_>,
         entries: &[&'e Entry],
     ) -> Result<Vec<(&'e Entry, Placed)>, BackupError> {
-        self.write(to, entries, |files| placer.place_group(files, false))
+        self.write(to, entries, |files| placer.place_group(files))
     }
 
     /// Stages the contents of entries. Returns those that are staged, and notes the others.
@@ -73,7 +73,7 @@ impl Restore<'_> {
                     (format!("{}{}", to.folder, entry.path), Attributes::among(&entry.labels));
                 files.push(Incoming {
                     path,
-                    wanted: Wanted { root, attributes },
+                    wanted: Wanted { root, bytes: entry.bytes, attributes },
                     content: backups.content(entry),
                 });
                 valid.push(entry);

@@ -11,6 +11,7 @@ use super::report::{BackupGap, GapKind};
 use crate::cuts::saved::{StoredContent, StoredCut, is_piece};
 use crate::digest::{TreeAndFlat, TreeHasher};
 use crate::host::digests::{each_chunk_of, kernel, open_regular, tree_digest_of};
+use crate::host::direct::DirectFile;
 use crate::host::outline::{Outline, Shape};
 use crate::segment::{ATTRIBUTES_LABEL, is_cut_file};
 
@@ -26,7 +27,9 @@ pub(super) enum Made {
 pub(super) struct Stored<'a> {
     backups: &'a Backups,
     rest: slice::Iter<'a, Entry>,
-    open: Option<File>,
+    /// Whether the content is read only once. The pieces of a file are read for its digests first.
+    is_read_once: bool,
+    open: Option<DirectFile<File>>,
 }
 
 impl Entry {
@@ -72,7 +75,7 @@ impl Backups {
     }
 
     pub(super) fn content<'a>(&'a self, entry: &'a Entry) -> Stored<'a> {
-        Stored { backups: self, rest: entry.pieces().iter(), open: None }
+        Stored { backups: self, rest: entry.pieces().iter(), is_read_once: entry.made.is_none(), open: None }
     }
 
     /// Returns an entry with its digests. Those of a file of pieces are computed, and each piece is verified for that.
@@ -83,10 +86,14 @@ impl Backups {
         let mut whole = TreeAndFlat::new(kernel());
         for piece in entry.pieces() {
             let mut own = TreeHasher::new(kernel());
-            let read = each_chunk_of(&mut self.content(piece), piece.bytes, |bytes| {
-                whole.update(bytes);
-                own.update(bytes);
-            });
+            let read = each_chunk_of(
+                &mut Stored { is_read_once: false, ..self.content(piece) },
+                piece.bytes,
+                |bytes| {
+                    whole.update(bytes);
+                    own.update(bytes);
+                },
+            );
             read.map_err(|error| self.note_damage(piece, &error))?;
             if own.finish().root.to_string() != piece.root {
                 return Err(self.note_damage(piece, &other_content()));
@@ -168,7 +175,8 @@ impl Read for Stored<'_> {
                 return Ok(count);
             }
             let Some(next) = self.rest.next() else { return Ok(0) };
-            self.open = Some(open_regular(&self.backups.stored(&next.sha256)?)?);
+            let file = open_regular(&self.backups.stored(&next.sha256)?)?;
+            self.open = Some(DirectFile::new(file, if self.is_read_once { next.bytes } else { 0 }));
         }
     }
 }

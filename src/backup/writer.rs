@@ -1,7 +1,8 @@
 //! Writes to a directory of backups, as its only writer.
 //!
 //! The ledger lists the stored files that a backup has written and that no document may need: those of a run that
-//! failed, and those of removed backups. Only a file that was in the ledger is ever removed.
+//! failed, and those of removed backups. Only a file that was in the ledger is ever removed, and a file in the ledger
+//! is read before a backup relies on it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -10,7 +11,6 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::claims::{Claim, other_claim};
@@ -19,7 +19,8 @@ use super::document::{Document, Entry, VERSION};
 use super::error::BackupError;
 use crate::backup::claims;
 use crate::host::digests::open_regular;
-use crate::host::new_file::{replace_flushed, write_anew};
+use crate::host::direct::DirectFile;
+use crate::host::new_file::{create_anew, replace_flushed};
 use crate::host::placer::flush_folder;
 
 /// File of the ledger. Its lock is that of the directory, also for versions without a mark.
@@ -38,6 +39,8 @@ pub(super) struct Writer {
     ledger: Mutex<File>,
     /// Entries that the ledger had at the start, and those of growing files that this run has given up.
     pub(super) leftovers: Vec<Entry>,
+    /// SHA-256 of each content that an earlier backup lists.
+    pub(super) listed: BTreeSet<String>,
     /// Claim in place of the lock, if the file system has no locks.
     pub(super) claim: Option<Claim>,
     has_syncfs: bool,
@@ -72,7 +75,14 @@ impl Writer {
         #[allow(clippy::unnecessary_cast, reason = "the type differs between architectures")]
         let has_syncfs = crate::uring::syncfs_reports_errors()
             && rustix::fs::fstatfs(&ledger).is_ok_and(|of| FLUSHED_AS_A_WHOLE.contains(&(of.f_type as u32)));
-        let writer = Self { backups, ledger: Mutex::new(ledger), leftovers, claim, has_syncfs };
+        let writer = Self {
+            backups,
+            ledger: Mutex::new(ledger),
+            leftovers,
+            listed: BTreeSet::new(),
+            claim,
+            has_syncfs,
+        };
         (0..COPIERS.max(HOLDERS)).for_each(|copier| writer.discard(copier));
         Ok(writer)
     }
@@ -80,6 +90,13 @@ impl Writer {
     /// Returns the path of the file that a copier writes.
     pub(super) fn unfinished(&self, copier: usize) -> PathBuf {
         self.backups.dir.join(FILES).join(format!("new-{copier}"))
+    }
+
+    /// Creates the file of a copier, for a content of this size.
+    pub(super) fn create(&self, copier: usize, bytes: u64) -> Result<DirectFile<File>, BackupError> {
+        let path = self.unfinished(copier);
+        let created = create_anew(&path, 0o666).and_then(|file| DirectFile::empty(file, bytes));
+        created.map_err(BackupError::disk(&path))
     }
 
     /// Removes the unfinished file of a copier.
@@ -98,7 +115,9 @@ impl Writer {
         self.note(files.iter().map(|(entry, _)| entry))?;
         let unfinished = self.unfinished(copier);
         files.iter().try_for_each(|(entry, content)| {
-            let file = write_anew(&unfinished, content, 0o666).map_err(BackupError::disk(&unfinished))?;
+            let mut file = self.create(copier, entry.bytes)?;
+            let file =
+                file.append(content).and_then(|()| file.finish()).map_err(BackupError::disk(&unfinished))?;
             self.name(copier, file, entry)
         })
     }
@@ -107,10 +126,6 @@ impl Writer {
     fn name(&self, copier: usize, file: File, entry: &Entry) -> Result<(), BackupError> {
         let unfinished = self.unfinished(copier);
         let path = self.backups.stored(&entry.sha256).map_err(BackupError::disk(&unfinished))?;
-        // Most names are free and have their folder. The steps below meet any other error again.
-        if self.has_syncfs && renameat_with(CWD, &unfinished, CWD, &path, RenameFlags::NOREPLACE).is_ok() {
-            return Ok(());
-        }
         // A network file system reports a failed write only once, and a close would swallow it. A file that is
         // replaced may be one that earlier backups rely on.
         if !self.has_syncfs || path.exists() {
@@ -144,12 +159,15 @@ impl Writer {
 
     /// Adds entries to the ledger.
     pub(super) fn note<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> Result<(), BackupError> {
-        let mut lines = Vec::new();
+        let (mut lines, mut has_listed) = (Vec::new(), false);
         for entry in entries {
             serde_json::to_writer(&mut lines, entry).expect("plain values are written to memory");
             lines.push(b'\n');
+            has_listed |= self.listed.contains(&entry.sha256);
         }
-        self.with_ledger(|ledger| ledger.write_all(&lines))
+        self.with_ledger(|ledger| ledger.write_all(&lines))?;
+        // A listed file that is not in the ledger is trusted by its size, which a power cut may keep without the bytes.
+        if has_listed { self.with_ledger(|ledger| ledger.sync_data()) } else { Ok(()) }
     }
 
     /// Empties the ledger.

@@ -9,8 +9,10 @@ use super::listing::Listing;
 use super::object::Object;
 use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
+use crate::host::cached::CachedPart;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::FRAME_BODY_BYTES_MAX;
+use crate::node::calls::find::Located;
 use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
 use crate::node::calls::read::Scope;
 use crate::node::state::request::from_now;
@@ -29,6 +31,8 @@ const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
 pub(crate) const APPENDED_BYTES_MAX: usize = FRAME_BODY_BYTES_MAX / 2;
 /// Largest number of segments that `append_segments` has the shard's core locate at once.
 pub(crate) const APPENDED_SEGMENTS_MAX: usize = 256;
+/// Largest number of segments that `cached_segments` opens. Each has a descriptor until it is sent.
+const CACHED_SEGMENTS_MAX: usize = 15;
 
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
 /// later changes do not appear in it. Only a view from [`ShardAdmin::partial_view_from`] or
@@ -174,11 +178,31 @@ impl View {
 /// Appends the contents of a view's segments to a buffer, in order and not verified. The call blocks. It ends before
 /// the first segment that exceeds a limit or cannot be read. [`View::open`] tells the reason for the latter.
 pub fn append_segments(view: &View, ids: Vec<SegmentId>, into: &mut Vec<u8>) {
-    if ids.is_empty() {
-        return;
+    let located = locate_fitting(view, ids, into.len());
+    into.reserve_exact(located.iter().map(|one| one.bytes as usize).sum());
+    for one in &located {
+        let before = into.len();
+        let read = open_verified(one).ok().and_then(|file| file.take(one.bytes).read_to_end(into).ok());
+        if read != Some(one.bytes as usize) {
+            return into.truncate(before);
+        }
     }
-    let (version, mut room) =
-        (Arc::clone(&view.version), APPENDED_BYTES_MAX.saturating_sub(into.len()) as u64);
+}
+
+/// Returns the contents that `append_segments` would append to `used` bytes, up to the first one that is no cached part.
+#[must_use]
+pub fn cached_segments(view: &View, mut ids: Vec<SegmentId>, used: usize) -> Vec<CachedPart> {
+    ids.truncate(CACHED_SEGMENTS_MAX);
+    let cached = |one: &Located| CachedPart::new(open_verified(one).ok()?, 0, one.bytes as usize).ok();
+    locate_fitting(view, ids, used).iter().map_while(cached).collect()
+}
+
+/// Locates the first segments, as far as they fit after `used` bytes.
+fn locate_fitting(view: &View, ids: Vec<SegmentId>, used: usize) -> Vec<Located> {
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    let (version, mut room) = (Arc::clone(&view.version), APPENDED_BYTES_MAX.saturating_sub(used) as u64);
     let located = view.shard.ask(async move |shard| {
         find_replaced(shard).await;
         let fitting = ids.into_iter().take(APPENDED_SEGMENTS_MAX).map_while(|id| {
@@ -188,13 +212,5 @@ pub fn append_segments(view: &View, ids: Vec<SegmentId>, into: &mut Vec<u8>) {
         });
         Ok::<_, LocateError>(Vec::from_iter(fitting))
     });
-    let located = located.wait().unwrap_or_default();
-    into.reserve_exact(located.iter().map(|one| one.bytes as usize).sum());
-    for one in &located {
-        let before = into.len();
-        let read = open_verified(one).ok().and_then(|file| file.take(one.bytes).read_to_end(into).ok());
-        if read != Some(one.bytes as usize) {
-            return into.truncate(before);
-        }
-    }
+    located.wait().unwrap_or_default()
 }

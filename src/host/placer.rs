@@ -19,7 +19,7 @@ use super::digests::tree_digest_of;
 use super::outline::Shape;
 use super::paths::{parent, split};
 use super::random::new_cluster_id;
-use super::staging::{BUFFER_BYTES, Staged};
+use super::staging::Staged;
 use crate::ids::{Digest, Nanos};
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
 use crate::segment::{Attributes, CUTS_FOLDER};
@@ -37,6 +37,8 @@ const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLO
 pub(crate) struct Wanted {
     /// Root of the content's digest tree.
     pub(crate) root: Digest,
+    /// Expected size, or 0. It chooses the way of writing, and only the root judges the content.
+    pub(crate) bytes: u64,
     pub(crate) attributes: Option<Attributes>,
 }
 
@@ -58,7 +60,8 @@ pub struct FilePlacer {
     pub(super) facts: Metadata,
     /// Folders with new names since the last flush. The empty path is the directory itself.
     changed: BTreeSet<String>,
-    pub(super) buffer: Vec<u8>,
+    /// Memory of each thread that has staged files.
+    pub(super) buffers: Vec<Vec<u8>>,
 }
 
 /// Result of placing a file.
@@ -103,8 +106,7 @@ impl FilePlacer {
     pub fn open(directory: &Path) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let top = File::from(rustix::fs::open(directory, flags, Mode::empty())?);
-        let placer =
-            Self { facts: top.metadata()?, top, changed: BTreeSet::new(), buffer: vec![0; BUFFER_BYTES] };
+        let placer = Self { facts: top.metadata()?, top, changed: BTreeSet::new(), buffers: Vec::new() };
         if let Ok(private) = open_folder(&placer.top, RESERVED_COMPONENT) {
             remove_unfinished(&private)?;
         }
@@ -116,7 +118,7 @@ impl FilePlacer {
     /// # Errors
     /// [`PlaceError`].
     pub fn place(&mut self, path: &str, root: Digest, content: &mut dyn Read) -> Result<Placed, PlaceError> {
-        self.place_with(path, Wanted { root, attributes: None }, content)
+        self.place_with(path, Wanted { root, bytes: 0, attributes: None }, content)
     }
 
     /// Gives `path` the content like `place`. A new file gets the attributes.
@@ -127,7 +129,7 @@ impl FilePlacer {
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
         let file = Incoming { path: path.to_owned(), wanted, content };
-        self.place_group(vec![file], false).remove(0)
+        self.place_by(vec![file], false, Self::stage_in_turn).remove(0)
     }
 
     /// Gives `path` the content like `place`, and replaces the file that has the path.
@@ -138,15 +140,24 @@ impl FilePlacer {
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
         let file = Incoming { path: path.to_owned(), wanted, content };
-        self.place_group(vec![file], true).remove(0)
+        self.place_by(vec![file], true, Self::stage_in_turn).remove(0)
     }
 
-    /// Places files like `place_with`, or like `replace` with `replaces`, and returns the result of each. The files are
-    /// staged as one group, and get their names after that.
+    /// Places files like `place_with`, and returns the result of each.
+    #[cfg(any(test, feature = "backup"))]
     pub(crate) fn place_group(
         &mut self,
-        files: Vec<Incoming<impl Read>>,
+        files: Vec<Incoming<impl Read + Send>>,
+    ) -> Vec<Result<Placed, PlaceError>> {
+        self.place_by(files, false, Self::stage_group)
+    }
+
+    /// Has the files staged that their paths lack, and names them after that.
+    fn place_by<R>(
+        &mut self,
+        files: Vec<Incoming<R>>,
         replaces: bool,
+        stage: impl FnOnce(&mut Self, Vec<(Wanted, R)>) -> Vec<Result<Staged, PlaceError>>,
     ) -> Vec<Result<Placed, PlaceError>> {
         let (mut results, mut paths, mut contents, mut last) = (Vec::new(), Vec::new(), Vec::new(), None);
         for (at, Incoming { path, wanted, content }) in files.into_iter().enumerate() {
@@ -162,7 +173,7 @@ impl FilePlacer {
         }
         // The folder may have been moved away while the files were written.
         last = None;
-        for ((at, path), staged) in paths.into_iter().zip(self.stage_group(contents)) {
+        for ((at, path), staged) in paths.into_iter().zip(stage(self, contents)) {
             results[at] = Some(staged.and_then(|staged| self.name(&mut last, staged, &path, replaces)));
         }
         results.into_iter().map(|result| result.expect("each file was found or staged")).collect()
@@ -498,7 +509,7 @@ mod tests {
         let root = tree_digest_of(&b"ours"[..]).expect("it is in memory").0;
         let outcome = |other: &[u8], replaces: bool| {
             let dir = tempfile::tempdir().expect("made");
-            let (path, wanted) = (dir.path().join("a"), Wanted { root, attributes: None });
+            let (path, wanted) = (dir.path().join("a"), Wanted { root, bytes: 0, attributes: None });
             let mut placer = FilePlacer::open(dir.path()).expect("it exists");
             let mut content = Raced { content: b"ours", other: Some((&path, other)) };
             let placed = match replaces {
@@ -524,15 +535,18 @@ mod tests {
         std::fs::write(dir.path().join(path(occupied)), b"other").expect("written");
         std::fs::write(dir.path().join(path(present)), &contents[present]).expect("written");
         let files = contents.iter().enumerate().map(|(at, bytes)| {
-            let wanted =
-                Wanted { root: tree_digest_of(&bytes[..]).expect("it is in memory").0, attributes: None };
-            let content: Box<dyn Read> = match at == unreadable {
+            let wanted = Wanted {
+                root: tree_digest_of(&bytes[..]).expect("it is in memory").0,
+                bytes: bytes.len() as u64,
+                attributes: None,
+            };
+            let content: Box<dyn Read + Send> = match at == unreadable {
                 true => Box::new(File::open(dir.path()).expect("a folder can be opened, and not read")),
                 false => Box::new(io::Cursor::new(bytes[usize::from(damaged.contains(&at))..].to_vec())),
             };
             Incoming { path: path(at), wanted, content }
         });
-        let results = FilePlacer::open(dir.path()).expect("it exists").place_group(files.collect(), false);
+        let results = FilePlacer::open(dir.path()).expect("it exists").place_group(files.collect());
         assert_eq!(results.len(), contents.len());
         for (at, result) in results.into_iter().enumerate() {
             let found = std::fs::read(dir.path().join(path(at))).ok();

@@ -150,7 +150,7 @@ pub(super) fn stage<'a>(
 
 fn wanted(file: &TrashedFile) -> Result<Wanted, String> {
     let root = file.version().ok_or("the listing is not valid")?.root;
-    Ok(Wanted { root, attributes: Attributes::among(&file.labels) })
+    Ok(Wanted { root, bytes: file.bytes, attributes: Attributes::among(&file.labels) })
 }
 
 fn from_any_node<'a, T>(

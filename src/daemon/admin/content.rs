@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use ringway::engine::{Engine, LocateError, Problem, ProblemKind, SegmentChunks, SegmentRef, block_on};
 use ringway::ids::{SegmentId, ShardId};
-use ringway::internal::append_segments;
+use ringway::internal::{CachedPart, append_segments, cached_segments};
 use serde::{Deserialize, Serialize};
 
 use super::health::at_paths;
 use super::views::Views;
-use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::daemon::http::{Answer, Refusal, not_found, unavailable};
 
 /// Time in which a node brings a segment that it does not have.
 const BRING_TIME: Duration = Duration::from_secs(5);
@@ -70,7 +70,7 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
     })
 }
 
-pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Result<Vec<u8>, Refusal> {
+pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Result<Answer, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let bad = |why: &str| (400, why.to_owned());
     let id: SegmentId = args.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
@@ -86,12 +86,22 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
     let offset = u64::from(args.chunk) * SegmentChunks::CHUNK_BYTES as u64;
     let left = segment.bytes.checked_sub(offset).filter(|left| *left > 0);
     let left = left.ok_or_else(|| bad("the segment has fewer chunks"))?;
-    let mut content = vec![0; usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES)];
-    segment.file.read_exact_at(&mut content, offset).map_err(unavailable)?;
-    if let Some(view) = &view {
-        append_segments(view, further, &mut content);
+    let bytes = usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES);
+    match CachedPart::new(segment.file, offset, bytes) {
+        Ok(first) => {
+            let mut parts = vec![first];
+            parts.extend(view.map_or_else(Vec::new, |view| cached_segments(&view, further, bytes)));
+            Ok(Answer { parts, ..Answer::content(Vec::new()) })
+        }
+        Err(file) => {
+            let mut content = vec![0; bytes];
+            file.read_exact_at(&mut content, offset).map_err(unavailable)?;
+            if let Some(view) = &view {
+                append_segments(view, further, &mut content);
+            }
+            Ok(Answer::content(content))
+        }
     }
-    Ok(content)
 }
 
 fn refused(error: &LocateError) -> Refusal {

@@ -156,7 +156,7 @@ fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result
         "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
         "/v1/view" => json(views.page(engine, parse(body)?)?),
         "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),
-        "/v1/content" => return content::content(engine, views, &parse(body)?).map(Answer::content),
+        "/v1/content" => return content::content(engine, views, &parse(body)?),
         "/v1/tail" => {
             let (head, bytes) = tails::follow(engine, parse(body)?)?;
             return Ok(Answer { text: json(head) + "\n", ..Answer::content(bytes) });
@@ -199,7 +199,8 @@ fn segments(engine: &Engine, query: &str) -> Result<String, Refusal> {
 
 /// Returns the bytes of an answer for another node: the status, and the content.
 fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
-    let answer = answer.unwrap_or_else(Answer::refusal);
+    let answer =
+        answer.and_then(|answer| answer.in_memory().map_err(unavailable)).unwrap_or_else(Answer::refusal);
     [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
 }
 

@@ -1,7 +1,9 @@
 //! Answers and refusals, and the JSON documents in requests and answers.
 
 use std::fmt::Display;
+use std::io;
 
+use ringway::internal::CachedPart;
 use serde::{Deserialize, Serialize};
 
 /// Version of every JSON document. New fields do not change it. Fields are never removed, and keep their meaning.
@@ -77,6 +79,8 @@ pub(crate) struct Answer {
     pub(crate) text: String,
     /// Bytes after the text.
     pub(crate) bytes: Vec<u8>,
+    /// Parts of files after these bytes.
+    pub(crate) parts: Vec<CachedPart>,
     /// Methods that the target supports, if the request used another one.
     pub(crate) allow: Option<&'static str>,
 }
@@ -84,12 +88,26 @@ pub(crate) struct Answer {
 impl Answer {
     /// Returns an answer with a JSON document.
     pub(crate) fn json(code: u16, text: String) -> Self {
-        Self { code, content_type: "application/json", text, bytes: Vec::new(), allow: None }
+        Self {
+            code,
+            content_type: "application/json",
+            text,
+            bytes: Vec::new(),
+            parts: Vec::new(),
+            allow: None,
+        }
     }
 
     /// Returns an answer with the content of a file.
     pub(crate) fn content(bytes: Vec<u8>) -> Self {
         Self { content_type: "application/octet-stream", bytes, ..Self::json(200, String::new()) }
+    }
+
+    /// Returns the same answer with the parts of files among its bytes.
+    pub(crate) fn in_memory(mut self) -> io::Result<Self> {
+        self.bytes.reserve_exact(self.parts.iter().map(CachedPart::bytes).sum());
+        self.parts.drain(..).try_for_each(|part| part.append_to(&mut self.bytes))?;
+        Ok(self)
     }
 
     pub(crate) fn refusal(refusal: Refusal) -> Self {

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Builder, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
+use ringway::internal::CachedPart;
 use rustls::ServerConfig;
 
 use super::connection_table::{Permit, Phase, Table};
@@ -201,25 +202,40 @@ fn converse(
     if !permit.enter(Phase::Sending(Instant::now())) {
         return;
     }
-    let (mut start, mut content) = (response(&answer), &answer.bytes[..]);
-    if received.trim_ascii_start().starts_with(b"HEAD ") {
+    let answer = match stream.is_encrypted() {
+        true => answer.in_memory().unwrap_or_else(|error| Answer::refusal((503, error.to_string()))),
+        false => answer,
+    };
+    match send(&stream, &answer, received.trim_ascii_start().starts_with(b"HEAD ")) {
+        Ok(()) if permit.enter(Phase::Reading) => linger(&stream),
+        Ok(()) => {}
+        Err(error) => tracing::debug!(%error, "an asker has gone away, or reads too slowly"),
+    }
+}
+
+/// Sends an answer or its head, and ends this direction of the connection.
+fn send(stream: &Stream<'_>, answer: &Answer, is_head_only: bool) -> io::Result<()> {
+    let (mut start, mut content, mut parts) = (response(answer), &answer.bytes[..], &answer.parts[..]);
+    if is_head_only {
         start.truncate(start.len() - answer.text.len());
-        content = &[];
+        (content, parts) = (&[], &[]);
     }
     // Only the first part of the content is copied, so that the head needs no packet of its own.
     let (first, rest) = content.split_at(content.len().min(PART_BYTES.saturating_sub(start.len())));
     start.extend_from_slice(first);
     let mut until = Instant::now() + STALL_TIME;
-    for part in start.chunks(PART_BYTES).chain(rest.chunks(PART_BYTES)) {
-        if let Err(error) = stream.send(part, until) {
-            tracing::debug!(%error, "an asker has gone away, or reads too slowly");
-            return;
+    for bytes in start.chunks(PART_BYTES).chain(rest.chunks(PART_BYTES)) {
+        stream.send(bytes, until)?;
+        until = extended(until, bytes.len());
+    }
+    for part in parts {
+        let mut sent = 0;
+        while sent < part.bytes() {
+            let count = stream.send_cached(part, sent, until)?;
+            (sent, until) = (sent + count, extended(until, count));
         }
-        until = extended(until, part.len());
     }
-    if stream.end(until).is_ok() && permit.enter(Phase::Reading) {
-        linger(&stream);
-    }
+    stream.end(until)
 }
 
 /// Returns a deadline with the time added that these transferred bytes have earned.
@@ -407,7 +423,7 @@ fn is_address(host: &str) -> bool {
 }
 
 /// Returns the head and the text of an answer. Its bytes follow these; a refusal has none.
-fn response(Answer { code, content_type, text, bytes, allow }: &Answer) -> Vec<u8> {
+fn response(Answer { code, content_type, text, bytes, parts, allow }: &Answer) -> Vec<u8> {
     let reason = match code {
         200 => "OK",
         400 => "Bad Request",
@@ -434,7 +450,7 @@ fn response(Answer { code, content_type, text, bytes, allow }: &Answer) -> Vec<u
         (_, Some(methods)) => format!("Allow: {methods}\r\n"),
         _ => String::new(),
     };
-    let length = text.len() + bytes.len();
+    let length = text.len() + bytes.len() + parts.iter().map(CachedPart::bytes).sum::<usize>();
     // The library panics at a time before 1970.
     let date = httpdate::fmt_http_date(SystemTime::now().max(SystemTime::UNIX_EPOCH));
     let head = format!(

@@ -6,6 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ringway::internal::CachedPart;
 use rustls::{ServerConfig, ServerConnection};
 
 use super::document::Refusal;
@@ -43,6 +44,11 @@ impl<'a> Stream<'a> {
         }
     }
 
+    /// Returns whether the connection has TLS.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
+    }
+
     /// Returns whether a TLS handshake is not complete. No answer can reach the client before its end.
     pub(super) fn is_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.borrow().is_handshaking())
@@ -73,6 +79,14 @@ impl<'a> Stream<'a> {
             Some(tls) => rustls::Stream::new(&mut *tls.borrow_mut(), &mut socket).write_all(bytes)?,
         }
         self.flush(until)
+    }
+
+    /// Sends some more of a part over a connection without TLS. Returns the number of bytes.
+    pub(super) fn send_cached(&self, part: &CachedPart, sent: usize, until: Instant) -> io::Result<usize> {
+        assert!(!self.is_encrypted(), "the kernel would send plain text");
+        Timed { socket: self.socket, until }.call(|socket, left| {
+            socket.set_write_timeout(Some(left.min(WRITE_WAIT))).and_then(|()| part.send(socket, sent))
+        })
     }
 
     /// Sends what TLS has encrypted and not sent yet.

@@ -272,6 +272,40 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
     });
 }
 
+/// The parts exceed the buffers of a connection, so the kernel takes each one in several calls.
+#[test]
+fn parts_of_files_follow_the_bytes_with_and_without_tls() {
+    let program = std::env::current_exe().expect("this test");
+    let file = tempfile::NamedTempFile::new_in(program.parent().expect("it has a folder")).expect("made");
+    let content = String::from_iter((0..LARGE_BYTES / 8).map(|number| format!("{number:07} ")));
+    std::fs::write(&file, &content).expect("written");
+    let path = file.path().to_owned();
+    let part =
+        move |offset, bytes| CachedPart::new(std::fs::File::open(&path).expect("there"), offset, bytes);
+    assert!(part(0, 100).is_err() && part(LARGE_BYTES as u64, 1 << 20).is_err());
+    if part(0, LARGE_BYTES).is_err() {
+        return support::skip("the kernel does not tell what the page cache has");
+    }
+    let serve = move |_: Result<&mut Request<'_>, Refusal>| Answer {
+        parts: Vec::from([part(5, LARGE_BYTES - 5), part(0, 70_001)].map(|part| part.expect("cached"))),
+        ..Answer::content(b"first".to_vec())
+    };
+    let ((tls, client), address) = (both_ends(), ([127, 0, 0, 1], 0).into());
+    let plain = Server::start(address, Vec::new(), || None, serve.clone()).expect("a port is free");
+    let encrypted = Server::start(address, Vec::new(), move || Some(Arc::clone(&tls)), serve).expect("free");
+    let (mut socket, mut answer) = (TcpStream::connect(plain.address()).expect("it listens"), String::new());
+    socket.write_all(get("Host: localhost\r\n").as_bytes()).expect("sent");
+    socket.read_to_string(&mut answer).expect("it answers");
+    let expected = ["first", &content[5..], &content[..70_001]].concat();
+    for answer in [answer, asked_with_tls(encrypted.address(), &client)] {
+        let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+        assert!(
+            head.contains(&format!("Content-Length: {}\r\n", expected.len())) && body == expected,
+            "{head}"
+        );
+    }
+}
+
 #[test]
 fn progress_extends_a_deadline_up_to_the_stall_time() {
     let begun = Instant::now();

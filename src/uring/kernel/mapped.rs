@@ -62,6 +62,11 @@ pub(crate) fn is_on_plain_disk(file: &File) -> bool {
     magic(file).is_ok_and(|magic| ON_DISK.contains(&magic))
 }
 
+/// Returns whether a file is on ext4 or XFS.
+pub(crate) fn is_on_ext4_or_xfs(file: &File) -> bool {
+    matches!(magic(file), Ok(EXT4 | XFS))
+}
+
 pub(super) fn magic(file: &File) -> io::Result<u32> {
     // The field's type differs from architecture to architecture; the magic numbers have 32 bits.
     Ok(rustix::fs::fstatfs(file)?.f_type as u32)
