@@ -93,7 +93,7 @@ impl<'a> Cluster<'a> {
 
     pub fn pause(&mut self, node: usize) {
         self.assert_alive();
-        self.machines[node - 1].process.iter().for_each(disk::freeze);
+        self.machines[node - 1].process.iter().for_each(|process| disk::freeze(process.id()));
     }
 
     pub fn kill(&mut self, node: usize) {

@@ -127,12 +127,22 @@ impl Disk {
 }
 
 /// Stops a process, and waits until it has stopped or ended. A process must not see its disk fail in a power cut.
-pub fn freeze(process: &Child) {
-    send_signal(process.id(), libc::SIGSTOP);
-    until("the process has stopped", || {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", process.id())).expect("a child");
-        stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['T', 'Z']))
-    });
+pub fn freeze(process: u32) {
+    send_signal(process, libc::SIGSTOP);
+    until("the process has stopped", || stat(process).starts_with(['T', 'Z']));
+}
+
+/// Returns the children of a stopped process.
+pub fn children(parent: u32) -> Vec<u32> {
+    let all = fs::read_dir("/proc").expect("it is mounted").flatten();
+    let all = all.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    all.filter(|process| stat(*process).split(' ').nth(1) == Some(&parent.to_string())).collect()
+}
+
+/// Returns the fields of a process from its state on, or nothing if it has gone.
+fn stat(process: u32) -> String {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ").unwrap_or_default().1.to_owned()
 }
 
 /// Kills a process, and waits for its end.

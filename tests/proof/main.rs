@@ -4,6 +4,8 @@
 //! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`, `objects`). The nodes
 //! send their calls as `notes`. `history` checks the calls, and `copies` the files on the disks and in the backups.
 //!
+//! Before that, `moves` cuts the power under the `movers`: pulls, imports, cuts, backups and restores.
+//!
 //! A second cluster runs the program `ringway`. The clients in `s3` call its `endpoints` from the driver.
 
 mod clients;
@@ -14,11 +16,12 @@ mod endpoints;
 mod faults;
 mod history;
 mod host;
+mod movers;
+mod moves;
 mod network;
 mod node;
 mod notes;
 mod objects;
-mod pull;
 mod s3;
 
 use std::panic::{self, AssertUnwindSafe};
@@ -39,7 +42,7 @@ const USAGE: &str =
 /// Part of a run. Each part has its own cluster, directory and history.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
-    /// The pulls, and nodes that embed the library.
+    /// The commands that move many files, and nodes that embed the library.
     Library,
     /// Nodes that run the program `ringway`, with its endpoint for S3.
     S3,
@@ -52,7 +55,7 @@ struct Options {
     faults: u64,
     /// Number of power cuts among the faults.
     power_cuts: u64,
-    /// Number of pulls on each file system.
+    /// Number of runs of each command that moves files, on each file system.
     pulls: u64,
     seed: u64,
     /// Program of an older release, with which the cluster begins.
@@ -165,7 +168,7 @@ fn run_part(part: Part, options: &Options, dir: &Path) -> Shared {
     };
     match part {
         Part::Library => {
-            step("the run of the pulls", &mut || pull::run(options, &dir, &history, &mut chance));
+            step("the run of the moves", &mut || moves::run(options, &dir, &history, &mut chance));
             step("the run of the cluster", &mut || faults::run(options, &dir, &history, &mut chance));
             history.lock().check();
         }
