@@ -107,6 +107,7 @@ impl Backups {
             check.bytes = check.bytes.saturating_add(entry.bytes);
             match self.verify(entry) {
                 Ok(()) => self.forget_damage(&entry.sha256),
+                Err(error) if is_shortage(&error) => return Err(BackupError::disk(&self.dir)(error)),
                 Err(error) => drop(damaged.insert(entry.sha256.clone(), self.note_damage(entry, &error))),
             }
         }
@@ -196,6 +197,9 @@ impl Backups {
         if is_absent(error) {
             return format!("{} is missing in the backup", path.display());
         }
+        if is_shortage(error) {
+            return format!("{} cannot be read now: {error}", path.display());
+        }
         let remedy = match File::create_new(path.with_extension(DAMAGED)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => "remove it, and the next backup",
             Ok(_) | Err(_) => "the next backup",
@@ -216,6 +220,11 @@ impl Backups {
 /// Returns the error for a stored file that does not have its digest.
 pub(super) fn other_content() -> io::Error {
     io::Error::other("it has other content")
+}
+
+/// Returns whether the process or the host lacks descriptors or memory, which says nothing about a file.
+pub(super) fn is_shortage(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM))
 }
 
 pub(super) fn is_absent(error: &io::Error) -> bool {

@@ -6,13 +6,13 @@ use std::path::Path;
 
 use rustix::io::Errno;
 
-use super::directory::other_content;
+use super::directory::{is_shortage, other_content};
 use super::document::Entry;
 use super::error::BackupError;
 use super::report::GapKind;
 use super::restore::Restore;
 use super::unfold::Stored;
-use crate::host::placer::{FilePlacer, GROUP_FILES_MAX, Incoming, PlaceError, Placed, Wanted};
+use crate::host::placer::{FilePlacer, Incoming, PlaceError, Placed, Wanted, group_files_max};
 use crate::host::staging::Staged;
 use crate::segment::Attributes;
 
@@ -98,6 +98,9 @@ impl Restore<'_> {
         let Destination { shard, dir, folder } = to;
         let (kind, why) = match error {
             PlaceError::Damaged => (GapKind::Damaged, self.backups.note_damage(entry, &other_content())),
+            PlaceError::Read(error) if is_shortage(&error) => {
+                return Err(BackupError::Disk { path: self.backups.dir.clone(), error });
+            }
             PlaceError::Read(error) => (GapKind::Damaged, self.backups.note_damage(entry, &error)),
             PlaceError::Write(error) if stops_every_file(&error) => {
                 return Err(BackupError::Disk { path: dir.join(folder).join(&entry.path), error });
@@ -125,11 +128,11 @@ impl Restore<'_> {
 pub(super) fn groups<'a>(entries: &[&'a Entry]) -> Vec<Vec<&'a Entry>> {
     let (small, large): (Vec<&Entry>, Vec<&Entry>) =
         entries.iter().copied().partition(|entry| entry.bytes <= SMALL_BYTES_MAX);
-    let mut groups = Vec::new();
+    let (mut groups, most) = (Vec::new(), group_files_max());
     for mut rest in [&small[..], &large[..]] {
         while !rest.is_empty() {
             let mut bytes = 0_u64;
-            let fitting = rest.iter().take(GROUP_FILES_MAX).take_while(|entry| {
+            let fitting = rest.iter().take(most).take_while(|entry| {
                 bytes = bytes.saturating_add(entry.bytes);
                 bytes <= GROUP_BYTES_MAX
             });
@@ -142,5 +145,6 @@ pub(super) fn groups<'a>(entries: &[&'a Entry]) -> Vec<Vec<&'a Entry>> {
 }
 
 fn stops_every_file(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS))
+    is_shortage(error)
+        || matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT | Errno::ROFS))
 }

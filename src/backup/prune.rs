@@ -43,17 +43,13 @@ pub(super) fn prune(writer: &Writer, keep: Keep, report: &mut BackupReport) -> R
         // The restore may have begun before its document went. The ledger keeps the files for a later run.
         return Ok(());
     }
-    let made = backups.iter().filter(|backup| backup.name == report.backup);
-    let sound =
-        BTreeSet::from_iter(made.flat_map(|made| made.document.entries()).map(|entry| &*entry.sha256));
     let needed = needed(&backups, &report.removed.iter().map(String::as_str).collect());
     let mut leftovers: BTreeMap<&str, &Entry> =
         writer.leftovers.iter().map(|entry| (entry.sha256.as_str(), entry)).collect();
-    // A file that only earlier backups need stays in the ledger, because this run has not read it.
-    leftovers.retain(|sha256, _| !sound.contains(sha256));
+    leftovers.retain(|sha256, _| !needed.contains(sha256));
     // The files of a failed run may belong to the shards that this backup lacks.
     if report.missing.is_empty() && report.stale.is_empty() {
-        unneeded.extend(leftovers.extract_if(.., |sha256, _| !needed.contains(sha256)));
+        unneeded.append(&mut leftovers);
     }
     for sha256 in unneeded.into_keys().filter(|sha256| !needed.contains(sha256)) {
         let Ok(path) = writer.backups.stored(sha256) else { continue };

@@ -22,7 +22,7 @@ use crate::host::digests::open_regular;
 use crate::host::new_file::replace_flushed;
 use crate::host::outline::Shape;
 use crate::host::paths::with_folders;
-use crate::host::placer::{FilePlacer, GROUP_FILES_MAX, PlaceError, Placed};
+use crate::host::placer::{FilePlacer, PlaceError, Placed, group_files_max};
 use crate::host::staging::Staged;
 use crate::ids::ShardId;
 use crate::manifest::RESERVED_COMPONENT;
@@ -412,7 +412,7 @@ impl<'a> Restore<'a> {
             sealed.iter().any(|entry| entry.put_at.is_some()) && target.finish_restore(&nothing)?;
         let to = Destination { shard: shard.0, dir: &dir, folder: "" };
         // An object has a descriptor until it is put.
-        for batch in sealed.chunks(if makes_objects { GROUP_FILES_MAX } else { BATCH }) {
+        for batch in sealed.chunks(if makes_objects { group_files_max() } else { BATCH }) {
             let (mut plain, mut objects, growing) = (Vec::new(), Vec::new(), target.growing(shard)?);
             let failed_before = self.report.failed.len();
             for entry in batch {

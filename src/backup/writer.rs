@@ -1,8 +1,7 @@
 //! Writes to a directory of backups, as its only writer.
 //!
 //! The ledger lists the stored files that a backup has written and that no document may need: those of a run that
-//! failed, and those of removed backups. Only a file that was in the ledger is ever removed, and a file in the ledger
-//! is read before a backup relies on it.
+//! failed, and those of removed backups. Only a file that was in the ledger is ever removed.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -95,7 +94,7 @@ impl Writer {
     /// Creates the file of a copier, for a content of this size.
     pub(super) fn create(&self, copier: usize, bytes: u64) -> Result<DirectFile<File>, BackupError> {
         let path = self.unfinished(copier);
-        let created = create_anew(&path, 0o666).and_then(|file| DirectFile::empty(file, bytes));
+        let created = create_anew(&path, 0o666).map(|file| DirectFile::new(file, bytes));
         created.map_err(BackupError::disk(&path))
     }
 
@@ -126,9 +125,9 @@ impl Writer {
     fn name(&self, copier: usize, file: File, entry: &Entry) -> Result<(), BackupError> {
         let unfinished = self.unfinished(copier);
         let path = self.backups.stored(&entry.sha256).map_err(BackupError::disk(&unfinished))?;
-        // A network file system reports a failed write only once, and a close would swallow it. A file that is
-        // replaced may be one that earlier backups rely on.
-        if !self.has_syncfs || path.exists() {
+        // A network file system reports a failed write only once, and a close would swallow it. Earlier backups may
+        // rely on the name, and later ones then trust the file by its size, which a power cut can keep alone.
+        if !self.has_syncfs || self.listed.contains(&entry.sha256) || path.exists() {
             file.sync_all().map_err(BackupError::disk(&unfinished))?;
         }
         drop(file);
@@ -159,15 +158,12 @@ impl Writer {
 
     /// Adds entries to the ledger.
     pub(super) fn note<'a>(&self, entries: impl IntoIterator<Item = &'a Entry>) -> Result<(), BackupError> {
-        let (mut lines, mut has_listed) = (Vec::new(), false);
+        let mut lines = Vec::new();
         for entry in entries {
             serde_json::to_writer(&mut lines, entry).expect("plain values are written to memory");
             lines.push(b'\n');
-            has_listed |= self.listed.contains(&entry.sha256);
         }
-        self.with_ledger(|ledger| ledger.write_all(&lines))?;
-        // A listed file that is not in the ledger is trusted by its size, which a power cut may keep without the bytes.
-        if has_listed { self.with_ledger(|ledger| ledger.sync_data()) } else { Ok(()) }
+        self.with_ledger(|ledger| ledger.write_all(&lines))
     }
 
     /// Empties the ledger.

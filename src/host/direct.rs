@@ -9,6 +9,9 @@ use rustix::fs::{FallocateFlags, OFlags, fallocate, fcntl_setfl};
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, SEGMENT_BYTES_DIRECT_MIN};
 use crate::uring::{Buffer, is_on_ext4_or_xfs};
 
+/// Bytes that are allocated ahead of the writes. An expected size may be wrong, and must not take the whole disk.
+const ALLOCATION_BYTES: u64 = 32 << 20;
+
 /// File that is read or written in order. From the first call that direct I/O cannot serve, it uses the page cache.
 pub(crate) struct DirectFile<F> {
     file: F,
@@ -16,35 +19,35 @@ pub(crate) struct DirectFile<F> {
     /// Bytes that were read or written.
     position: u64,
     expected_bytes: u64,
-    /// Whether the file has got the expected size before its content.
-    is_allocated: bool,
+    /// Size that the file may have got before its content.
+    allocated: u64,
 }
 
 impl<F: Borrow<File>> DirectFile<F> {
-    /// Takes a file for reading. A wrong number of expected bytes only costs time.
+    /// Takes a file to read, or an empty one to write. A wrong number of expected bytes only costs time.
     pub(crate) fn new(file: F, expected_bytes: u64) -> Self {
         // Other file systems would wait for a server, or stop compressing.
         let is_direct = expected_bytes >= SEGMENT_BYTES_DIRECT_MIN
             && is_on_ext4_or_xfs(file.borrow())
             && fcntl_setfl(file.borrow(), OFlags::DIRECT).is_ok();
-        Self { file, is_direct, position: 0, expected_bytes, is_allocated: false }
+        Self { file, is_direct, position: 0, expected_bytes, allocated: 0 }
     }
 
-    /// Takes an empty file for writing. Its blocks are allocated at once, so that those of other files lie elsewhere.
-    pub(crate) fn empty(file: F, expected_bytes: u64) -> io::Result<Self> {
-        let mut this = Self::new(file, expected_bytes);
-        if this.is_direct && expected_bytes > CHUNK_BYTES as u64 {
-            match fallocate(this.file.borrow(), FallocateFlags::empty(), 0, expected_bytes) {
-                Ok(()) => this.is_allocated = true,
-                // A full disk keeps what it could allocate. The writes meet the error again.
-                Err(_) => this.file.borrow().set_len(0)?,
-            }
+    /// Allocates the next blocks of a file of several chunks, so that those of other files lie elsewhere.
+    fn allocate(&mut self) {
+        let (from, end) =
+            (self.position, self.position.saturating_add(ALLOCATION_BYTES).min(self.expected_bytes));
+        if self.is_direct && self.expected_bytes > CHUNK_BYTES as u64 && (self.allocated..end).contains(&from)
+        {
+            self.allocated = end;
+            let _the_writes_meet_it_again =
+                fallocate(self.file.borrow(), FallocateFlags::empty(), from, end - from);
         }
-        Ok(this)
     }
 
     /// Writes the next bytes. Memory that is not aligned is copied first.
     pub(crate) fn append(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        self.allocate();
         self.position += bytes.len() as u64;
         while self.is_direct && bytes.len() >= IO_ALIGNMENT {
             let pages = &bytes[..(bytes.len() - bytes.len() % IO_ALIGNMENT).min(CHUNK_BYTES)];
@@ -69,7 +72,7 @@ impl<F: Borrow<File>> DirectFile<F> {
 
     /// Returns the file, with just the bytes that were appended. It is not flushed.
     pub(crate) fn finish(self) -> io::Result<F> {
-        if self.is_allocated && self.position < self.expected_bytes {
+        if self.allocated > self.position {
             self.file.borrow().set_len(self.position)?;
         }
         Ok(self.file)
@@ -85,7 +88,7 @@ impl<F: Borrow<File>> DirectFile<F> {
 
 impl<F: Borrow<File>> Read for DirectFile<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        // The kernel fills the memory after a file's end with zeros, so a direct read asks for little more than is left.
+        // The kernel fills the memory after a file's end with zeros, so a direct read asks only for the rest.
         let left = usize::try_from(self.expected_bytes.saturating_sub(self.position)).unwrap_or(usize::MAX);
         let most =
             if self.is_direct && left > 0 { left.saturating_add(IO_ALIGNMENT - 1) } else { usize::MAX };
@@ -133,10 +136,11 @@ mod tests {
                 |most: usize| below(most / IO_ALIGNMENT) * IO_ALIGNMENT + below(3) / 2 * below(5000);
             let content = &memory[size(2 * IO_ALIGNMENT)..][..size(2 * CHUNK_BYTES)];
             let (written, read) = (size(2 * CHUNK_BYTES).max(512), size(CHUNK_BYTES).max(512));
-            let expected = [content.len(), 0, CHUNK_BYTES + 1, 3 * CHUNK_BYTES][round % 4] as u64;
-            let mut file = DirectFile::empty(File::create(&path).expect("made"), expected).expect("sized");
+            let expected = [content.len(), 0, CHUNK_BYTES + 1, usize::MAX][round % 4] as u64;
+            let mut file = DirectFile::new(File::create(&path).expect("made"), expected);
             assert_eq!(file.is_direct, expected >= SEGMENT_BYTES_DIRECT_MIN && is_on_ext4_or_xfs(&file.file));
             content.chunks(written).for_each(|piece| file.append(piece).expect("written"));
+            assert!(file.file.metadata().expect("there").len() <= ALLOCATION_BYTES, "round {round}");
             file.finish().expect("sized");
             let (mut file, mut found) =
                 (DirectFile::new(File::open(&path).expect("there"), expected), Vec::new());

@@ -23,14 +23,17 @@ use super::staging::Staged;
 use crate::ids::{Digest, Nanos};
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
 use crate::segment::{Attributes, CUTS_FOLDER};
-use crate::uring::sync_each;
+use crate::uring::{open_files_max, sync_each};
 
-/// Largest number of files or folders that share a flush. Each has a descriptor until then.
-pub(crate) const GROUP_FILES_MAX: usize = 128;
 /// Beginning of the name of a file that is being written.
 pub(super) const UNFINISHED: &str = "restoring-";
 /// Flags that open a file for reading. Opening a FIFO would otherwise wait for a writer.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
+
+/// Returns the largest number of files or folders that share a flush. Each has a descriptor until then.
+pub(crate) fn group_files_max() -> usize {
+    (open_files_max() / 8).clamp(1, 128)
+}
 
 /// Content and attributes that a file is to have.
 #[derive(Clone, Copy)]
@@ -307,7 +310,7 @@ impl FilePlacer {
     /// A folder cannot be flushed.
     pub fn flush(&mut self) -> io::Result<()> {
         let changed = std::mem::take(&mut self.changed);
-        Vec::from_iter(changed).chunks(GROUP_FILES_MAX).try_for_each(|paths| {
+        Vec::from_iter(changed).chunks(group_files_max()).try_for_each(|paths| {
             let folders =
                 paths.iter().map(|path| self.folder(path, false)).collect::<io::Result<Vec<_>>>()?;
             sync_each(&Vec::from_iter(&folders)).into_iter().try_for_each(unless_unsupported)

@@ -55,7 +55,7 @@ impl Staged {
 
     /// Writes the content. Returns the size of a content that stays in the buffer, and verifies a longer one.
     fn write(&self, mut content: impl Read, buffer: &mut [u8]) -> Result<Option<usize>, PlaceError> {
-        let mut file = DirectFile::empty(&self.file, self.wanted.bytes).map_err(PlaceError::Write)?;
+        let mut file = DirectFile::new(&self.file, self.wanted.bytes);
         let mut count = append(&mut file, &mut content, buffer)?;
         let short = (count < buffer.len()).then_some(count);
         if short.is_none() {
@@ -123,7 +123,7 @@ impl FilePlacer {
 
         /// Most threads of a group, and so the most requests that it has at the disk.
         const THREADS_MAX: usize = 4;
-        debug_assert!(files.len() <= super::placer::GROUP_FILES_MAX, "a group has few descriptors");
+        debug_assert!(files.len() <= super::placer::group_files_max(), "a group has few descriptors");
         let direct =
             files.iter().filter(|(wanted, _)| wanted.bytes >= crate::limits::SEGMENT_BYTES_DIRECT_MIN);
         let (threads, files) =

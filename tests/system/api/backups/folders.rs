@@ -115,33 +115,6 @@ fn a_run_that_failed_half_way_leaves_no_backup_and_its_files_are_used_or_removed
     assert_eq!(contents, [b"a", b"c", b"d"]);
 }
 
-/// A backup that did not need the file emptied the ledger, and the next one trusted the file by its size.
-#[test]
-fn a_lost_file_that_a_failed_run_wrote_again_is_not_trusted_until_it_is_read() {
-    let (dir, nodes) = (scratch(), cluster_with(&["a"]));
-    let (dir, engine) = (dir.path(), nodes.engine(1));
-    back_up(dir, engine, &keep(9));
-    let lost = stored(dir, &nodes, "a");
-    fs::remove_file(&lost).expect("removed");
-    register(&nodes.shard(1), "b", b"b");
-    let fails_at_last = Disturbed(engine, |path: &str, bytes: Vec<u8>| match path {
-        "b" => {
-            support::wait::until("the other one is stored", || lost.exists());
-            Err(NodeError::Unreachable("the cable is cut".to_owned()))
-        }
-        _ => Ok(bytes),
-    });
-    assert!(matches!(Backups::create(dir, &fails_at_last, &keep(9)), Err(BackupError::Node(_))));
-    // The power was cut too, and the file has kept only its size.
-    fs::write(&lost, b"\0").expect("written");
-    nodes.shard(1).delete("a", "merged", Default::default()).wait().expect("deleted");
-    back_up(dir, engine, &keep(9));
-    register(&nodes.shard(1), "again", b"a");
-    assert_eq!(back_up(dir, engine, &keep(9)).files_copied, 1);
-    open(dir).check().expect("all backups are sound");
-    assert_eq!(fs::read(dir.join("copied")).expect("readable"), b"");
-}
-
 /// Every later backup referred to a stored file that `check` had found damaged.
 #[test]
 fn a_stored_file_that_a_check_or_a_restore_found_damaged_is_written_again() {

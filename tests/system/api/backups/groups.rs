@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ringway::Batch;
@@ -13,7 +14,7 @@ use ringway::ids::ShardId;
 use ringway::testing::TestCluster;
 
 use super::{all_stored, back_up, cluster_with, keep, open, partly, scratch};
-use support::binary::{content, files, flip_bit};
+use support::binary::{content, errors, files, flip_bit, program};
 use support::wait::PATIENCE;
 
 /// Node that counts its requests for content, and passes each answer for small files through a function.
@@ -104,5 +105,25 @@ fn a_restore_brings_small_and_large_files_past_damage_and_names_that_in_order() 
     for (path, bytes) in all {
         let object = new.shard(1).within(PATIENCE).get(path.as_str()).wait().expect("it exists");
         assert!(object.read(..).wait().expect("read") == bytes, "{path}");
+    }
+}
+
+/// A group had more files than descriptors, and the restore marked sound files of the backup as damaged.
+#[test]
+fn with_few_descriptors_a_restore_works_or_says_so_and_calls_no_file_damaged() {
+    let ((nodes, all), dir) = (cluster_with_sizes(&[70_000; 80]), scratch());
+    back_up(dir.path(), nodes.engine(1), &keep(1));
+    for limit in (10..=20).chain([64]) {
+        let (to, mut command) = (scratch(), Command::new("sh"));
+        command.args(["-c", &format!(r#"ulimit -n {limit} && exec "$@""#), "sh"]).arg(program());
+        let output = command.args(["backup", "restore"]).arg(dir.path()).arg("--to").arg(to.path()).output();
+        let output = output.expect("sh runs");
+        if output.status.success() || limit == 64 {
+            assert!(files(&to.path().join("shard-0000")) == all, "{limit}: {}", errors(&output));
+        } else {
+            let told = errors(&output);
+            assert!(told.contains("Too many open files") && !told.contains("damaged"), "{limit}: {told}");
+        }
+        assert_eq!(all_stored(dir.path()).len(), all.len(), "{limit}: a file has a note of damage");
     }
 }
