@@ -197,6 +197,11 @@ impl Move<'_> {
         }
         // A small file may be only in the logs. The nodes start without their source.
         compare_all(false)?;
+        let large = self.sources.files.iter().filter(|(_, content)| content.len() > 16 << 10);
+        let copies = |path: &str| self.folders().iter().filter(|folder| folder.join(path).exists()).count();
+        if let Some(path) = large.map(|(path, _)| path).find(|path| copies(path) < 2) {
+            return Err(format!("{path} is on no majority"));
+        }
         let root = self.dest.join("root");
         let status = self.command(disk, &["up", "--root", utf8(&root), "--exit-when-synced"]).status();
         match status.expect("unshare runs").success() {

@@ -13,7 +13,7 @@ use crate::host::{self, tool};
 use crate::movers::{Move, Mover, Sources};
 
 /// Number of power cuts before a command may end.
-const CUTS: usize = 3;
+const CUTS: usize = 4;
 
 /// Runs each command on each file system, until the first finding.
 pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance) {
@@ -32,8 +32,8 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
                 broken: options.broken.as_deref(),
             };
             one.prepare();
-            let outcome = (0..CUTS)
-                .try_for_each(|_| interrupt(&one, &mut disk, history, chance))
+            let outcome = (1..=CUTS)
+                .try_for_each(|cut| interrupt(&one, cut == CUTS, &mut disk, history, chance))
                 .and_then(|()| complete(&one, &mut disk, history));
             if let Err((evidence, why)) = outcome {
                 return history.lock().find(evidence, format!("{} to {format:?}, {why}", mover.name()));
@@ -49,10 +49,16 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
 
 type Outcome = Result<(), (Evidence, String)>;
 
-/// Cuts the power soon after one of the missing files has got its name.
-fn interrupt(one: &Move<'_>, disk: &mut Disk, history: &Shared, chance: &mut Chance) -> Outcome {
-    let before = one.landed();
-    let due = before + chance.below(one.sources.files.len().saturating_sub(before) / 2 + 1);
+/// Cuts the power soon after one of the missing files has got its name. The last cut meets the final steps.
+fn interrupt(
+    one: &Move<'_>,
+    is_last: bool,
+    disk: &mut Disk,
+    history: &Shared,
+    chance: &mut Chance,
+) -> Outcome {
+    let (before, all) = (one.landed(), one.sources.files.len());
+    let due = if is_last { all - 1 } else { before + chance.below(all.saturating_sub(before) / 2 + 1) };
     let mut running = one.start(disk, true);
     until("the command has landed files", || one.landed() > due || running.is_done());
     chance.sleep(20);
