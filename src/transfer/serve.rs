@@ -413,7 +413,7 @@ impl Open {
         }
         let place = sender.load().await?;
         // The connections' permits bound how much memory outside of the slab is used.
-        let buffer = Core::current().slab().spare(span).unwrap_or_else(|| Buffer::scratch(span));
+        let buffer = Core::current().slab().spare_or_scratch(span);
         let (read, buffer) = match self {
             Self::Held(reader) => {
                 let id = reader.record().id;

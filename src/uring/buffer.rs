@@ -16,7 +16,7 @@ use std::task::{Poll, Waker};
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
 
 use super::arena::Arena;
-use super::buffer_parts::{FreeParts, PART_BYTES};
+use super::buffer_parts::{FreeParts, Run};
 
 #[derive(Clone, Copy)]
 #[repr(C, align(4096))]
@@ -44,10 +44,10 @@ pub struct Buffer {
 
 enum Memory {
     Own(Box<[Page]>),
-    /// A buffer of a slab, or one part of it. Each is lent at most once, so that nothing else refers to its memory.
+    /// A buffer of a slab, or some parts of it. Each is lent at most once, so that nothing else refers to its memory.
     Lent {
         slot: u16,
-        part: Option<u8>,
+        part: Option<Run>,
         home: Rc<Home>,
     },
 }
@@ -152,7 +152,7 @@ impl Buffer {
         match &self.memory {
             Memory::Own(pages) => pages.len() * IO_ALIGNMENT,
             Memory::Lent { part: None, home, .. } => home.arena.buffer_bytes(),
-            Memory::Lent { part: Some(_), .. } => PART_BYTES,
+            Memory::Lent { part: Some(run), .. } => run.bytes(),
         }
     }
 
@@ -228,8 +228,8 @@ impl Home {
         waker.wake();
     }
 
-    fn start(&self, slot: u16, part: Option<u8>) -> *const u8 {
-        self.arena.start(slot).wrapping_add(usize::from(part.unwrap_or_default()) * PART_BYTES)
+    fn start(&self, slot: u16, part: Option<Run>) -> *const u8 {
+        self.arena.start(slot).wrapping_add(part.map_or(0, Run::offset))
     }
 
     fn unpromised(&self) -> usize {
@@ -278,21 +278,26 @@ impl Slab {
         (self.home.unpromised() > 0).then(|| self.pop())
     }
 
+    /// Returns a spare buffer, or else scratch memory. The slab's pages cost no fault, because they exist already.
+    pub(crate) fn spare_or_scratch(&self, bytes: usize) -> Buffer {
+        self.spare(bytes).unwrap_or_else(|| Buffer::scratch(bytes))
+    }
+
     /// Returns a buffer for `bytes`, if more than a quarter of all buffers is free. Callers that get none allocate
     /// memory of their own. The reserve keeps receiving, reading and writing tasks from waiting for each other.
     ///
-    /// Up to `PART_BYTES` the result is a part of a buffer. A free part of a buffer that is already divided is returned
-    /// in any case.
+    /// Up to half of a buffer's size the result is a part of one. A free part of a buffer that is already divided is
+    /// returned in any case.
     #[must_use]
     pub fn spare(&self, bytes: usize) -> Option<Buffer> {
         let has_spare = || self.free() > usize::from(self.count / 4) && self.home.unpromised() > 0;
         let mut free_parts = self.home.free_parts.borrow_mut();
-        if bytes > PART_BYTES || !free_parts.may_divide() {
+        let Some(count) = free_parts.count_for(bytes) else {
             return (bytes <= self.buffer_bytes() && has_spare()).then(|| self.pop());
-        }
-        let (slot, part) = match free_parts.take() {
+        };
+        let (slot, part) = match free_parts.take(count) {
             Some(place) => place,
-            None if has_spare() => free_parts.divide(self.pop_slot()),
+            None if has_spare() => free_parts.divide(self.pop_slot(), count),
             None => return None,
         };
         Some(self.lend(slot, Some(part)))
@@ -306,7 +311,7 @@ impl Slab {
         self.home.free.borrow_mut().pop().expect("the caller saw or was promised one")
     }
 
-    fn lend(&self, slot: u16, part: Option<u8>) -> Buffer {
+    fn lend(&self, slot: u16, part: Option<Run>) -> Buffer {
         Buffer { memory: Memory::Lent { slot, part, home: Rc::clone(&self.home) }, filled: 0 }
     }
 

@@ -3,7 +3,7 @@
 use crate::limits::LEAF_BYTES;
 
 /// Size of a part in bytes.
-pub(super) const PART_BYTES: usize = LEAF_BYTES;
+const PART_BYTES: usize = LEAF_BYTES;
 
 /// Free parts of all divided buffers.
 pub(super) struct FreeParts {
@@ -26,32 +26,32 @@ impl FreeParts {
         Self { all, divided: Vec::new() }
     }
 
-    /// Whether buffers are divided at all.
-    pub(super) fn may_divide(&self) -> bool {
-        self.all > 0
+    /// Returns the number of parts for `bytes`, unless they need more than half of a buffer.
+    pub(super) fn count_for(&self, bytes: usize) -> Option<u8> {
+        let count = u8::try_from(bytes.div_ceil(PART_BYTES).max(1)).ok()?;
+        (u32::from(count) <= self.all.count_ones() / 2).then_some(count)
     }
 
-    /// Takes a free part of a buffer that is already divided.
-    pub(super) fn take(&mut self) -> Option<(u16, u8)> {
-        self.divided.iter_mut().find(|buffer| buffer.free > 0).map(Divided::take)
+    /// Takes `count` adjacent parts of a buffer that is already divided.
+    pub(super) fn take(&mut self, count: u8) -> Option<(u16, Run)> {
+        self.divided.iter_mut().find_map(|buffer| buffer.take(count))
     }
 
-    /// Divides a buffer and takes its first part.
-    pub(super) fn divide(&mut self, slot: u16) -> (u16, u8) {
-        let mut buffer = Divided { slot, free: self.all };
-        let first = buffer.take();
-        self.divided.push(buffer);
-        first
+    /// Divides a buffer and takes its first parts.
+    pub(super) fn divide(&mut self, slot: u16, count: u8) -> (u16, Run) {
+        let run = Run { first: 0, count };
+        self.divided.push(Divided { slot, free: self.all & !run.mask() });
+        (slot, run)
     }
 
-    /// Returns a part. The result is true if the buffer is whole again.
-    pub(super) fn take_back(&mut self, slot: u16, part: u8) -> bool {
+    /// Returns parts. The result is true if the buffer is whole again.
+    pub(super) fn take_back(&mut self, slot: u16, run: Run) -> bool {
         let at = self
             .divided
             .iter()
             .position(|buffer| buffer.slot == slot)
             .expect("a part is of a divided buffer");
-        self.divided[at].free |= 1 << part;
+        self.divided[at].free |= run.mask();
         let is_whole = self.divided[at].free == self.all;
         if is_whole {
             self.divided.swap_remove(at);
@@ -61,10 +61,32 @@ impl FreeParts {
 }
 
 impl Divided {
-    fn take(&mut self) -> (u16, u8) {
-        let part = self.free.trailing_zeros();
-        self.free &= self.free - 1;
-        (self.slot, u8::try_from(part).expect("a place has at most 64 parts"))
+    fn take(&mut self, count: u8) -> Option<(u16, Run)> {
+        let starts = (0..count).fold(self.free, |starts, next| starts & self.free >> next);
+        let run = Run { first: u8::try_from(starts.trailing_zeros()).ok().filter(|_| starts > 0)?, count };
+        self.free &= !run.mask();
+        Some((self.slot, run))
+    }
+}
+
+/// Adjacent parts of one buffer: at least one, and at most 32.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Run {
+    first: u8,
+    count: u8,
+}
+
+impl Run {
+    pub(super) fn offset(self) -> usize {
+        usize::from(self.first) * PART_BYTES
+    }
+
+    pub(super) fn bytes(self) -> usize {
+        usize::from(self.count) * PART_BYTES
+    }
+
+    fn mask(self) -> u64 {
+        ((1 << self.count) - 1) << self.first
     }
 }
 
@@ -74,22 +96,27 @@ mod tests {
 
     #[test]
     fn a_split_buffer_is_free_only_when_its_last_part_is_returned() {
+        let run = |first, count| Run { first, count };
         let mut parts = FreeParts::of(4 * PART_BYTES);
-        assert!(parts.may_divide() && parts.take().is_none());
-        let mut out = vec![parts.divide(7)];
-        out.extend(std::iter::from_fn(|| parts.take()));
-        assert_eq!(out, [(7, 0), (7, 1), (7, 2), (7, 3)]);
-        assert!(!parts.take_back(7, 2) && !parts.take_back(7, 0));
-        assert_eq!(parts.take(), Some((7, 0)));
-        let home: Vec<bool> = [3, 0, 1].map(|part| parts.take_back(7, part)).into();
-        assert_eq!((home, parts.take()), (vec![false, false, true], None));
+        assert_eq!(parts.take(1), None);
+        let mut out = vec![parts.divide(7, 1)];
+        out.extend(std::iter::from_fn(|| parts.take(1)));
+        assert_eq!(out, [0, 1, 2, 3].map(|first| (7, run(first, 1))));
+        assert!(!parts.take_back(7, run(2, 1)) && !parts.take_back(7, run(0, 1)));
+        assert_eq!(parts.take(2), None, "the free parts are not adjacent");
+        assert!(!parts.take_back(7, run(1, 1)));
+        assert_eq!(parts.take(2), Some((7, run(0, 2))));
+        let home = [run(3, 1), run(0, 2)].map(|run| parts.take_back(7, run));
+        assert_eq!((home, parts.take(1)), ([false, true], None));
     }
 
     #[test]
     fn a_small_buffer_is_not_split_and_a_large_one_has_at_most_64_parts() {
-        assert!(!FreeParts::of(PART_BYTES + 4096).may_divide());
+        assert_eq!(FreeParts::of(PART_BYTES + 4096).count_for(1), None);
         let mut parts = FreeParts::of(100 * PART_BYTES);
-        let first = parts.divide(0);
-        assert_eq!(std::iter::once(first).chain(std::iter::from_fn(|| parts.take())).count(), 64);
+        let counts = [0, PART_BYTES + 1, 32 * PART_BYTES, 32 * PART_BYTES + 1, usize::MAX];
+        assert_eq!(counts.map(|bytes| parts.count_for(bytes)), [Some(1), Some(2), Some(32), None, None]);
+        let first = parts.divide(0, 32);
+        assert_eq!(std::iter::once(first).chain(std::iter::from_fn(|| parts.take(1))).count(), 33);
     }
 }

@@ -133,8 +133,22 @@ fn parts_of_a_registered_buffer_are_written_from_and_read_into_each_by_itself() 
             assert_eq!(count, Ok(PART));
             assert!(part.memory().iter().all(|byte| u64::from(*byte) == index));
         }
+        let mut runs = [2, 8, 3, 1, 2].map(|count| inner.slab().spare(count * PART - 1).expect("parts"));
+        assert_eq!(inner.slab().free(), 3, "they fill one buffer");
+        runs.iter_mut().zip(0..).for_each(|(run, index)| run.memory_mut().fill(index));
+        let mut back = Vec::new();
+        for (run, index) in runs.into_iter().zip(0..) {
+            let span = 0..run.capacity();
+            let (written, run) = file.write_at(run, span.clone(), 0).await;
+            let (count, read) =
+                file.read_at(inner.slab().spare(span.end).expect("parts"), span.clone(), 0).await;
+            assert_eq!((written, count), (Ok(()), Ok(span.end)));
+            assert!(read.memory().iter().all(|byte| *byte == index), "no run is another's");
+            back.push(run);
+        }
+        drop(back);
         let whole: Vec<_> =
-            (0..3).map(|_| inner.slab().spare(PART + 1).expect("more than a quarter")).collect();
+            (0..3).map(|_| inner.slab().spare(8 * PART + 1).expect("more than a quarter")).collect();
         assert!(whole.iter().all(|buffer| buffer.capacity() == 1 << 20));
         assert!(inner.slab().spare(PART).is_none(), "the last quarter is not for this");
     });

@@ -8,7 +8,7 @@ use futures_util::future::join;
 
 use crate::digest::{FlatHasher, Tree, TreeHasher, chunk_count, root_digest};
 use crate::ids::Digest;
-use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, SEGMENT_BYTES_MAX};
+use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, IO_ALIGNMENT, SEGMENT_BYTES_MAX};
 use crate::uring::{Buffer, Core, Errno, File, Priority, Task, yield_now};
 
 use crate::segment::disk::identity::Identity;
@@ -93,7 +93,11 @@ impl Inner {
         len: u64,
         with_flat: bool,
     ) -> Result<(Tree, Option<Digest>), DiskError> {
-        let read = || read_chunk(&file.0, file.1, path, 0..len, Buffer::scratch(len as usize));
+        let buffer = || match len > INLINE_FILE_BYTES_MAX {
+            true => Core::current().slab().spare_or_scratch(len as usize),
+            false => Buffer::heap(len as usize),
+        };
+        let read = || read_chunk(&file.0, file.1, path, 0..len, buffer());
         let (count, mut content) =
             if with_flat { Box::pin(self.lanes.read_together(read())).await } else { read().await };
         content.set_filled(count?);

@@ -12,7 +12,7 @@ use super::state::Commits;
 use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::Change;
-use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
+use crate::limits::{CHUNK_LEAVES, INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
 use crate::manifest::{Operation, Refusal, is_hidden};
 use crate::replica::{
     CONDITIONS_LEVEL, Decision, FileIdentity, Performed, Prepared, Preparing, Recognition, Rules,
@@ -26,6 +26,8 @@ const KEEP_AFTER: Nanos = Nanos::from_millis(100);
 
 /// Most files of a batch that are digested at a time. Those beyond `REGISTRAR_DIGESTS_MAX` need spare descriptors.
 const DIGESTS_MAX: usize = 256;
+/// Most of them with more than one leaf that are in memory: one for each lane, and as many that are being read.
+const READERS_MAX: usize = 2 * CHUNK_LEAVES;
 
 /// Batch that is being prepared, with the files that are kept for it.
 pub(crate) struct Pending<'a> {
@@ -149,7 +151,7 @@ impl<'a> Pending<'a> {
     /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
     /// so that all drafts are known after an error.
     async fn add_many(&mut self, asked: &[Change]) -> Result<(), FileError> {
-        let (commits, readers) = (self.commits, Semaphore::new(REGISTRAR_DIGESTS_MAX));
+        let (commits, readers) = (self.commits, Semaphore::new(READERS_MAX));
         let further = REGISTRAR_DIGESTS_MAX..asked.len().min(DIGESTS_MAX);
         let spare = Vec::from_iter(further.map_while(|_| Core::current().spare_descriptors().try_take()));
         for changes in asked.chunks(REGISTRAR_DIGESTS_MAX + spare.len()) {
