@@ -439,11 +439,14 @@ impl Inner {
         len: u64,
         may_be_resident: bool,
     ) -> Result<(File, bool), Errno> {
-        let opened = self.open_direct(folder, path, len, OpenOptions::default()).await?;
-        if opened.1 && may_be_resident && is_resident(&opened.0, len).await {
-            return Ok((folder.open(path, OpenOptions::default()).await?, false));
+        // The second open falls to the file that waits for the disk anyway.
+        if may_be_resident && self.goes_direct(len) {
+            let file = folder.open(path, OpenOptions::default()).await?;
+            if is_resident(&file, len).await {
+                return Ok((file, false));
+            }
         }
-        Ok(opened)
+        self.open_direct(folder, path, len, OpenOptions::default()).await
     }
 
     /// Opens the folder of a path, if it exists.
