@@ -2,7 +2,7 @@
 
 use crate::ids::Nanos;
 
-use super::{CHUNK_BYTES, PROGRESS_TIMEOUT};
+use super::{CHUNK_BYTES, PROGRESS_TIMEOUT, STREAM_CREDIT_BYTES};
 
 /// Segments that one shard fetches at a time. Credit and the slab bound the bytes of large ones in flight. A process
 /// with a high limit of open files fetches further small ones.
@@ -110,6 +110,9 @@ pub const WRITES_MAX: usize = 4;
 /// Answers that wait for one request of a stream. An answer returns its credit when it is taken from the stream. So the
 /// waiting answers add to the bytes that the credit bounds, and all of them should fit the registered buffers.
 pub const STREAM_QUEUE_MAX: usize = 2;
+/// Bytes of one-chunk segments that are requested on a stream and not written yet. A large segment has as many on their
+/// way and in its writes.
+pub(crate) const STREAM_UNWRITTEN_BYTES_MAX: usize = STREAM_CREDIT_BYTES + WRITES_MAX * CHUNK_BYTES;
 /// Attempts to fetch one segment before it rests until the next comparison of manifest and disk.
 pub const FETCH_ATTEMPTS_MAX: u32 = 3;
 /// First pause between attempts. The pause doubles each time, with jitter.

@@ -12,7 +12,7 @@ use futures_util::future::{Either, select};
 use crate::config::Work;
 use crate::digest::{ChunkList, VerifiedChunks, chunk_count};
 use crate::ids::{GroupId, Nanos, NodeId};
-use crate::limits::{FETCHES_MAX, PROGRESS_TIMEOUT, STREAM_QUEUE_MAX};
+use crate::limits::{FETCHES_MAX, PROGRESS_TIMEOUT, STREAM_QUEUE_MAX, STREAM_UNWRITTEN_BYTES_MAX};
 use crate::segment;
 use crate::stats::TransferStats;
 use crate::transport::{Message, Peer, RefusedCode, StreamReceiver, StreamSender, Transport};
@@ -107,6 +107,9 @@ impl Sessions {
             over: Rc::clone(&over),
             heard: Cell::new(Core::current().now()),
             is_held: Cell::new(false),
+            is_silent: Cell::new(false),
+            unwritten: Cell::new(0),
+            written: Notify::default(),
             stats: Rc::clone(&self.stats),
         });
         self.kept.borrow_mut().insert(to, Rc::clone(&session));
@@ -130,6 +133,11 @@ struct Session {
     heard: Cell<Nanos>,
     /// Whether a received answer waits here until the rate limit lets it pass.
     is_held: Cell<bool>,
+    /// Whether a request has failed because the source made no progress.
+    is_silent: Cell<bool>,
+    /// Bytes of batches that are requested and not written yet.
+    unwritten: Cell<usize>,
+    written: Notify,
     stats: Rc<TransferStats>,
 }
 
@@ -148,6 +156,8 @@ impl Session {
                 Err(_) => {
                     // The next request uses a stream of its own: this one may never get credit again.
                     self.broken.set(true);
+                    self.is_silent.set(true);
+                    self.written.notify();
                     return Err(Failure::NoProgress);
                 }
                 Ok(done) => return Ok(done),
@@ -311,6 +321,16 @@ pub(super) struct Answers {
     queue: QueueReceiver<Message>,
 }
 
+/// Guard of a batch's bytes, from their request to their write.
+pub(super) struct Unwritten(Rc<Session>, usize);
+
+impl Drop for Unwritten {
+    fn drop(&mut self) {
+        self.0.unwritten.update(|all| all - self.1);
+        self.0.written.notify();
+    }
+}
+
 impl Request {
     fn open(session: Rc<Session>) -> Self {
         let id = session.next.get();
@@ -323,6 +343,21 @@ impl Request {
 }
 
 impl Asker {
+    /// Waits until a batch of `bytes` may be requested. A batch takes its answers into memory whatever the disk does,
+    /// so credit does not bound it. To leave them in the stream instead would keep permits of the source.
+    pub(super) async fn admit(&self, bytes: usize) -> Result<Unwritten, Failure> {
+        let Session { is_silent, unwritten, written, .. } = &*self.session;
+        written
+            .until(|| (is_silent.get() || unwritten.get() < STREAM_UNWRITTEN_BYTES_MAX).then_some(()))
+            .await;
+        // Otherwise each group of batches would wait for the time-out in turn.
+        if is_silent.get() {
+            return Err(Failure::NoProgress);
+        }
+        unwritten.update(|all| all + bytes);
+        Ok(Unwritten(Rc::clone(&self.session), bytes))
+    }
+
     /// Returns a guard for a caller that may be dropped in the middle of the answers.
     pub(super) fn or_hang_up(&self) -> HangUp<'_> {
         HangUp(Some(self))

@@ -21,7 +21,7 @@ use crate::wire::Body;
 use super::failure::{Failure, Fetched};
 use super::fetch::{Fetcher, Route, unstaged, unwritten};
 use super::plan::Want;
-use super::session::{Answers, Lane, Request};
+use super::session::{Answers, Lane, Request, Unwritten};
 
 /// Size up to which a segment is fetched together with others.
 const SMALL_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
@@ -95,7 +95,7 @@ impl Fetcher {
                 stands => done.push((want.id, stands.map(|_| Fetched::Held))),
             }
         }
-        let came = self.receive_together(&missing, from).await;
+        let (came, unwritten) = self.receive_together(&missing, from).await;
         let mut verified = Vec::with_capacity(missing.len());
         for (id, came) in self.verify_together(missing, came, from.source) {
             match came {
@@ -104,20 +104,26 @@ impl Fetcher {
                 Err(failure) => done.push((id, Err(failure))),
             }
         }
-        self.land_together(verified, Some(member), &mut done).await;
+        let complete = self.stage_together(verified, &mut done).await;
+        drop(unwritten);
+        self.land_together(complete, Some(member), &mut done).await;
         done
     }
 
     /// Returns the content or the failure of each segment, in their order. If the stream fails, so do all segments that
     /// have not arrived yet.
-    async fn receive_together(&self, wants: &[segment::Want], from: Route) -> Vec<Result<Buffer, Failure>> {
+    async fn receive_together(
+        &self,
+        wants: &[segment::Want],
+        from: Route,
+    ) -> (Vec<Result<Buffer, Failure>>, Option<Unwritten>) {
         let mut came = Vec::with_capacity(wants.len());
-        if !wants.is_empty()
-            && let Err(failure) = self.receive_all(wants, from, &mut came).await
-        {
-            came.resize_with(wants.len(), || Err(failure));
+        if wants.is_empty() {
+            return (came, None);
         }
-        came
+        let received = self.receive_all(wants, from, &mut came).await;
+        let unwritten = received.map_err(|failure| came.resize_with(wants.len(), || Err(failure))).ok();
+        (came, unwritten)
     }
 
     async fn receive_all(
@@ -125,8 +131,9 @@ impl Fetcher {
         wants: &[segment::Want],
         Route { source, peer, work }: Route,
         came: &mut Vec<Result<Buffer, Failure>>,
-    ) -> Result<(), Failure> {
+    ) -> Result<Unwritten, Failure> {
         let Request { asker, mut answers } = self.sessions.request((source, Lane::Whole, work), peer).await?;
+        let unwritten = asker.admit(wants.iter().map(|want| want.len as usize).sum()).await?;
         let ask = async {
             for want in wants {
                 asker.ask(want, 0..1, false).await?;
@@ -139,7 +146,7 @@ impl Fetcher {
             }
             Ok(())
         };
-        try_join(ask, take).await.map(drop)
+        try_join(ask, take).await.map(|_| unwritten)
     }
 
     /// Returns the content of the next segment, or the reason why the source refuses it. The outer error ends all of
@@ -253,14 +260,20 @@ impl Fetcher {
                 Err(_) => done.push((want.id, Err(Failure::Corrupt))),
             }
         }
-        self.land_together(verified, None, &mut done).await;
+        let complete = self.stage_together(verified, &mut done).await;
+        self.land_together(complete, None, &mut done).await;
         done
     }
 
-    /// Stages and writes the verified segments, and lands them with the other batches of their round.
-    async fn land_together(&self, verified: Vec<WholeSegment>, member: Option<Member>, done: &mut Outcomes) {
+    /// Stages and writes the verified segments. Returns those that can land, and adds the others to `done`.
+    async fn stage_together(&self, verified: Vec<WholeSegment>, done: &mut Outcomes) -> Vec<Landing> {
         let (mut complete, rest) = self.store.stage_whole(verified).await;
         self.stage_named(rest, &mut complete, done).await;
+        complete
+    }
+
+    /// Lands staged segments with the other batches of their round.
+    async fn land_together(&self, complete: Vec<Landing>, member: Option<Member>, done: &mut Outcomes) {
         if !complete.is_empty() {
             if let Some(member) = member {
                 member.arrive().await;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringway::ids::{Nanos, NodeId};
+use ringway::limits::PROGRESS_TIMEOUT;
 use ringway::transfer::Failure;
 use ringway::transport::Peer;
 use ringway::uring::Errno;
@@ -15,6 +16,7 @@ use super::{Rig, Sample, Target, start_source};
 use crate::simulator::{Chance, Fault, OpKind, Rule};
 
 const LEAF: usize = 65_536;
+const MIB: u64 = 1 << 20;
 
 #[test]
 fn small_segments_are_digested_together_and_a_damaged_one_among_them_is_fetched_again_alone() {
@@ -194,4 +196,30 @@ fn batches_that_are_requested_together_land_together() {
     rig.finish(&target);
     let count = rig.sim.hits(node, flushes);
     assert!((2..=8).contains(&count), "{count} flushes");
+}
+
+/// A target with a slow disk once took all of these segments into its memory, whatever its credit was.
+#[test]
+fn a_stalled_disk_delays_further_requests_and_no_fetch_fails() {
+    for bytes in [2 * LEAF, MIB as usize] {
+        let mut rig = Rig::lossless(1, &vec![bytes; 14 * MIB as usize / bytes]);
+        let stall = Rule::new(Fault::Slow(Nanos::from_secs(40))).on(OpKind::Write).path("staging");
+        let node = rig.target;
+        rig.sim.fault(node, stall.times(12 * MIB / bytes as u64));
+        let target = rig.start_target();
+        rig.sim.run_for(Nanos::from_secs(30));
+        assert_eq!(target.stats.bytes_fetched.get(), 12 * MIB);
+        rig.finish(&target);
+        assert_eq!((target.stats.failed.get(), target.stats.bytes_fetched.get()), (0, rig.total()));
+    }
+}
+
+#[test]
+fn batches_that_wait_for_their_turn_fail_with_the_first_time_out_of_a_silent_source() {
+    let mut rig = Rig::lossless(1, &[MIB as usize; 14]);
+    let address =
+        start_source(&mut rig, NodeId(9), async |mut stream| while stream.receive().await.is_ok() {});
+    let target = rig.start_target_from(Peer { node: Some(NodeId(9)), address });
+    rig.sim.run_for(PROGRESS_TIMEOUT.plus(Nanos::SECOND));
+    assert_eq!(target.stats.failed.get(), 14);
 }
