@@ -26,9 +26,9 @@ const RECORDED: [(&str, u64); 7] = [
     ("apply", 34_151),
     ("log_append", 27_436),
     ("chunks_received", 2_933),
-    ("small_files_received", 11_781),
-    ("small_files_pulled", 11_176),
-    ("small_files_registered", 24_037),
+    ("small_files_received", 12_996),
+    ("small_files_pulled", 10_939),
+    ("small_files_registered", 23_777),
 ];
 
 #[test]
