@@ -80,6 +80,7 @@ impl Flushes {
             if self.shared_from.is_none_or(|least| waiting.len() < least) {
                 continue;
             }
+            waiting.iter().for_each(|(file, _)| learn_device(file));
             if let Some((devices, behind)) = &mut *self.sharing.borrow_mut() {
                 let is_behind = |one: &Waiting| one.0.device.get().is_some_and(|its| devices.contains(&its));
                 behind.extend(waiting.into_iter().filter(is_behind));
@@ -110,21 +111,61 @@ impl Flushes {
     }
 }
 
+/// Notes the device of a descriptor, if the ring tells it at once. Nothing else looks at that of a directory.
+fn learn_device(file: &Rc<Handle>) {
+    if file.device.get().is_none()
+        && let Some(Ok(Outcome::Stat(stat))) = Core::current().answer(&mut Op::Stat { file: Rc::clone(file) })
+    {
+        file.device.set(Some(stat.device));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::UnixNanos;
+    use crate::uring::op::{FileKind, Stat};
     use crate::uring::test_ring::{TestRing, core, settle};
 
     /// On a busy disk a shared flush took longer than the patience, and the next hundred files were flushed one by one.
     #[test]
     fn many_flushes_wait_for_a_slow_shared_one_of_their_own_disk_only() {
+        flush_behind_a_slow_one(true);
+    }
+
+    /// Folders had no known device, so a replica of a source tree flushed a quarter of them one by one.
+    #[test]
+    fn folders_wait_for_a_slow_shared_flush_as_files_do() {
+        flush_behind_a_slow_one(false);
+    }
+
+    fn folder_on(device: u64) -> Stat {
+        let (bytes, inode, links, mode, owner, group) = Default::default();
+        let (modified, changed) = (UnixNanos(0), UnixNanos(0));
+        Stat {
+            kind: FileKind::Directory,
+            bytes,
+            device,
+            inode,
+            modified,
+            changed,
+            born: None,
+            links,
+            mode,
+            owner,
+            group,
+        }
+    }
+
+    fn flush_behind_a_slow_one(is_device_known: bool) {
         let (core, script, _) = core();
         let mut flushes = Flushes::new(&TestRing::default());
         Rc::get_mut(&mut flushes).expect("it is new").shared_from = Some(8);
         let begin = |device: u64| {
+            script.borrow_mut().stat = (!is_device_known).then(|| folder_on(device));
             let tasks = Vec::from_iter((0..8).map(|_| {
                 let (flushes, file) = (Rc::clone(&flushes), Rc::new(Handle::new(&core, 70)));
-                file.device.set(Some(device));
+                file.device.set(is_device_known.then_some(device));
                 core.spawn(Priority::Urgent, async move { flushes.flush(&file, true).await })
             }));
             settle(&core);

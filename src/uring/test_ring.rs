@@ -12,7 +12,7 @@ use crate::ids::{Nanos, UnixNanos};
 use super::buffer::Slab;
 use super::core::{Core, Turn};
 use super::errno::Errno;
-use super::op::{Completion, Op, Outcome};
+use super::op::{Completion, Op, Outcome, Stat};
 use super::probe::Probe;
 use super::ring::{Ring, Unpark};
 
@@ -27,6 +27,8 @@ pub(crate) struct Script {
     pub(crate) closed: Vec<i32>,
     /// Whether cancelled operations complete by themselves.
     pub(crate) obeys_cancel: bool,
+    /// Metadata that every open file has.
+    pub(crate) stat: Option<Stat>,
 }
 
 #[derive(Default)]
@@ -85,6 +87,10 @@ impl Script {
 
 impl Ring for TestRing {
     fn register(&mut self, _slab: &Slab) {}
+
+    fn answer(&mut self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
+        self.script.borrow().stat.filter(|_| matches!(op, Op::Stat { .. })).map(Outcome::Stat).map(Ok)
+    }
 
     fn push(&mut self, token: u64, op: Op) {
         let mut script = self.script.borrow_mut();
