@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use futures_util::stream::{self, StreamExt};
 
 use crate::limits::STORE_OPERATIONS_MAX;
@@ -83,22 +83,16 @@ impl Inner {
                 }
             }
             Step::Truncated => each(going(flights), Flight::truncate).await,
-            Step::DataSynced => {
-                let intents = self.intents(flights);
-                let (intended, ()) = join(
-                    self.inventory.append(intents),
-                    each(going(flights), async |flight| self.sync_data(flight).await),
-                )
-                .await;
-                fail_all(flights.iter_mut(), intended);
-            }
+            Step::DataSynced => self.sync_before_names(flights).await,
             Step::ListDurable => {
                 let listed = going(flights).filter(|flight| flight.staging.chunks.chunk_count() > 1);
                 each(listed, async |flight| Ok(flight.staging.write_list().await?)).await;
                 self.sync_lists(flights).await;
             }
             Step::Renamed => {
-                self.open_folders(flights).await;
+                self.open_folders(&mut Vec::from_iter(going(flights))).await;
+                let new = self.new_folders(flights);
+                fail_in_folders(flights, self.sync_folder_names(&new).await);
                 each(going(flights), async |flight| self.rename(flight).await).await;
             }
             Step::DirSynced => self.sync_folders(flights).await,
@@ -137,6 +131,41 @@ impl Inner {
         }
     }
 
+    /// Makes the contents and the intents durable. The new folders of several landings share that flush. They are
+    /// opened again for the renames, because another process may move one meanwhile.
+    async fn sync_before_names(&self, flights: &mut [Flight]) {
+        let mut new = if flights.len() > 1 { self.new_folders(flights) } else { BTreeSet::new() };
+        if !new.is_empty() {
+            let mut inside =
+                Vec::from_iter(going(flights).filter(|flight| new.contains(flight.folder_name())));
+            self.open_folders(&mut inside).await;
+            for flight in inside {
+                if flight.folder.take().is_none() {
+                    new.remove(flight.folder_name());
+                }
+            }
+        }
+        let (intended, (), unsynced) = join3(
+            self.inventory.append(self.intents(flights)),
+            each(going(flights), async |flight| self.sync_data(flight).await),
+            self.sync_folder_names(&new),
+        )
+        .await;
+        fail_all(flights.iter_mut(), intended);
+        fail_in_folders(flights, unsynced);
+    }
+
+    /// Returns the final folders whose names are not known to be durable.
+    fn new_folders(&self, flights: &mut [Flight]) -> BTreeSet<String> {
+        let mut folders = Vec::from_iter(going(flights).map(|flight| flight.folder_name()));
+        folders.dedup();
+        folders
+            .into_iter()
+            .filter(|folder| self.not_durable(folder).next().is_some())
+            .map(str::to_owned)
+            .collect()
+    }
+
     async fn sync_data(&self, flight: &Flight) -> Result<(), LandError> {
         if self.hooks.sabotaged(Sabotage::RenameWithoutDataSync) {
             return Ok(());
@@ -163,10 +192,10 @@ impl Inner {
         }
     }
 
-    /// Opens every final folder once, creates it if it is absent, and makes its own name durable.
-    async fn open_folders(&self, flights: &mut [Flight]) {
+    /// Opens every final folder once, and creates it if it is absent.
+    async fn open_folders(&self, flights: &mut [&mut Flight]) {
         let mut open: BTreeMap<String, Result<Dir, DiskError>> = BTreeMap::new();
-        for flight in flights.iter().filter(|flight| flight.failed.is_none() && flight.attributes.is_some()) {
+        for flight in flights.iter().filter(|flight| flight.attributes.is_some()) {
             let path = &flight.staging.want.path;
             if !open.contains_key(path.folder()) {
                 let make = async {
@@ -176,7 +205,7 @@ impl Inner {
                 open.insert(path.folder().to_owned(), Box::pin(make).await);
             }
         }
-        let others = going(flights).map(|flight| flight.staging.want.path.folder());
+        let others = flights.iter().map(|flight| flight.folder_name());
         let mut others = BTreeSet::from_iter(others.filter(|name| !open.contains_key(*name)));
         if others.len() > 1 {
             for (name, dir) in Box::pin(self.make_together(&others)).await {
@@ -187,25 +216,11 @@ impl Inner {
         let others =
             stream::iter(others).map(async |name| (name.to_owned(), self.open_or_make_folder(name).await));
         open.extend(others.buffer_unordered(open_folders_max()).collect::<Vec<_>>().await);
-        for flight in going(flights) {
-            match &open[flight.staging.want.path.folder()] {
+        for flight in flights {
+            match &open[flight.folder_name()] {
                 Ok(dir) => flight.folder = Some(dir.clone()),
                 Err(error) => flight.failed = Some(error.clone().into()),
             }
-        }
-        self.sync_folder_names(flights).await;
-    }
-
-    /// Makes the names of the final folders durable. Each folder above them is synced once, and all at the same time.
-    async fn sync_folder_names(&self, flights: &mut [Flight]) {
-        let (folders, groups): (Vec<_>, Vec<_>) = by_folder(flights).unzip();
-        let chains = Vec::from_iter(folders.iter().map(|folder| Vec::from_iter(self.unsynced_above(folder))));
-        let due = stream::iter(BTreeSet::from_iter(chains.iter().flatten().copied()));
-        let syncs = due.map(async |folder| (folder, self.sync_one(folder).await));
-        let synced: BTreeMap<_, _> = syncs.buffer_unordered(open_folders_max()).collect().await;
-        for ((folder, chain), group) in folders.iter().zip(&chains).zip(groups) {
-            let done = chain.iter().try_for_each(|above| synced[above].clone());
-            fail_all(group.into_iter(), done.inspect(|()| self.note_durable(folder)));
         }
     }
 
@@ -364,6 +379,13 @@ fn fail_all<'a>(flights: impl Iterator<Item = &'a mut Flight>, done: Result<(), 
     }
 }
 
+/// Fails the landings in each of these folders with its error.
+fn fail_in_folders(flights: &mut [Flight], errors: Vec<(&str, DiskError)>) {
+    for (folder, error) in errors {
+        fail_all(flights.iter_mut().filter(|flight| flight.folder_name() == folder), Err(error));
+    }
+}
+
 impl Flight {
     fn new(landing: Landing, owner: Ownership) -> Self {
         Self {
@@ -377,6 +399,10 @@ impl Flight {
             engine: EngineFile::None,
             failed: None,
         }
+    }
+
+    fn folder_name(&self) -> &str {
+        self.staging.want.path.folder()
     }
 
     fn staged(&self) -> Result<(), LandError> {

@@ -4,9 +4,9 @@ use ringway::digest::chunk_digest;
 use ringway::ids::{Digest, Nanos};
 use ringway::limits::{CHUNK_BYTES, LANDINGS_MAX};
 use ringway::segment::{
-    BeginError, Gone, Health, LandError, NotReady, Ownership, ReadError, Reader, Store, WriteError,
+    BeginError, Gone, Health, LandError, Landed, NotReady, Ownership, ReadError, Reader, Store, WriteError,
 };
-use ringway::uring::{Buffer, Core, Errno, Priority, yield_now};
+use ringway::uring::{Buffer, Core, Dir, Errno, Priority, yield_now};
 use support::seeds::Seeds;
 
 use crate::crash::rig::{
@@ -84,6 +84,62 @@ fn slow_many_small_segments_land_together_with_one_fsync_for_each_folder() {
     });
 }
 
+async fn land_together(store: Store, segments: Vec<Segment>) -> Vec<Result<Landed, LandError>> {
+    let mut landings = Vec::new();
+    for segment in &segments {
+        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        fill(&landing, segment).await;
+        landings.push(landing);
+    }
+    store.land_all(landings).await
+}
+
+/// The name of a new folder once took a flush of its own, between that of the content and the rename.
+#[test]
+fn landings_in_a_new_folder_wait_for_no_more_flushes_than_those_in_a_known_one() {
+    let (mut sim, node, core, store) = replica(2);
+    sim.fault(node, Rule::new(Fault::Slow(Nanos::SECOND)).on(OpKind::Sync).times(1000));
+    let [_, known, new] = [(1, "known"), (3, "known"), (5, "new")].map(|(first, folder)| {
+        let two =
+            Vec::from_iter((first..first + 2).map(|index| segment(index, &format!("{folder}/{index}"), 100)));
+        let begun = sim.now();
+        assert!(sim.block_on(&core, land_together(store.clone(), two)).iter().all(Result::is_ok));
+        sim.now().since(begun).0 / Nanos::SECOND.0
+    });
+    assert_eq!((known, new), (3, 3));
+}
+
+#[test]
+fn a_new_folder_that_is_moved_during_the_flush_of_the_contents_is_made_again() {
+    let (mut sim, node, core, store) = replica(2);
+    sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(2))).on(OpKind::Sync).path("staging"));
+    let segments = vec![segment(1, "new/a", 100), segment(2, "new/b", 100)];
+    let landing = core.spawn(Priority::Bulk, land_together(store.clone(), segments.clone()));
+    sim.run_for(Nanos::SECOND);
+    let landed = sim.block_on(&core, async move {
+        let root = Dir::open_root(ROOT).await.expect("it is there");
+        root.rename("new", &root, "moved").await.expect("the folder was made");
+        landing.await.expect("it ends")
+    });
+    assert!(landed.iter().all(Result::is_ok), "{landed:?}");
+    sim.power_cut_with(node, Loss::All);
+    for segment in &segments {
+        assert_eq!(sim.host(node).disk.file(&segment.file()).as_deref(), Some(&segment.bytes[..]));
+    }
+}
+
+#[test]
+fn no_file_gets_a_name_in_a_folder_whose_own_name_is_not_durable_and_the_others_land() {
+    let (mut sim, node, core, store) = replica(2);
+    sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("unsound"));
+    let (refused, other) = (segment(1, "unsound/new/a", 100), segment(2, "other/new/a", 100));
+    let landed = sim.block_on(&core, land_together(store, vec![refused.clone(), other.clone()]));
+    assert!(matches!(landed[..], [Err(_), Ok(_)]), "{landed:?}");
+    assert_eq!(sim.host(node).disk.file(&refused.file()), None);
+    sim.power_cut_with(node, Loss::All);
+    assert_eq!(sim.host(node).disk.file(&other.file()).as_deref(), Some(&other.bytes[..]));
+}
+
 #[test]
 fn landings_make_each_new_folder_once_and_durably_also_if_a_first_attempt_fails() {
     for fails in [false, true] {
@@ -93,16 +149,7 @@ fn landings_make_each_new_folder_once_and_durably_also_if_a_first_attempt_fails(
         let segments = Vec::from_iter(
             (1..=12).map(|index| segment(index, &format!("top/{}/{index}/a", index % 2), 100)),
         );
-        let wanted = segments.clone();
-        let landed = sim.block_on(&core, async move {
-            let mut landings = Vec::new();
-            for segment in &wanted {
-                let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
-                fill(&landing, segment).await;
-                landings.push(landing);
-            }
-            store.land_all(landings).await
-        });
+        let landed = sim.block_on(&core, land_together(store, segments.clone()));
         assert!(landed.iter().all(Result::is_ok), "{landed:?}");
         assert_eq!(sim.hits(node, made), if fails { 1 } else { 1 + 2 + 12 });
         sim.power_cut_with(node, Loss::All);
