@@ -3,10 +3,12 @@
 //! Hard links were rejected, because later changes of the source file would reach a sealed segment. On file systems
 //! that share extents (XFS, btrfs), the copy shares them. Elsewhere a large file is hashed as it is written.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::SystemTime;
 
 use ringway::internal::{ImportWriter, create_anew, sync_together};
@@ -17,6 +19,9 @@ use crate::cli::process::exit::{Failure, at};
 
 /// Size below which a file is copied by one read and one write. A copy inside of the kernel takes four calls.
 const BUFFER_BYTES: usize = 128 << 10;
+
+/// Turn of one thread to rename. The kernel admits one rename between folders at a time, and lets the others spin.
+static RENAMING: Mutex<()> = Mutex::new(());
 
 /// State of one thread that copies.
 pub(super) struct Copier {
@@ -40,10 +45,14 @@ impl Copier {
         let files =
             named().map(|((item, to), new)| self.write(item, new, to).map_err(|error| error.at(&item.path)));
         sync_together(&files.collect::<Result<Vec<_>, _>>()?).map_err(at(staging))?;
+        let (_turn, mut folders) = (RENAMING.lock(), BTreeSet::new());
         named().try_for_each(|((item, to), new)| {
-            let in_new_folder =
-                |_| fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::rename(new, to));
-            let named = fs::rename(new, to).or_else(in_new_folder);
+            let folder = to.parent().unwrap_or(to);
+            let in_new_folder = || fs::create_dir_all(folder).and_then(|()| fs::rename(new, to));
+            // The node removes empty folders, so a known one may be gone again.
+            let first =
+                if folders.insert(folder.as_os_str()) { in_new_folder() } else { fs::rename(new, to) };
+            let named = first.or_else(|_| in_new_folder());
             named.map_err(|error| Failure::from(error).at(&item.path))
         })
     }
