@@ -174,6 +174,9 @@ impl Driver {
                 self.fetcher.fetch(segment, Route { source, peer, work: want.work }, &shares, &tell).await
             }
         };
+        if done == Err(Failure::DiskFull) {
+            self.fetcher.note_unfit(want.bytes);
+        }
         self.tasks.borrow_mut().remove(&want.id);
         self.ended(want.id, done);
     }

@@ -5,7 +5,7 @@
 //! on this node is requested whole together with its list, which saves a round trip. For a segment that is partly
 //! staged, only the missing ranges are requested.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -15,7 +15,7 @@ use std::rc::Rc;
 use futures_util::future::{Either, select, try_join};
 
 use crate::config::Work;
-use crate::ids::{GroupId, NodeId, SegmentId};
+use crate::ids::{GroupId, Nanos, NodeId, SegmentId};
 use crate::limits::{FETCH_RANGES_MAX, HOLES_SKIPPED_BYTES_MIN, LEND_SEGMENTS_MAX, WRITES_MAX};
 use crate::segment::{self, ChunkSink, ChunkWriter, DiskError, Landing, Store, WriteError};
 use crate::stats::{LogThrottle, TransferStats};
@@ -33,6 +33,9 @@ use super::share::{Share, Tell};
 
 /// Range of all chunks of a segment, whatever their number.
 pub(super) const WHOLE: Range<u32> = 0..u32::MAX;
+
+/// Time for which space counts as short after a full disk. It covers the plan's pause before the next attempt.
+const SHORT_OF_SPACE: Nanos = Nanos::from_secs(3);
 
 /// Node that a fetch asks, and the kind of work that the fetch counts as.
 #[derive(Clone, Copy, Debug)]
@@ -91,6 +94,8 @@ pub struct Fetcher {
     /// Segments whose chunks arrived damaged since the last `take_damaged`, with their senders.
     damaged: RefCell<BTreeSet<(NodeId, SegmentId)>>,
     damage_told: LogThrottle,
+    /// Time and size of the smallest segment for which the disk had no space lately.
+    unfit: Cell<Option<(Nanos, u64)>>,
 }
 
 impl Fetcher {
@@ -117,6 +122,7 @@ impl Fetcher {
             damagers,
             damaged,
             damage_told,
+            unfit: Cell::default(),
         }
     }
 
@@ -161,7 +167,8 @@ impl Fetcher {
         let resumed = self.store.is_staged(want.id, want.root);
         let known = if resumed { self.store.staged_chunks(&want).await } else { None };
         let skips_holes = want.len >= HOLES_SKIPPED_BYTES_MIN;
-        let asked = if resumed || skips_holes { 0..0 } else { self.first_piece(&want, &own, &hired) };
+        let is_list_first = resumed || skips_holes || self.may_not_fit(want.len);
+        let asked = if is_list_first { 0..0 } else { self.first_piece(&want, &own, &hired) };
         let chunks = match known {
             Some(chunks) => chunks,
             None => {
@@ -208,6 +215,21 @@ impl Fetcher {
     /// Forgets the errors of the segments that are not wanted any more.
     pub fn retain_refusals(&self, is_wanted: &dyn Fn(SegmentId) -> bool) {
         self.lander.refusals.borrow_mut().retain(|id, _| is_wanted(*id));
+    }
+
+    /// Notes that the disk had no space for a segment of this size.
+    pub(super) fn note_unfit(&self, bytes: u64) {
+        if !self.may_not_fit(bytes.saturating_sub(1)) {
+            self.unfit.set(Some((Core::current().now(), bytes)));
+        }
+    }
+
+    /// Whether the disk had no space for this size just now. Such a segment gets its staging file before its content
+    /// is requested.
+    pub(super) fn may_not_fit(&self, bytes: u64) -> bool {
+        self.unfit
+            .get()
+            .is_some_and(|(at, least)| bytes >= least && Core::current().now().since(at) < SHORT_OF_SPACE)
     }
 
     /// Whether a segment is held. A segment that has landed earlier without a record is recorded first.

@@ -3,7 +3,7 @@
 //!
 //! A segment of one chunk needs no chunk list, because its root follows from the digest of its content. The source
 //! would have to hash it for a list. One that is larger than half a chunk fills enough lanes, and is a batch of its
-//! own. A segment that is staged already is fetched like a large one.
+//! own. A segment that is staged already is fetched like a large one, and so is one that may not fit the disk.
 
 use std::collections::BTreeMap;
 
@@ -72,6 +72,7 @@ impl Fetcher {
     pub(super) fn is_one_chunk(&self, want: &Want) -> bool {
         (1..=CHUNK_BYTES as u64).contains(&want.bytes)
             && !self.store.is_staged(want.id, want.root)
+            && !self.may_not_fit(want.bytes)
             // A broken build skips the verification in `Landing::verify` alone.
             && !broken::is(Broken::ChunksUnverified)
     }
@@ -104,7 +105,13 @@ impl Fetcher {
                 Err(failure) => done.push((id, Err(failure))),
             }
         }
+        let smallest = verified.iter().map(|one| one.want.len).min();
         let complete = self.stage_together(verified, &mut done).await;
+        if let Some(bytes) = smallest
+            && done.iter().any(|(_, done)| *done == Err(Failure::DiskFull))
+        {
+            self.note_unfit(bytes);
+        }
         drop(unwritten);
         self.land_together(complete, Some(member), &mut done).await;
         done
@@ -134,6 +141,9 @@ impl Fetcher {
     ) -> Result<Unwritten, Failure> {
         let Request { asker, mut answers } = self.sessions.request((source, Lane::Whole, work), peer).await?;
         let unwritten = asker.admit(wants.iter().map(|want| want.len as usize).sum()).await?;
+        if wants.iter().any(|want| self.may_not_fit(want.len)) {
+            return Err(Failure::DiskFull);
+        }
         let ask = async {
             for want in wants {
                 asker.ask(want, 0..1, false).await?;

@@ -223,3 +223,24 @@ fn batches_that_wait_for_their_turn_fail_with_the_first_time_out_of_a_silent_sou
     rig.sim.run_for(PROGRESS_TIMEOUT.plus(Nanos::SECOND));
     assert_eq!(target.stats.failed.get(), 14);
 }
+
+/// A target with a full disk once received all of these segments, dropped them, and fetched them again later.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_full_disk_ends_the_requests_for_content_and_a_segment_that_fits_still_lands() {
+    for bytes in [4 * LEAF, MIB as usize] {
+        let mut sizes = vec![bytes; 28 * MIB as usize / bytes];
+        sizes.push(100);
+        let mut rig = Rig::lossless(1, &sizes);
+        let (node, last) = (rig.target, rig.want(sizes.len() - 1));
+        rig.sim.host(node).disk.set_capacity("/data", 3 * LEAF as u64);
+        let target = rig.start_target();
+        rig.sim.run_for(Nanos::from_secs(8));
+        let wasted = target.stats.bytes_fetched.get();
+        assert!(wasted <= 13 * MIB, "{wasted} bytes in segments of {bytes}");
+        assert!(target.store.is_held(last.id, last.root));
+        rig.sim.host(node).disk.set_capacity("/data", 1 << 30);
+        rig.finish(&target);
+        assert_eq!(target.stats.bytes_fetched.get() - wasted, 28 * MIB);
+    }
+}
