@@ -15,7 +15,7 @@ use crate::digest::{ChunkList, chunk_digests};
 use crate::ids::{Digest, NodeId, SegmentId};
 use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, INLINE_CHANGES_MAX, LEAF_BYTES};
 use crate::segment::{self, Landing, VerifiedChunk, WholeSegment};
-use crate::uring::{Buffer, Member, join_in_groups, yield_now};
+use crate::uring::{Buffer, Core, Member, join_in_groups, yield_now};
 use crate::wire::Body;
 
 use super::failure::{Failure, Fetched};
@@ -28,6 +28,10 @@ const SMALL_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
 
 /// Segments that are sorted by size among themselves. More of them would spread a folder over several landings.
 const SORTED_MAX: usize = 128;
+
+/// Bytes that a file counts as in a convoy, if there are no spare descriptors. A round then takes half of the plan's
+/// places, and the other files arrive during its flush.
+const NARROW_FILE_BYTES: u64 = 128 << 10;
 
 /// Small segments that can begin, by kind of work and by source.
 #[derive(Default)]
@@ -87,6 +91,8 @@ impl Fetcher {
     ) -> Outcomes {
         let sizes = wants.iter().map(|want| want.len);
         let kind = (from.work, from.source, sizes.clone().all(|bytes| bytes <= SMALL_BYTES_MAX));
+        let least = if Core::current().spare_descriptors().has_room() { 0 } else { NARROW_FILE_BYTES };
+        let sizes = sizes.map(|bytes| bytes.max(least));
         let member = self.convoys.borrow_mut().entry(kind).or_default().join(sizes);
         let mut done = Outcomes::with_capacity(wants.len());
         let mut missing = Vec::with_capacity(wants.len());

@@ -12,8 +12,9 @@ use super::timer::deadline;
 
 /// Bytes of a round. The next round is on its way while this one is flushed.
 const ROUND_BYTES_MAX: u64 = 16 << 20;
-/// Bytes that a smaller file counts as, so that a round has at most 128 files.
-const FILE_BYTES_MIN: u64 = ROUND_BYTES_MAX / 128;
+/// Bytes that a smaller file counts as, so that a round has at most 512 files. A shared flush writes each
+/// changed block of folders and inodes, and the next files change the same blocks.
+const FILE_BYTES_MIN: u64 = ROUND_BYTES_MAX / 512;
 /// Time without an arrival after which the files that wait go on, and the longest wait of all.
 const QUIET: Nanos = Nanos::from_millis(50);
 const PATIENCE: Nanos = Nanos::from_millis(250);
@@ -103,7 +104,7 @@ mod tests {
         settle(&core);
         assert!(first.is_ended() && second.is_ended());
         let convoy = Convoy::default();
-        let (full, _next) = (convoy.join([0; 128]), convoy.join([1]));
+        let (full, _next) = (convoy.join([0; 512]), convoy.join([1]));
         assert!(arrive(&core, full).is_ended());
     }
 
