@@ -13,10 +13,11 @@ use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::{CHUNK_BYTES, DRAFTS_OF_FILE_MAX, LEAF_BYTES};
-use crate::uring::{Dir, Errno, File, FileKind, Member, Semaphore};
+use crate::uring::{Dir, Errno, File, FileKind, Member, OpenOptions, Semaphore};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::file::chunked::is_resident;
 use crate::segment::file::hash::{identity_at_open, identity_of};
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
@@ -78,7 +79,12 @@ impl Store {
         readers: Option<&Semaphore>,
     ) -> Result<Digested, DigestError> {
         let member = self.0.drafting.join([0]);
-        self.digest_kept(path, self.keep(path, with_flat).await?, with_flat, member, readers).await
+        let cached = if readers.is_some() && !with_flat { self.keep_cached(path).await } else { None };
+        let kept = match cached {
+            Some(kept) => kept,
+            None => self.keep(path, with_flat).await?,
+        };
+        self.digest_kept(path, kept, with_flat, member, readers).await
     }
 
     /// Returns whether a file of the engine is being read for its digest.
@@ -251,6 +257,32 @@ impl Store {
                 Err(not_found(errno).into())
             }
         }
+    }
+
+    /// Keeps a file that is read through the page cache as `keep` does, but looks its path up once instead of three
+    /// times. Returns `None` for any other file and any error, which `keep` names.
+    async fn keep_cached(&self, path: &RelativePath) -> Option<PinnedFile> {
+        // A link by descriptor would not notice that a removal or a landing has taken the name away.
+        let is_new = || self.id_at(path).is_none() && !self.0.names.is_locked(path);
+        if self.0.links_refused.get() || !is_new() {
+            return None;
+        }
+        self.0.has_engine.set(true);
+        let (file, stat) =
+            self.0.segments().open_with_stat(path.as_str(), OpenOptions::default()).await.ok()?;
+        if self.0.goes_direct(stat.bytes) && !is_resident(&file, stat.bytes).await {
+            return None;
+        }
+        let identity = Identity::from(stat);
+        let name = draft_name(&identity, 0, path);
+        if !is_new() || !self.0.note_draft(&name, Some(path)) {
+            return None;
+        }
+        if file.link(&self.0.folders.pins, &name).await.is_err() {
+            self.0.draft_names.borrow_mut().remove(&name);
+            return None;
+        }
+        Some(PinnedFile { file, direct: false, identity, name: Some(name) })
     }
 
     /// Gives a file a second name in `pins/`, if it can have one. Fails only if the file is gone.

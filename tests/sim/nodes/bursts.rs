@@ -190,3 +190,28 @@ fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_fu
         Ok(())
     });
 }
+
+/// A long batch links its files by their descriptors, and by their names where the kernel refuses that.
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_files_of_a_long_batch_outlast_their_deletion_and_a_power_cut_also_if_first_links_fail() {
+    seeds::campaign(Seeds::two_of(1..=6), |seed| {
+        let ((mut placed, node), paths) = (found(seed)?, paths(80));
+        let cluster = &mut placed.cluster;
+        for path in &paths {
+            cluster.seal_bytes(node, SHARD, path.clone(), path.as_bytes(), false);
+        }
+        let refused =
+            cluster.sim.fault(node, Rule::new(Fault::Fail(Errno::NOT_FOUND)).on(OpKind::Link).skip(seed));
+        let shard = cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists");
+        let changes = paths.iter().map(Change::register).collect();
+        cluster
+            .answer_of(shard.batch(changes, ChangeOptions::default().within(secs(60))))?
+            .expect("it is committed");
+        assert_eq!(cluster.sim.hits(node, refused), 1);
+        paths.iter().for_each(|path| cluster.sim.host(node).disk.remove(&file(SHARD, path)));
+        cluster.nodes().into_iter().for_each(|node| cluster.power_cut_with(node, Loss::All, millis(10)));
+        cluster.go_on(secs(1))?;
+        until_held(cluster, &paths)
+    });
+}
