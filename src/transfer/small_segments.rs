@@ -5,6 +5,7 @@
 //! would have to hash it for a list. One that is larger than half a chunk fills enough lanes, and is a batch of its
 //! own. A segment that is staged already is fetched like a large one, and so is one that may not fit the disk.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use futures_util::future::{join_all, try_join};
@@ -27,7 +28,7 @@ use super::session::{Answers, Lane, Request, Unwritten};
 const SMALL_BYTES_MAX: u64 = CHUNK_BYTES as u64 / 2;
 
 /// Segments that are sorted by size among themselves. More of them would spread a folder over several landings.
-const SORTED_MAX: usize = 128;
+const SORTED_MAX: usize = 512;
 
 /// Bytes that a file counts as in a convoy, if there are no spare descriptors. A round then takes half of the plan's
 /// places, and the other files arrive during its flush.
@@ -46,21 +47,33 @@ impl Batches {
     /// time of all lanes, and the source packs the shortest segments into one send.
     pub(super) fn split(self) -> Vec<((Work, NodeId), Vec<Want>)> {
         let mut batches = Vec::new();
-        for (of, mut wants) in self.0 {
-            wants.chunks_mut(SORTED_MAX).for_each(|some| some.sort_by_key(|want| want.bytes));
-            let mut free = 0;
-            for want in wants {
-                let leaves = want.bytes.div_ceil(LEAF_BYTES as u64);
-                if leaves > free {
-                    batches.push((of, Vec::new()));
-                    free = CHUNK_LEAVES as u64;
-                }
-                free -= leaves;
-                batches.last_mut().expect("a small segment has a leaf").1.push(want);
+        for (of, wants) in self.0 {
+            let mut wants = wants.into_iter();
+            while !wants.as_slice().is_empty() {
+                let some = pack(wants.by_ref().take(SORTED_MAX).collect());
+                batches.extend(some.into_iter().map(|batch| (of, batch)));
             }
         }
         batches
     }
+}
+
+/// Returns batches by ascending size. They are filled from the largest segment on, so that the empty lanes of the last
+/// batch cost the least.
+fn pack(mut wants: Vec<Want>) -> Vec<Vec<Want>> {
+    wants.sort_by_key(|want| Reverse(want.bytes));
+    let (mut batches, mut free) = (Vec::<Vec<Want>>::new(), 0);
+    for want in wants {
+        let leaves = want.bytes.div_ceil(LEAF_BYTES as u64);
+        if leaves > free {
+            batches.push(Vec::new());
+            free = CHUNK_LEAVES as u64;
+        }
+        free -= leaves;
+        batches.last_mut().expect("a small segment has a leaf").push(want);
+    }
+    batches.sort_by_key(|batch| batch[0].bytes);
+    batches
 }
 
 /// Result of each segment.
@@ -381,8 +394,8 @@ mod tests {
         let found = batches(&[(1, leaf); 40]);
         assert_eq!(found.iter().map(|(_, sizes)| sizes.len()).collect::<Vec<_>>(), [16, 16, 8]);
         let mixed = [(1, 8 * leaf), (1, leaf + 1), (1, 1), (1, 5 * leaf), (1, 1)];
-        let expected = [(1, vec![1, 1, leaf + 1, 5 * leaf]), (1, vec![8 * leaf])];
-        assert_eq!(batches(&mixed), expected, "1 + 1 + 2 + 5 leaves leave no room for eight");
+        let expected = [(1, vec![1]), (1, vec![8 * leaf, 5 * leaf, leaf + 1, 1])];
+        assert_eq!(batches(&mixed), expected, "the smallest segment is left over");
         let alternating: Vec<_> = (0..32).map(|index| (1, [100, leaf][index % 2])).collect();
         assert_eq!(batches(&alternating), [(1, vec![100; 16]), (1, vec![leaf; 16])]);
         assert_eq!(batches(&[]), []);

@@ -20,12 +20,20 @@ struct Waiting {
     answer: OneshotSender<Digests>,
 }
 
+impl Waiting {
+    fn leaves(&self) -> usize {
+        self.content.filled().len().div_ceil(LEAF_BYTES)
+    }
+}
+
 /// Files that wait for their digests. They wait only until the tasks that are ready have run.
 #[derive(Default)]
 pub(in crate::segment) struct Lanes {
     waiting: Rc<RefCell<Vec<Waiting>>>,
     /// Reads of files that get a flat digest.
     reading: Convoy,
+    /// Files of long batches that are being opened. Among many, each finds others of its length.
+    pub(in crate::segment) opening: Convoy,
 }
 
 impl Lanes {
@@ -60,8 +68,11 @@ async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
     while let Some(with_flat) = waiting.last().map(|one| one.with_flat) {
         let (mut some, mut leaves) = (Vec::new(), 0);
         let most = if with_flat { FLAT_LEAVES_MAX } else { CHUNK_LEAVES };
-        while let Some(next) = waiting.pop_if(|next| leaves < most && next.with_flat == with_flat) {
-            leaves += next.content.filled().len().div_ceil(LEAF_BYTES);
+        // A few leaves too many would take as long as all the others.
+        while let Some(next) =
+            waiting.pop_if(|next| leaves + next.leaves() <= most && next.with_flat == with_flat)
+        {
+            leaves += next.leaves();
             some.push(next);
         }
         let contents = Vec::from_iter(some.iter().map(|one| one.content.filled()));

@@ -79,11 +79,15 @@ impl Store {
         readers: Option<&Semaphore>,
     ) -> Result<Digested, DigestError> {
         let member = self.0.drafting.join([0]);
+        let opening = readers.map(|_| self.0.lanes.opening.join([0]));
         let cached = if readers.is_some() && !with_flat { self.keep_cached(path).await } else { None };
         let kept = match cached {
             Some(kept) => kept,
             None => self.keep(path, with_flat).await?,
         };
+        if let Some(opening) = opening {
+            Box::pin(opening.arrive()).await;
+        }
         self.digest_kept(path, kept, with_flat, member, readers).await
     }
 
