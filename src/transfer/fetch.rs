@@ -5,7 +5,7 @@
 //! on this node is requested whole together with its list, which saves a round trip. For a segment that is partly
 //! staged, only the missing ranges are requested.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -94,8 +94,8 @@ pub struct Fetcher {
     /// Segments whose chunks arrived damaged since the last `take_damaged`, with their senders.
     damaged: RefCell<BTreeSet<(NodeId, SegmentId)>>,
     damage_told: LogThrottle,
-    /// Time and size of the smallest segment for which the disk had no space lately.
-    unfit: Cell<Option<(Nanos, u64)>>,
+    /// Last time at which the disk had no space for a segment, by the binary logarithm of its size.
+    unfit: RefCell<BTreeMap<Option<u32>, Nanos>>,
 }
 
 impl Fetcher {
@@ -122,7 +122,7 @@ impl Fetcher {
             damagers,
             damaged,
             damage_told,
-            unfit: Cell::default(),
+            unfit: RefCell::default(),
         }
     }
 
@@ -219,17 +219,14 @@ impl Fetcher {
 
     /// Notes that the disk had no space for a segment of this size.
     pub(super) fn note_unfit(&self, bytes: u64) {
-        if !self.may_not_fit(bytes.saturating_sub(1)) {
-            self.unfit.set(Some((Core::current().now(), bytes)));
-        }
+        self.unfit.borrow_mut().insert(bytes.checked_ilog2(), Core::current().now());
     }
 
-    /// Whether the disk had no space for this size just now. Such a segment gets its staging file before its content
-    /// is requested.
+    /// Whether the disk had no space just now for a segment of about this size, or a smaller one. Such a segment gets
+    /// its staging file before its content is requested.
     pub(super) fn may_not_fit(&self, bytes: u64) -> bool {
-        self.unfit
-            .get()
-            .is_some_and(|(at, least)| bytes >= least && Core::current().now().since(at) < SHORT_OF_SPACE)
+        let unfit = self.unfit.borrow();
+        unfit.range(..=bytes.checked_ilog2()).any(|(_, at)| Core::current().now().since(*at) < SHORT_OF_SPACE)
     }
 
     /// Whether a segment is held. A segment that has landed earlier without a record is recorded first.
