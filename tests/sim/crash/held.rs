@@ -99,14 +99,15 @@ async fn land_together(store: Store, segments: Vec<Segment>) -> Vec<Result<Lande
 fn landings_in_a_new_folder_wait_for_no_more_flushes_than_those_in_a_known_one() {
     let (mut sim, node, core, store) = replica(2);
     sim.fault(node, Rule::new(Fault::Slow(Nanos::SECOND)).on(OpKind::Sync).times(1000));
-    let [_, known, new] = [(1, "known"), (3, "known"), (5, "new")].map(|(first, folder)| {
-        let two =
-            Vec::from_iter((first..first + 2).map(|index| segment(index, &format!("{folder}/{index}"), 100)));
+    let [_, known, new] = [(1, "known"), (4, "known"), (7, "new")].map(|(first, folder)| {
+        let three =
+            Vec::from_iter((first..first + 3).map(|index| segment(index, &format!("{folder}/{index}"), 100)));
         let begun = sim.now();
-        assert!(sim.block_on(&core, land_together(store.clone(), two)).iter().all(Result::is_ok));
+        assert!(sim.block_on(&core, land_together(store.clone(), three)).iter().all(Result::is_ok));
         sim.now().since(begun).0 / Nanos::SECOND.0
     });
-    assert_eq!((known, new), (3, 3));
+    // The simulator's shared flush leaves its third file to a flush of its own.
+    assert_eq!((known, new), (4, 4));
 }
 
 #[test]
