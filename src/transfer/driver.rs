@@ -422,7 +422,7 @@ impl Driver {
     }
 
     /// Forgets a segment that the manifest no longer has, and ends its fetch. A segment in a batch is received with the
-    /// others and then dropped. If it is being staged already, it lands, and the code that removes it waits for that.
+    /// others and then dropped. If it is staged already, it lands, and the code that removes it waits for that.
     pub fn forget(&self, id: SegmentId) {
         self.plan.borrow_mut().forget(id, &mut self.sources.borrow_mut());
         self.leave_batch(id);

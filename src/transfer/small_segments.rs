@@ -95,7 +95,7 @@ impl Fetcher {
     }
 
     /// Fetches, verifies and lands small segments of one source. A segment that is no longer wanted when its content
-    /// has arrived is dropped, and has no result.
+    /// is staged is dropped, and has no result.
     pub(super) async fn fetch_together(
         &self,
         wants: Vec<segment::Want>,
@@ -132,6 +132,14 @@ impl Fetcher {
             self.note_unfit(bytes);
         }
         drop(unwritten);
+        // A removal waits for a staged segment. One that came while the batch waited for the disk has found nothing.
+        let (complete, forgotten): (Vec<_>, Vec<_>) =
+            complete.into_iter().partition(|landing| is_wanted(landing.want().id));
+        for id in forgotten.into_iter().map(|landing| landing.want().id) {
+            if let Err(error) = Box::pin(self.store.discard_staged(id)).await {
+                tracing::debug!(%error, segment = %id, "left for the next start");
+            }
+        }
         self.land_together(complete, Some(member), &mut done).await;
         done
     }
