@@ -58,7 +58,7 @@ macro_rules! faults {
 
 faults! {
     slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 256, [Leave, LostFiles];
-    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 2998, [Leave, LostFiles];
+    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 11548, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     slow_a_writer_that_waits_for_other_shards_is_found:
@@ -68,7 +68,7 @@ faults! {
     slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 24, [SmallFiles, Blocked];
     slow_a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 1737, [Copies, Outage];
     slow_a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
-    slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 244, [LostDisk, LostFiles];
+    slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 541, [LostDisk, LostFiles];
     slow_a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     slow_a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
     slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
@@ -78,18 +78,18 @@ faults! {
     slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 60013, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 25917, [Growing, Cut, Race, Partition];
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
-        "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
+        "acknowledged_records", TailUnpromised, 1246, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 2581, [Growing, Partition, Race];
+        "late_acknowledgement", TailAcknowledgedAlone, 377, [Growing, Partition, Race];
     slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 12561, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
-        "voters", TailLearnerDropped, 147528, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
+        "voters", TailLearnerDropped, 301612, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
@@ -98,7 +98,7 @@ faults! {
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
-    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 693, [Markers, SlowLink];
+    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 718, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
