@@ -128,7 +128,14 @@ impl Store {
         }
         let chunks = chunks?;
         if record.path == want.path && self.0.may_be_one_file(want, &source).await {
-            return Ok(self.take_over(want, record).await?.map(Sharing::Renamed));
+            let Some(claim) = self.0.claims.try_lock(&want.id) else { return Ok(None) };
+            let (store, want) = (self.clone(), want.clone());
+            // The task runs to its end even if the caller drops this future, and a removal waits for it.
+            let taken = Core::current().spawn(Priority::Bulk, async move {
+                let _claim = claim;
+                store.take_over(&want, record).await
+            });
+            return Ok(taken.await.transpose()?.flatten().map(Sharing::Renamed));
         }
         let (landing, shared) = self.stage_source(want, chunks, source).await?;
         Ok(Some(Sharing::Staged(landing, shared)))

@@ -1,8 +1,11 @@
 //! Execution of the plan: starts the fetches that can begin, reports their results to the plan, and waits for changes.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 
 use futures_util::stream::{self, StreamExt};
 
@@ -46,6 +49,8 @@ pub struct Driver {
     batches: RefCell<BTreeMap<BatchNumber, Task<()>>>,
     /// Segments of batches in progress that were not forgotten since.
     members: RefCell<BTreeMap<SegmentId, BatchNumber>>,
+    /// Batches that have their contents. They run to their end, and drop what was forgotten.
+    received: RefCell<BTreeSet<BatchNumber>>,
     next_batch: Cell<BatchNumber>,
     /// Spare descriptors of the core, one for each further place of the plan.
     spare: RefCell<Vec<Permit>>,
@@ -80,6 +85,7 @@ impl Driver {
             tasks: RefCell::default(),
             batches: RefCell::default(),
             members: RefCell::default(),
+            received: RefCell::default(),
             next_batch: Cell::default(),
             spare: RefCell::default(),
             changed: Notify::default(),
@@ -217,9 +223,13 @@ impl Driver {
         missing.into_iter().for_each(|id| self.looked(number, id, None));
         let link = async |(segment, place): (segment::Want, Place)| {
             let id = segment.id;
-            if self.is_member(number, id) {
-                self.looked(number, id, self.fetcher.link(segment, place).await);
-            }
+            let mut link = pin!(self.fetcher.link(segment, place));
+            // A forgotten segment takes no further step, or it would land after its removal.
+            let done = poll_fn(|context| match self.is_member(number, id) {
+                true => link.as_mut().poll(context),
+                false => Poll::Ready(None),
+            });
+            self.looked(number, id, done.await);
         };
         stream::iter(found).for_each_concurrent(LINKS_MAX, link).await;
         self.batches.borrow_mut().remove(&number);
@@ -273,12 +283,16 @@ impl Driver {
     ) {
         let ids: Vec<SegmentId> = segments.iter().map(|segment| segment.id).collect();
         let is_member = |id| self.is_member(number, id);
+        let received = || _ = self.received.borrow_mut().insert(number);
         let done = match self.peer(source) {
             Some(peer) => {
-                self.fetcher.fetch_together(segments, Route { source, peer, work }, &is_member).await
+                self.fetcher
+                    .fetch_together(segments, Route { source, peer, work }, &is_member, &received)
+                    .await
             }
             None => ids.into_iter().map(|id| (id, Err(Failure::Unreachable))).collect(),
         };
+        self.received.borrow_mut().remove(&number);
         for (id, done) in done {
             if is_member(id) {
                 self.members.borrow_mut().remove(&id);
@@ -432,9 +446,11 @@ impl Driver {
         self.changed.notify();
     }
 
-    /// Ends a batch whose last segment was forgotten. Writes and landings that have begun go on by themselves.
+    /// Ends a batch whose last segment was forgotten before its contents came. Landings that have begun go on by
+    /// themselves.
     fn leave_batch(&self, id: SegmentId) {
-        let left = self.members.borrow_mut().remove(&id);
+        let left =
+            self.members.borrow_mut().remove(&id).filter(|number| !self.received.borrow().contains(number));
         let is_over = |number: &BatchNumber| !self.members.borrow().values().any(|other| other == number);
         let over = left.filter(is_over).and_then(|number| self.batches.borrow_mut().remove(&number));
         if let Some(task) = over {

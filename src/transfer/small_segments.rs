@@ -95,12 +95,14 @@ impl Fetcher {
     }
 
     /// Fetches, verifies and lands small segments of one source. A segment that is no longer wanted when its content
-    /// is staged is dropped, and has no result.
+    /// is staged is dropped, and has no result. Once it has called `received`, the future has to run to its end for
+    /// that.
     pub(super) async fn fetch_together(
         &self,
         wants: Vec<segment::Want>,
         from: Route,
         is_wanted: &dyn Fn(SegmentId) -> bool,
+        received: &dyn Fn(),
     ) -> Outcomes {
         let sizes = wants.iter().map(|want| want.len);
         let kind = (from.work, from.source, sizes.clone().all(|bytes| bytes <= SMALL_BYTES_MAX));
@@ -116,6 +118,7 @@ impl Fetcher {
             }
         }
         let (came, unwritten) = self.receive_together(&missing, from).await;
+        received();
         let mut verified = Vec::with_capacity(missing.len());
         for (id, came) in self.verify_together(missing, came, from.source) {
             match came {
@@ -135,7 +138,8 @@ impl Fetcher {
         // A removal waits for a staged segment. One that came while the batch waited for the disk has found nothing.
         let (complete, forgotten): (Vec<_>, Vec<_>) =
             complete.into_iter().partition(|landing| is_wanted(landing.want().id));
-        for id in forgotten.into_iter().map(|landing| landing.want().id) {
+        let failed = done.iter().map(|(id, _)| *id).filter(|id| !is_wanted(*id));
+        for id in forgotten.into_iter().map(|landing| landing.want().id).chain(failed) {
             if let Err(error) = Box::pin(self.store.discard_staged(id)).await {
                 tracing::debug!(%error, segment = %id, "left for the next start");
             }

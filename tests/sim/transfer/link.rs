@@ -206,3 +206,36 @@ fn slow_a_node_that_fails_while_it_links_resumes_and_lands_nothing_unverified() 
         assert!(again > 5, "{again} were linked in the second life");
     }
 }
+
+/// Regression test: the removal of such a segment found nothing, and the file that landed afterwards stayed.
+#[test]
+fn a_segment_that_is_forgotten_while_its_local_content_is_read_does_not_land() {
+    let mut rig = rig(1, &[1, 1, 1]);
+    let target = with_first(&mut rig);
+    let (node, forgotten) = (rig.target, rig.want(1));
+    rig.sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(5))).on(OpKind::Read).path("file-0").times(2));
+    want_rest(&mut rig, &target);
+    rig.sim.run_for(Nanos::SECOND);
+    assert_eq!(target.store.held().count(), 1);
+    rig.sim.core(node, 0).enter(|| target.driver.forget(forgotten.id));
+    rig.sim.run_for(Nanos::from_secs(20));
+    assert_eq!((target.stats.linked.get(), target.store.held().count()), (1, 2));
+    assert_eq!(staged(&mut rig), [""; 0]);
+}
+
+#[test]
+fn a_removal_waits_for_the_record_of_a_path_that_was_registered_again_with_its_content() {
+    let mut rig = rig(1, &[1, 1]);
+    let target = with_first(&mut rig);
+    rig.samples[1].path = rig.samples[0].path.clone();
+    let (node, id, path) = (rig.target, rig.want(1).id, file(&rig, 1));
+    rig.sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(5))).on(OpKind::Write).path("inventory"));
+    want_rest(&mut rig, &target);
+    rig.sim.run_for(Nanos::SECOND);
+    assert_eq!(target.stats.linked.get(), 0);
+    let (core, store) = (rig.sim.core(node, 0), target.store.clone());
+    core.enter(|| target.driver.forget(id));
+    rig.sim.block_on(&core, async move { store.remove(id).await }).expect("it is removed");
+    rig.sim.run_for(Nanos::from_secs(10));
+    assert_eq!((target.store.held().count(), rig.sim.host(node).disk.file(&path).is_some()), (0, false));
+}

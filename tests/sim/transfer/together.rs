@@ -246,16 +246,18 @@ fn slow_a_full_disk_ends_the_requests_for_content_and_a_segment_that_fits_still_
 }
 
 /// Campaign seed 45: a segment was deleted while its batch waited for a slow disk. It landed after its removal, and
-/// its file stayed.
+/// its file stayed. The last segment of a batch left its staged file.
 #[test]
 fn a_segment_that_is_forgotten_while_its_batch_is_staged_does_not_land() {
-    let mut rig = Rig::lossless(1, &[LEAF; 3]);
-    let (node, forgotten) = (rig.target, rig.want(1));
-    rig.sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(5))).on(OpKind::Write).path("staging"));
-    let target = rig.start_target();
-    rig.sim.run_for(Nanos::from_secs(2));
-    assert_eq!((target.stats.bytes_fetched.get(), target.store.held().count()), (rig.total(), 0));
-    rig.sim.core(node, 0).enter(|| target.driver.forget(forgotten.id));
-    rig.sim.run_for(Nanos::from_secs(10));
-    assert_eq!((target.store.held().count(), target.store.staged()), (2, vec![]));
+    for count in [3, 1] {
+        let mut rig = Rig::lossless(1, &vec![LEAF; count]);
+        let (node, forgotten) = (rig.target, rig.want(count / 2));
+        rig.sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(5))).on(OpKind::Write).path("staging"));
+        let target = rig.start_target();
+        rig.sim.run_for(Nanos::from_secs(2));
+        assert_eq!((target.stats.bytes_fetched.get(), target.store.held().count()), (rig.total(), 0));
+        rig.sim.core(node, 0).enter(|| target.driver.forget(forgotten.id));
+        rig.sim.run_for(Nanos::from_secs(10));
+        assert_eq!((target.store.held().count(), target.store.staged()), (count - 1, vec![]));
+    }
 }
