@@ -38,7 +38,7 @@ impl Shard {
                 self.replication.await_installed(previous, state);
                 self.replication.note_snapshot_for_trash(previous, state);
                 self.readers.retire_replaced(previous, state);
-                self.replication.note_snapshot(state.applied());
+                self.replication.note_snapshot(state);
                 self.events.log().installed_snapshot(state.applied());
                 self.tails.compare(state);
                 self.tails.entries_skipped(previous.applied(), state.applied());

@@ -27,9 +27,7 @@ impl Store {
     #[must_use]
     pub fn has_file_of(&self, version: SegmentVersion) -> bool {
         let table = self.0.inventory.table();
-        table.known(version.id).is_some()
-            || table.is_pinned(&version)
-            || self.0.landings.borrow().contains_key(&version.id)
+        table.known(version.id).is_some() || table.is_pinned(&version) || self.0.claims.is_locked(&version.id)
     }
 
     /// Tells the trash why a version is going to be removed. The call does no I/O. Without it, the trash knows only

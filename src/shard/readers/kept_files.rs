@@ -141,7 +141,10 @@ impl Readers {
         let (this, entry) = (Rc::clone(self), Rc::clone(entry));
         drop(Core::current().spawn(Priority::Urgent, async move {
             this.take_names(in_the_way).await;
-            this.replication.obtain(&entry, work);
+            // An origin pins its file all the same, because a rename may have removed the segment.
+            if entry.origin == this.replica.node || !this.replica.manifest().has_removed(&entry.id) {
+                this.replication.obtain(&entry, work);
+            }
         }));
     }
 

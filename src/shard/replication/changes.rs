@@ -7,7 +7,8 @@ use super::watermark::MissingSegment;
 use crate::broken;
 use crate::broken::Broken;
 use crate::ids::{LogIndex, SegmentId};
-use crate::manifest::Entry;
+use crate::manifest::{Entry, State};
+use crate::segment::SegmentVersion;
 use crate::uring::Core;
 
 impl Replication {
@@ -54,11 +55,19 @@ impl Replication {
         self.installed.borrow_mut().applied(index);
     }
 
-    /// Notes that a snapshot at this index has replaced the manifest. The missing segments are unknown until `derive`.
-    pub(crate) fn note_snapshot(&self, index: LogIndex) {
-        self.installed_snapshot.set(Some(index));
+    /// Notes that a snapshot has replaced the manifest. The missing segments are unknown until `derive`.
+    pub(crate) fn note_snapshot(&self, state: &State) {
+        self.installed_snapshot.set(Some(state.applied()));
         self.deriving.replaced();
         self.installed.borrow_mut().unknown();
+        // The walk would not see a removed segment that lands or fails behind its present page.
+        let Some(driver) = self.driver() else { return };
+        let mut coming: Vec<SegmentId> = driver.with_plan(|plan| plan.ids().collect());
+        coming.extend(&*self.in_round.borrow());
+        for id in coming.into_iter().filter(|id| state.has_removed(id)) {
+            driver.forget(id);
+            self.remove(id);
+        }
     }
 
     /// Removes the earlier versions of a segment's path.
@@ -70,6 +79,20 @@ impl Replication {
     /// Reports a segment that has landed.
     pub(crate) fn landed(&self, id: SegmentId) {
         self.tell(ReplicationEvent::Landed(id));
+    }
+
+    /// Returns whether a segment is on its way from the log or from a file of this node. It lands even if the
+    /// manifest removes it now, and the store may not know of it yet.
+    pub(super) fn is_arriving(&self, id: SegmentId) -> bool {
+        self.in_round.borrow().contains(&id)
+            || self.awaited.borrow().active.contains(&id)
+            || self.pinning.borrow().contains(&id)
+    }
+
+    /// Returns whether this node has the file of a segment, or is about to have it.
+    pub(super) fn has_file_of(&self, entry: &Entry) -> bool {
+        self.replica.store.has_file_of(SegmentVersion { id: entry.id, root: entry.root })
+            || self.is_arriving(entry.id)
     }
 
     /// Reports a segment whose file is here now, and removes it if the manifest has done so meanwhile.

@@ -10,7 +10,7 @@ use super::state::Replication;
 use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::manifest::{Change, Changes, Entry, RENAME_REASON, State};
-use crate::segment::{RelativePath, SegmentVersion};
+use crate::segment::RelativePath;
 
 impl Replication {
     /// Returns whether a path has an object, or a file that is about to go because of a change of objects.
@@ -63,9 +63,7 @@ impl Replication {
         let mut listed = state.entries(None).map(|entry| entry.id).peekable();
         for entry in previous.entries(None) {
             while listed.next_if(|id| *id < entry.id).is_some() {}
-            if listed.peek() != Some(&entry.id)
-                && self.replica.store.has_file_of(SegmentVersion { id: entry.id, root: entry.root })
-            {
+            if listed.peek() != Some(&entry.id) && self.has_file_of(entry) {
                 // A snapshot does not tell a rename from a deletion. So the trash and an engine keep the file.
                 let is_put = state.by_path(entry.path().as_str()).is_some_and(|now| now.is_object());
                 self.note_gone(entry, is_put, false);

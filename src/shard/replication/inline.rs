@@ -99,7 +99,9 @@ impl Replication {
         let spare = Core::current().spare_descriptors().clone();
         let descriptors = |count| Vec::from_iter((0..count).map(|_| spare.take()));
         let round = async |ids: Vec<SegmentId>, _descriptors: Vec<Permit>| {
+            self.in_round.borrow_mut().extend(&ids);
             let is_written = self.land_found(self.read_from_log(&ids).await).await;
+            ids.iter().for_each(|id| _ = self.in_round.borrow_mut().remove(id));
             let first = self.inline.borrow().fresh_after(None).next();
             self.inline_memory.borrow_mut().drop_before(first.map(|id| id.index));
             (ids.len(), is_written)
@@ -170,6 +172,7 @@ impl Replication {
                     }
                     found.push((entry, want, content));
                 }
+                None if self.replica.manifest().has_removed(id) => self.inline.borrow_mut().remove(*id),
                 // The entry of a put may have the only content, and may be readable the next time.
                 None if entry.is_object() && last.is_none() && self.is_inline(&entry) => {
                     self.inline.borrow_mut().fail(*id, Core::current().now());
@@ -244,6 +247,7 @@ impl Replication {
                     }
                     self.landed_or_removed(id);
                 }
+                Err(_) if self.replica.manifest().has_removed(&id) => {}
                 Err(_) => self.fetch_from_others(entry, Work::CatchUp),
             }
             self.inline.borrow_mut().remove(id);

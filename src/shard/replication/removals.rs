@@ -112,7 +112,8 @@ impl Replication {
         if broken::is(Broken::ObjectSourceDropped) {
             return true;
         }
-        if self.is_pinned(*id) {
+        // A removal that found no file would make the trash forget its note.
+        if self.is_pinned(*id) || self.is_arriving(*id) {
             return false;
         }
         *is_offered = *is_offered || self.offer_as_donor(*id);

@@ -47,6 +47,8 @@ pub struct Replication {
     pub(super) pinning: RefCell<BTreeSet<SegmentId>>,
     /// Segments whose content is in the log, and that have not landed yet.
     pub(super) inline: RefCell<InlineQueue>,
+    /// Those of them that are in a round just now.
+    pub(super) in_round: RefCell<BTreeSet<SegmentId>>,
     pub(super) inline_due: Notify,
     pub(super) inline_memory: RefCell<InlineMemory>,
     /// Missing objects. The store asks this table too.
@@ -178,6 +180,7 @@ impl Replication {
             superseded: RefCell::default(),
             pinning: RefCell::default(),
             inline: RefCell::default(),
+            in_round: RefCell::default(),
             inline_due: Notify::default(),
             inline_memory: RefCell::default(),
             awaited,

@@ -46,15 +46,15 @@ impl Replication {
         self.replica.store.expect_all_in_trash().await;
     }
 
-    /// Notes a segment if its file is here. A node that catches up applies many removals of files that it never had.
+    /// Notes a segment if its file is here or on its way. A node that catches up applies many removals of files that it
+    /// never had.
     fn note_for_trash(&self, entry: &Entry, cause: TrashCause) {
         let version = SegmentVersion { id: entry.id, root: entry.root };
-        let is_here = || self.replica.store.has_file_of(version) || self.pinning.borrow().contains(&entry.id);
         // Of the segments of a cut, only whole files have attributes. A copy that is given up may be needed as a whole.
         let is_useless = cause != TrashCause::GivenUp
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
-        if self.replica.store.has_trash() && !is_useless && !entry.is_hidden() && is_here() {
+        if self.replica.store.has_trash() && !is_useless && !entry.is_hidden() && self.has_file_of(entry) {
             let note = TrashNote {
                 tier: entry.tier.0,
                 path: entry.path().as_str().into(),

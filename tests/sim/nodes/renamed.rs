@@ -195,6 +195,42 @@ fn the_trash_gets_neither_the_source_of_a_rename_nor_a_hidden_name() {
     });
 }
 
+/// Regression test: the trash got such an object without its labels, and a restore made a registered file of it.
+#[test]
+fn an_object_that_goes_while_it_waits_for_the_disk_has_its_labels_in_the_trash() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::new(seed, 1)?;
+        scene.commit(Batch::new().put("source", content(50, 20_000).to_vec()))?;
+        scene.cluster.go_on(secs(1))?;
+        for path in ["put-deleted", "put-replaced", "copy-deleted", "copy-replaced"] {
+            let (slow, label) = (Rule::new(Fault::Slow(secs(3))), format!("label of {path}"));
+            let (slow, batch) = match path.starts_with("put") {
+                true => (slow.on(OpKind::Write).path("staging"), Batch::new().put(path, path)),
+                false => (slow.on(OpKind::Read).path("source"), Batch::new().copy("source", path)),
+            };
+            scene.cluster.sim.fault(NODE, slow);
+            scene.commit(batch.label("note", &*label))?;
+            scene.cluster.go_on(millis(500))?;
+            assert_eq!(scene.cluster.sim.host(NODE).disk.file(&file(SHARD, path)), None, "{path}");
+            let is_deleted = path.ends_with("deleted");
+            scene.commit(if is_deleted {
+                Batch::new().delete(path)
+            } else {
+                Batch::new().put(path, "new")
+            })?;
+            scene.cluster.go_on(secs(6))?;
+            let disk = &scene.cluster.sim.host(NODE).disk;
+            assert_eq!(disk.file(&file(SHARD, path)), (!is_deleted).then(|| b"new".to_vec()), "{path}");
+            let notes = disk.file(&format!("{ROOT}/shard-0000/.ringway/trash/notes")).unwrap_or_default();
+            // The last copy never lands, because its successor is faster.
+            let (notes, has_landed) = (String::from_utf8_lossy(&notes), path != "copy-replaced");
+            assert_eq!((notes.contains(path), notes.contains(&label)), (has_landed, has_landed), "{path}");
+            assert_eq!(scene.cluster.shard(NODE, SHARD).expect("it runs").store().staged(), [], "{path}");
+        }
+        Ok(())
+    });
+}
+
 /// The origin counts a small file as landed before it is flushed. Only its log entry has the bytes then.
 #[test]
 #[ignore = "CI tier"]
