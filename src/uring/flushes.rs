@@ -133,7 +133,7 @@ mod tests {
         flush_behind_a_slow_one(true);
     }
 
-    /// Folders had no known device, so a replica of a source tree flushed a quarter of them one by one.
+    /// Folders had no known device, so a replica of a source tree flushed many of them one by one.
     #[test]
     fn folders_wait_for_a_slow_shared_flush_as_files_do() {
         flush_behind_a_slow_one(false);
