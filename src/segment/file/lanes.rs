@@ -48,7 +48,12 @@ impl Lanes {
     }
 
     /// Returns the digests of a content of one chunk. Returns `None` if the core ends.
-    pub(super) async fn digest(&self, kernel: Kernel, content: Buffer, with_flat: bool) -> Option<Digests> {
+    pub(in crate::segment) async fn digest(
+        &self,
+        kernel: Kernel,
+        content: Buffer,
+        with_flat: bool,
+    ) -> Option<Digests> {
         let (answer, digested) = oneshot();
         self.waiting.borrow_mut().push(Waiting { content, with_flat, answer });
         if self.waiting.borrow().len() == 1 {
@@ -63,7 +68,8 @@ impl Lanes {
 }
 
 async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
-    // The longest message sets the time of all lanes.
+    // The longest message sets the time of all lanes. Files of one length keep their order.
+    waiting.reverse();
     waiting.sort_by_key(|one| (one.with_flat, one.content.filled().len()));
     while let Some(with_flat) = waiting.last().map(|one| one.with_flat) {
         let (mut some, mut leaves) = (Vec::new(), 0);
@@ -90,6 +96,23 @@ async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
 mod tests {
     use super::*;
     use crate::uring::test_ring::{core, settle};
+
+    #[test]
+    fn files_of_one_length_get_their_own_digests_in_their_order() {
+        let ((core, ..), lanes, order) =
+            (core(), Rc::new(Lanes::default()), Rc::new(RefCell::new(Vec::new())));
+        for byte in 0..40 {
+            let (lanes, order) = (Rc::clone(&lanes), Rc::clone(&order));
+            drop(core.spawn(Priority::Urgent, async move {
+                let (content, mut alone) = ([byte; 100], [Digest::default()]);
+                chunk_digests(Kernel::Ring, &[&content], &mut alone);
+                let digested = lanes.digest(Kernel::Ring, Buffer::from_bytes(&content), false).await;
+                order.borrow_mut().push((byte, digested.is_some_and(|(chunk, ..)| [chunk] == alone)));
+            }));
+        }
+        settle(&core);
+        assert_eq!(*order.borrow(), Vec::from_iter((0..40).map(|byte| (byte, true))));
+    }
 
     /// The files of a restore were hashed as their reads ended, which left a third of the lanes empty.
     #[test]

@@ -1,10 +1,10 @@
 //! Small files whose content travels in the log. If the engine has written such a file to the disk, its registration
 //! waits for no flush but the log's. The file and its pin are flushed later, together with others.
 
-use crate::digest::{ChunkList, FlatHasher, TreeHasher};
+use crate::digest::{ChunkList, root_digest};
 use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::limits::INLINE_FILE_BYTES_MAX;
-use crate::uring::{Core, File, Priority, SmallRead, Task};
+use crate::uring::{Buffer, Core, File, Priority, SmallRead, Task};
 
 use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -114,16 +114,13 @@ impl Store {
         let (file, SmallRead { stat, content, was_written }) =
             self.0.segments().read_small(path.as_str(), INLINE_FILE_BYTES_MAX, is_busy).await?;
         let (identity, len) = (Identity::from(stat), stat.bytes);
+        let (chunk, flat, _) =
+            self.0.lanes.digest(self.kernel(), Buffer::from_bytes(&content), with_flat).await?;
         if self.0.is_unflushed(&identity) {
             return None;
         }
-        let mut hasher = TreeHasher::with_chunks(self.0.options.kernel, 1);
-        hasher.update(&content);
-        let mut flat = with_flat.then(FlatHasher::new);
-        flat.iter_mut().for_each(|flat| flat.update(&content));
-        let (tree, flat) = (hasher.finish(), flat.map(FlatHasher::finish));
-        let root = tree.root;
-        let chunks = ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root");
+        let root = root_digest(len, &[chunk]);
+        let chunks = ChunkList { len, chunks: vec![chunk] }.verify(root).expect("a list hashes to its root");
         Some(Read { file, digested: Digested { len, root, chunks, flat, identity }, content, was_written })
     }
 
