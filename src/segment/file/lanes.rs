@@ -10,6 +10,8 @@ use crate::uring::{Buffer, Convoy, Core, OneshotSender, Priority, oneshot, yield
 
 /// Leaves of one call with flat digests, each of which takes one lane. A longer call would delay other tasks.
 const FLAT_LEAVES_MAX: usize = 2 * CHUNK_LEAVES;
+/// Bytes after which other tasks get a turn. Small files that get their digests in one turn share the next step too.
+const TURN_BYTES: usize = CHUNK_BYTES / 4;
 
 /// Digest of a file's only chunk, its flat digest if that was asked for, and its content.
 type Digests = (Digest, Option<Digest>, Buffer);
@@ -71,6 +73,7 @@ async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
     // The longest message sets the time of all lanes. Files of one length keep their order.
     waiting.reverse();
     waiting.sort_by_key(|one| (one.with_flat, one.content.filled().len()));
+    let mut bytes = 0;
     while let Some(with_flat) = waiting.last().map(|one| one.with_flat) {
         let (mut some, mut leaves) = (Vec::new(), 0);
         let most = if with_flat { FLAT_LEAVES_MAX } else { CHUNK_LEAVES };
@@ -86,9 +89,13 @@ async fn digest_all(kernel: Kernel, mut waiting: Vec<Waiting>) {
         chunk_digests(kernel, &contents, &mut chunks);
         let mut flats = if with_flat { flat_digests(kernel, &contents) } else { Vec::new() }.into_iter();
         for (one, chunk) in some.into_iter().zip(chunks) {
+            bytes += one.content.filled().len();
             let _given_up = one.answer.give((chunk, flats.next(), one.content));
         }
-        yield_now().await;
+        if bytes >= TURN_BYTES {
+            bytes = 0;
+            yield_now().await;
+        }
     }
 }
 
