@@ -1,7 +1,8 @@
-//! Small registrations and puts that are ready at the same moment share one entry of the log. No call waits for others
-//! to come. The entry is an ordinary batch: if the manifest refuses one of its files, each call is proposed alone.
+//! Small registrations and puts that are ready at the same moment share one entry of the log. A call waits for others
+//! only while many are ahead of it. The entry is an ordinary batch: if the manifest refuses one of its files, each call
+//! is proposed alone.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use super::prepared::{Prepared, Rules};
@@ -12,15 +13,54 @@ use crate::ids::Nanos;
 use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{InlineFile, NO_ORIGIN, Operation, Refusal};
 use crate::types::change::ChangeError;
-use crate::uring::{Core, OneshotSender, Priority, oneshot};
+use crate::uring::{Core, Notify, OneshotSender, Priority, oneshot, timeout};
 
 const CALLS_MAX: usize = INLINE_CHANGES_MAX / 2;
 /// Time by which a call may outlast its time-out, because it shares an entry with a later one.
 const SLACK: Nanos = Nanos::from_millis(10);
+/// Undecided calls in shared entries from which on a further entry waits to be full. Each entry costs all nodes a write
+/// and a message, and would wait behind these calls anyway.
+const BUSY_CALLS: usize = 2 * CALLS_MAX;
+/// Longest time of that wait. It is below `SLACK`.
+const GATHER: Nanos = Nanos::from_millis(8);
+/// Time-out below which a call does not wait.
+const HASTY: Nanos = Nanos::from_millis(100);
 
-/// Calls that wait for their entry.
+/// Calls that wait for their entry, or for its outcome.
 #[derive(Default)]
-pub(super) struct Sharing(RefCell<Vec<Call>>);
+pub(super) struct Sharing {
+    waiting: RefCell<Vec<Call>>,
+    undecided: Cell<usize>,
+    /// Whether one of the waiting calls has a short time-out.
+    is_hasty: Cell<bool>,
+    changed: Notify,
+}
+
+impl Sharing {
+    fn is_due(&self) -> bool {
+        self.undecided.get() < BUSY_CALLS || self.is_hasty.get() || self.waiting.borrow().len() >= CALLS_MAX
+    }
+}
+
+/// Duty to propose the waiting calls. If the replica closes first, they end as `Stopped`.
+struct Gathering(Rc<Proposals>);
+
+impl Gathering {
+    async fn propose(self) {
+        let sharing = &self.0.sharing;
+        if !sharing.is_due() {
+            let _either = timeout(GATHER, sharing.changed.until(|| sharing.is_due().then_some(()))).await;
+        }
+        self.0.form_entries();
+    }
+}
+
+impl Drop for Gathering {
+    fn drop(&mut self) {
+        self.0.sharing.waiting.take();
+        self.0.sharing.is_hasty.set(false);
+    }
+}
 
 struct Call {
     prepared: Prepared,
@@ -61,17 +101,19 @@ impl Proposals {
         if prepared.small_path().is_none() || !(is_put || self.has_many_batches()) {
             return Shared::Alone(prepared);
         }
-        if self.sharing.0.borrow().is_empty() {
-            let this = Rc::clone(self);
-            self.replica.spawn(Priority::Urgent, async move { this.form_entries() });
+        let ((answer, answered), waiting) = (oneshot(), &self.sharing.waiting);
+        waiting.borrow_mut().push(Call { prepared, until, rights_lost: self.rights_lost(), answer });
+        self.sharing.is_hasty.update(|is_hasty| is_hasty || until < Core::current().now().plus(HASTY));
+        if waiting.borrow().len() == 1 {
+            self.replica.spawn(Priority::Urgent, Gathering(Rc::clone(self)).propose());
+        } else if self.sharing.is_due() {
+            self.sharing.changed.notify();
         }
-        let (answer, answered) = oneshot();
-        self.sharing.0.borrow_mut().push(Call { prepared, until, rights_lost: self.rights_lost(), answer });
         answered.await.unwrap_or(Shared::Decided(Err(ChangeError::Stopped)))
     }
 
-    fn form_entries(self: Rc<Self>) {
-        let mut waiting = self.sharing.0.take().into_iter().peekable();
+    fn form_entries(self: &Rc<Self>) {
+        let mut waiting = self.sharing.waiting.take().into_iter().peekable();
         while let Some(first) = waiting.next() {
             let (times, mut calls) = (first.until..=first.until.plus(SLACK), vec![first]);
             while let Some(next) = waiting.next_if(|next| {
@@ -81,13 +123,16 @@ impl Proposals {
             }) {
                 calls.push(next);
             }
-            self.replica.spawn(Priority::Urgent, Rc::clone(&self).propose_shared(calls));
+            self.replica.spawn(Priority::Urgent, Rc::clone(self).propose_shared(calls));
         }
     }
 
     async fn propose_shared(self: Rc<Self>, mut calls: Vec<Call>) {
         let is_due = calls.len() > 1 && calls.iter().all(|call| call.rights_lost == self.rights_lost());
+        self.sharing.undecided.update(|count| count + calls.len());
         let decided = if is_due { self.propose_together(&mut calls).await } else { None };
+        self.sharing.undecided.update(|count| count - calls.len());
+        self.sharing.changed.notify();
         for (first, call) in (0..).zip(calls) {
             let _gone = call.answer.give(match decided.clone() {
                 Some(result) => Shared::Decided(result.map(|all| all.map(|all| Performed { first, ..all }))),

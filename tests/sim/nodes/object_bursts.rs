@@ -29,6 +29,67 @@ fn found(seed: u64, nodes: u64) -> Result<(Cluster, Shard), Found> {
     Ok((cluster, shard))
 }
 
+/// Begins 64 puts that a slow log keeps undecided for 400 ms.
+fn crowd(cluster: &mut Cluster, shard: &Shard) -> Result<(), Found> {
+    cluster.answer_of(shard.put("first", "opens the session"))?.expect("it is committed");
+    for node in cluster.nodes() {
+        cluster.sim.fault(node, Rule::new(Fault::Slow(millis(400))).on(OpKind::Sync).path("raft").times(1));
+    }
+    (0..64).for_each(|at| drop(shard.put(format!("ahead/{at}"), "content")));
+    cluster.go_on(millis(20))
+}
+
+#[test]
+fn puts_wait_for_each_other_only_behind_many_and_with_time_to_spare() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        for (is_crowded, time_out, expected) in
+            [(true, secs(20), 2..=4), (false, secs(20), 20..=20), (true, millis(90), 20..=20)]
+        {
+            let (mut cluster, shard) = found(seed, 1)?;
+            crowd(&mut cluster, &shard)?;
+            cluster.go_on(secs(if is_crowded { 0 } else { 2 }))?;
+            for at in 0..20 {
+                drop(shard.within(time_out).put(at.to_string(), "content"));
+                cluster.sim.run_for(millis(1));
+            }
+            cluster.go_on(secs(2))?;
+            let machine = cluster.shard(WRITER, SHARD).expect("it runs").group().machine();
+            let index = |at: usize| machine.borrow().by_path(&at.to_string()).expect("it is listed").id.index;
+            let entries = BTreeSet::from_iter((0..20).map(index)).len();
+            assert!(expected.contains(&entries), "{is_crowded}, {time_out}: {entries} entries");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_puts_that_wait_for_each_other_outlast_power_cuts_of_the_other_nodes() {
+    seeds::campaign(Seeds::two_of(1..=12), |seed| {
+        let ((mut cluster, shard), mut replies) = (found(seed, 3)?, Vec::new());
+        crowd(&mut cluster, &shard)?;
+        let cuts = [(NodeId(2), cluster.sim.draw(40)), (NodeId(3), cluster.sim.draw(80))];
+        for at in 0..40 {
+            replies.push(shard.within(secs(30)).put(at.to_string(), at.to_string()));
+            cluster.sim.run_for(millis(1));
+            cuts.iter().filter(|cut| cut.1 == at).for_each(|cut| cluster.power_cut(cut.0, millis(300)));
+        }
+        for reply in replies {
+            cluster.answer_of(reply)?.expect("it is committed");
+        }
+        for node in cluster.nodes() {
+            let has_all = |cluster: &mut Cluster| {
+                let mut names = (0..40).map(|at: u64| at.to_string());
+                names.all(|name| {
+                    cluster.sim.host(node).disk.file(&file(SHARD, &name)) == Some(name.into_bytes())
+                })
+            };
+            assert!(cluster.until(secs(30), has_all)?, "node {node} lands all");
+        }
+        Ok(())
+    });
+}
+
 /// Regression test: each empty object had an entry of its own, and landed as a copy does, 32 at a time.
 #[test]
 fn empty_puts_share_entries_and_rounds_with_small_ones_and_one_refusal_fails_no_other() {
