@@ -18,11 +18,11 @@ use crate::uring::{Core, Notify, OneshotSender, Priority, oneshot, timeout};
 const CALLS_MAX: usize = INLINE_CHANGES_MAX / 2;
 /// Time by which a call may outlast its time-out, because it shares an entry with a later one.
 const SLACK: Nanos = Nanos::from_millis(10);
-/// Undecided calls in shared entries from which on a further entry waits to be full. Each entry costs all nodes a write
-/// and a message, and would wait behind these calls anyway.
+/// Undecided calls in shared entries from which on further ones wait until they are as many. Entries that are proposed
+/// together share a write and a message, and would wait behind these calls anyway.
 const BUSY_CALLS: usize = 2 * CALLS_MAX;
-/// Longest time of that wait. It is below `SLACK`.
-const GATHER: Nanos = Nanos::from_millis(8);
+/// Longest time of that wait.
+const GATHER: Nanos = Nanos::from_millis(16);
 /// Time-out below which a call does not wait.
 const HASTY: Nanos = Nanos::from_millis(100);
 
@@ -38,7 +38,7 @@ pub(super) struct Sharing {
 
 impl Sharing {
     fn is_due(&self) -> bool {
-        self.undecided.get() < BUSY_CALLS || self.is_hasty.get() || self.waiting.borrow().len() >= CALLS_MAX
+        self.undecided.get() < BUSY_CALLS || self.is_hasty.get() || self.waiting.borrow().len() >= BUSY_CALLS
     }
 }
 
