@@ -141,8 +141,10 @@ impl Readers {
         let (this, entry) = (Rc::clone(self), Rc::clone(entry));
         drop(Core::current().spawn(Priority::Urgent, async move {
             this.take_names(in_the_way).await;
+            let group = this.replica.started_group();
+            let is_removed = group.is_some_and(|group| group.state().has_removed(&entry.id));
             // An origin pins its file all the same, because a rename may have removed the segment.
-            if entry.origin == this.replica.node || !this.replica.manifest().has_removed(&entry.id) {
+            if entry.origin == this.replica.node || !is_removed {
                 this.replication.obtain(&entry, work);
             }
         }));
