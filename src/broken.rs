@@ -161,6 +161,10 @@ pub enum Broken {
     KeptCutCollected,
     /// A later list of the shards for buckets replaces the first one.
     BucketShardsReplaced,
+    /// The tasks that replayed entries begin do not wait for the start of their shard.
+    TasksBeforeStart,
+    /// A replayed entry asks for the names of newer files that are in the way of its path.
+    NewerNamesTaken,
     /// A large put gets its name before a majority has its bytes.
     ObjectNamedEarly,
     /// A node removes the source of a rename before the renamed file has landed.

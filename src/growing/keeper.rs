@@ -150,7 +150,7 @@ impl Tails {
                 if has_room {
                     (completion.is_running, completion.aim) = (true, aim.clone());
                     let work = Rc::clone(self).complete_once(path.clone(), *epoch, survey.members());
-                    drop(Core::current().spawn(Priority::Urgent, work));
+                    self.replica.spawn_to_end(Priority::Urgent, work);
                 }
             }
         }

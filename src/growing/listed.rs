@@ -227,7 +227,7 @@ impl Tails {
                 if !is_seen && !tail.state.borrow().copy.history.is_empty() {
                     tail.state.borrow_mut().set_partial(true);
                 }
-                drop(Core::current().spawn(Priority::Urgent, Rc::clone(&tail).record_adoption()));
+                self.replica.spawn_to_end(Priority::Urgent, Rc::clone(&tail).record_adoption());
             }
             tail.writing.borrow().iter().for_each(|writing| writing.nudged.notify());
             let Some(id) = tail.id().filter(|id| *id <= state.applied()) else { continue };

@@ -15,7 +15,7 @@ use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, TAIL_PIECE_BYTES};
 use crate::problems::{Problem, ProblemKind};
 use crate::tail::{History, Records, RecordsStop, is_log_file};
-use crate::uring::{Buffer, Core, Priority, Task, sleep, timeout, yield_now};
+use crate::uring::{Buffer, Priority, Task, sleep, timeout, yield_now};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
 
 /// Longest time for one answer of a member.
@@ -76,7 +76,7 @@ impl Tails {
     pub(super) fn spawn_check(self: &Rc<Self>, tail: &Rc<Tail>) -> Task<bool> {
         let (tails, tail) = (Rc::clone(self), Rc::clone(tail));
         let check = async move { !is_log_file(tail.path.as_str()) || tails.check_copy(&tail).await.is_ok() };
-        Core::current().spawn(Priority::Urgent, check)
+        self.replica.spawn_to_end(Priority::Urgent, check)
     }
 
     /// Returns the bytes of the answer to `TailStep::Fetch`.

@@ -209,7 +209,7 @@ impl Tails {
         let deleted =
             self.replica.store.id_at(&tail.path).filter(|id| self.replica.manifest().has_removed(id));
         if let Some(id) = deleted.filter(|_| !claim.is_completion) {
-            self.replica.store.take_name(id).await.map_err(disk)?;
+            self.replica.store.take_name(id, self.applied_to()).await.map_err(disk)?;
         }
         if !self.fetch_best(tail, claim, &mut best).await? {
             return Ok(None);
@@ -247,7 +247,7 @@ impl Tails {
         before.into_iter().for_each(|before| before.end(TailError::Superseded { epoch: ballot.epoch }));
         tail.changed.notify();
         let replicating = Rc::clone(self).write_tail(Rc::clone(tail), Rc::clone(&writing));
-        drop(Core::current().spawn(Priority::Urgent, replicating));
+        self.replica.spawn_to_end(Priority::Urgent, replicating);
         let (shard, path, epoch, len) = (self.replica.id, &tail.path, ballot.epoch, writing.start.offset);
         let work = if claim.is_completion { "completes the copies of" } else { "writes" };
         tracing::info!(%shard, %path, epoch, len, "this node {work} a growing file");

@@ -75,18 +75,17 @@ impl Tails {
     pub(super) async fn write_tail(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
         let core = Core::current();
         // This task ends by itself: a flush must not be interrupted, or its record could overwrite a later one.
-        drop(core.spawn(Priority::Urgent, Rc::clone(&self).sync_own(Rc::clone(&tail), Rc::clone(&writing))));
-        drop(
-            core.spawn(
-                Priority::Urgent,
-                Rc::clone(&self).follow_entry(Rc::clone(&tail), Rc::clone(&writing)),
-            ),
+        self.replica
+            .spawn_to_end(Priority::Urgent, Rc::clone(&self).sync_own(Rc::clone(&tail), Rc::clone(&writing)));
+        self.replica.spawn_to_end(
+            Priority::Urgent,
+            Rc::clone(&self).follow_entry(Rc::clone(&tail), Rc::clone(&writing)),
         );
         if tail.is_owned() {
-            drop(core.spawn(
+            self.replica.spawn_to_end(
                 Priority::Urgent,
                 Rc::clone(&self).take_appends(Rc::clone(&tail), Rc::clone(&writing)),
-            ));
+            );
         }
         if writing.claim.get().is_completion {
             drop(self.spawn_check(&tail)); // This node may have fetched damaged records of a log.
@@ -104,7 +103,7 @@ impl Tails {
             for node in members.iter().copied().filter(|node| *node != self.replica.node) {
                 senders.entry(node).or_insert_with(|| {
                     let (tail, writing) = (Rc::clone(&tail), Rc::clone(&writing));
-                    core.spawn(Priority::Urgent, Rc::clone(&self).send_to(tail, writing, node))
+                    self.replica.spawn_to_end(Priority::Urgent, Rc::clone(&self).send_to(tail, writing, node))
                 });
             }
             senders.retain(|node, task| {

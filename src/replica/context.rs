@@ -1,7 +1,4 @@
-//! Group, store, connections and tasks of one replica.
-//!
-//! A task that holds a closed replica keeps its files open and its store locked, so the node could not open the shard
-//! again. Every task that may wait for long is therefore begun by [`Replica::spawn`], and ends with the replica.
+//! Group, manifest, store and connections of one replica.
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -10,6 +7,7 @@ use std::rc::Rc;
 
 use super::barrier::Barriers;
 use super::reserves::Reserves;
+use super::tasks::Tasks;
 use crate::cluster::Level;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
 use crate::limits::{FOUNDED_WITHIN, PAGE_ENTRIES_MAX};
@@ -19,7 +17,7 @@ use crate::raft::Group;
 use crate::segment::{RelativePath, Store, Want};
 use crate::transfer::ServeLimiter;
 use crate::transport::{Peer, Transport};
-use crate::uring::{Core, Dir, Notify, Priority, Task, timeout, yield_now};
+use crate::uring::{Dir, Notify, timeout, yield_now};
 
 /// Addresses of the nodes. All shards of a core share them, and the cluster group keeps them up to date.
 pub type Addresses = Rc<RefCell<BTreeMap<NodeId, SocketAddr>>>;
@@ -29,6 +27,8 @@ pub struct Replica {
     pub(crate) id: ShardId,
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
+    /// State of the group, which exists before the group has opened.
+    pub(crate) manifest: Rc<RefCell<State>>,
     pub(crate) store: Rc<Store>,
     pub(crate) transport: Transport,
     pub(crate) addresses: Addresses,
@@ -48,27 +48,14 @@ pub(crate) struct Running {
     group: OnceCell<Group<State>>,
     /// Level of the cluster, as far as this node knows.
     level: Cell<Level>,
-    /// Tasks that end when the replica is closed. Some of them may have ended.
-    tasks: RefCell<Vec<Task<()>>>,
-    is_stopped: Cell<bool>,
+    pub(super) tasks: Rc<Tasks>,
     pub(super) barriers: Barriers,
 }
 
 impl Replica {
     /// Gives the replica its group.
-    pub(crate) fn start(&self, group: Group<State>) {
+    pub(crate) fn set_group(&self, group: Group<State>) {
         assert!(self.running.group.set(group).is_ok(), "a shard is started once");
-    }
-
-    /// Marks the replica as stopped. The caller wakes the tasks.
-    pub(crate) fn stop(&self) {
-        self.running.is_stopped.set(true);
-    }
-
-    /// Ends the tasks that still wait.
-    pub(crate) fn abort_tasks(&self) {
-        debug_assert!(self.is_stopped(), "a replica is stopped before it is closed");
-        self.running.tasks.take().iter().for_each(Task::abort);
     }
 
     /// Notes the level of the cluster, and returns the one before.
@@ -77,23 +64,19 @@ impl Replica {
         self.running.level.replace(level)
     }
 
-    /// Runs work until it ends or the replica is closed.
-    pub(crate) fn spawn(&self, priority: Priority, work: impl Future<Output = ()> + 'static) {
-        self.keep_task(Core::current().spawn(priority, work));
-    }
-
+    /// Returns the group. Tasks always have it. A reaction to an applied entry may not, and has to begin a task.
     pub(crate) fn group(&self) -> &Group<State> {
-        self.started_group().expect("the shard was started")
+        self.opened_group().expect("no task runs before the start")
     }
 
-    /// Returns `None` until the start. The group applies its stored entries before that.
-    pub(crate) fn started_group(&self) -> Option<&Group<State>> {
+    /// Returns `None` while the group applies its stored entries, and if it has failed to open.
+    pub(crate) fn opened_group(&self) -> Option<&Group<State>> {
         self.running.group.get()
     }
 
     /// Borrows the manifest. No entry can be applied meanwhile, so the borrow must end before any wait.
     pub(crate) fn manifest(&self) -> Ref<'_, State> {
-        self.group().state()
+        self.manifest.borrow()
     }
 
     /// Returns the members of the group, learners included.
@@ -110,10 +93,6 @@ impl Replica {
         self.running.level.get()
     }
 
-    pub(crate) fn is_stopped(&self) -> bool {
-        self.running.is_stopped.get()
-    }
-
     /// Waits for this time. Returns whether the replica has stopped before its end.
     pub(crate) async fn stops_within(&self, time: Nanos) -> bool {
         timeout(time, self.changed.until(|| self.is_stopped().then_some(()))).await.is_ok()
@@ -128,10 +107,10 @@ impl Replica {
 
     /// Calls a function for each entry of the manifest up to an index. Other tasks run between two pages.
     pub(crate) async fn each_entry(&self, index: LogIndex, visit: &mut dyn FnMut(&Entry)) {
-        let (machine, mut after) = (self.group().machine(), None);
+        let mut after = None;
         loop {
             let page: Vec<Rc<Entry>> = {
-                let state = machine.borrow();
+                let state = self.manifest();
                 let due = state.entries(after).take_while(|entry| entry.id.index <= index);
                 due.take(PAGE_ENTRIES_MAX).cloned().collect()
             };
@@ -140,17 +119,6 @@ impl Replica {
             page.iter().for_each(|entry| visit(entry));
             yield_now().await;
         }
-    }
-
-    fn keep_task(&self, task: Task<()>) {
-        let mut tasks = self.running.tasks.borrow_mut();
-        if tasks.len() == tasks.capacity() {
-            tasks.retain(|task| !task.is_ended());
-            // Half of the list is free afterwards, so a task takes constant time on average.
-            let running = tasks.len();
-            tasks.reserve(running);
-        }
-        tasks.push(task);
     }
 }
 

@@ -1,6 +1,7 @@
 //! This node's replica of a shard, as every part of the shard needs it. Nothing here knows those parts.
 //!
-//! - `context` has the group, the store and the tasks, and tells when something has changed.
+//! - `context` has the group, the manifest and the store, and tells when something has changed.
+//! - `tasks` runs the work of all parts, from the start to the close.
 //! - `barrier` waits until the manifest is current.
 //! - `reserves` knows whether the disks take new data, and `turns` limits the open files of reads and uploads.
 //! - `proposals` is the way into the log.
@@ -9,6 +10,7 @@ mod barrier;
 mod context;
 mod proposals;
 mod reserves;
+mod tasks;
 mod turns;
 
 pub(crate) use context::segment_want;

@@ -73,7 +73,7 @@ impl Shard {
             }
             for node in &others {
                 told.entry(*node).or_insert_with(|| {
-                    Core::current().spawn(Priority::Urgent, self.clone().announce_to(*node))
+                    self.replica.spawn_to_end(Priority::Urgent, self.clone().announce_to(*node))
                 });
             }
             told.retain(|node, task| {

@@ -1,7 +1,7 @@
 //! Start and stop of a shard.
 //!
 //! [`Shard::open`] creates a shard without its Raft group. The group calls the function that [`Shard::hook`] returns
-//! after each applied entry. [`Shard::start`] connects the two and begins the tasks of the parts.
+//! after each applied entry. [`Shard::start`] connects the two. No task of the parts runs before its end.
 //!
 //! The shard is level-triggered. It derives the necessary fetches from the applied manifest and the verified inventory:
 //! - at every start
@@ -28,7 +28,7 @@ use crate::shard::objects::Objects;
 use crate::shard::readers::{Readers, load_readable, restore_readable};
 use crate::shard::registrar::Registrar;
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
-use crate::uring::{Priority, Reserve};
+use crate::uring::{Notify, Priority, Reserve};
 
 impl Shard {
     /// Opens a shard. It waits for its group until [`start`](Self::start) is called.
@@ -37,7 +37,8 @@ impl Shard {
     /// The event files cannot be read or written, or the pins cannot be listed.
     pub async fn open(options: ShardOptions) -> Result<Self, StartError> {
         let ShardOptions { id, node, incarnation, store, transport, addresses, serve_limiter, .. } = options;
-        let ShardOptions { journal, scheduler, problems, chunk_cache, health, serving, .. } = options;
+        let ShardOptions { journal, scheduler, problems, chunk_cache, health, serving, manifest, .. } =
+            options;
         let ShardOptions { delete_grace, spread, helpers, neighbours, resolver, pacer, derive_page, .. } =
             options;
         let (files, log) = open_events(&journal).await.map_err(|errno| StartError::Events { errno })?;
@@ -49,11 +50,11 @@ impl Shard {
         }
         let versions = readable.map(|readable| restore_readable(readable, &store)).unwrap_or_default();
         let reserves = Reserves { files: store.keep_reserve(), log: Reserve::on(journal.clone()) };
-        let (changed, running) = Default::default();
         let replica = Rc::new(Replica {
             id,
             node,
             incarnation,
+            manifest,
             store,
             transport,
             addresses,
@@ -61,8 +62,8 @@ impl Shard {
             journal,
             problems,
             reserves,
-            changed,
-            running,
+            changed: Notify::default(),
+            running: Default::default(),
         });
         Ok(Self(Rc::new_cyclic(|shard: &Weak<Parts>| {
             let (proposals, weak) = (Rc::new(Proposals::new(&replica)), Weak::clone(shard));
@@ -87,7 +88,6 @@ impl Shard {
             let copies = Rc::new(Copies::new(&replica, &tails, &replication, &health));
             let readers = Rc::new(Readers::new(&replica, &replication, &health, versions, chunk_cache));
             let objects = Rc::new(Objects::new(&replica, &proposals, &replication, &commits, &copies));
-
             Parts {
                 replica,
                 proposals,
@@ -133,7 +133,7 @@ impl Shard {
         group.guard_voters(self.tails.guard_of_voters());
         let weak = Rc::downgrade(replication);
         group.keep_log_from(Box::new(move || weak.upgrade()?.first_kept_in_log()));
-        replica.start(group);
+        replica.set_group(group);
         replication.keep_puts_before_snapshots();
         readers.serve_remote_readers();
         readers.confirm_readable(self.was_readable);
@@ -142,8 +142,9 @@ impl Shard {
         events.log().manifest_is_at(replica.manifest().applied());
         events.report_held(&replica.manifest());
         events.report_held_back();
-        events.begin();
 
+        replica.start();
+        events.begin();
         replica.spawn(Priority::Urgent, self.clone().announce_forever());
         replication.begin_tasks();
         replica.spawn(Priority::Bulk, self.clone().review_forever());
@@ -182,7 +183,7 @@ impl Shard {
         if let Some(registrar) = self.registrar.get() {
             registrar.close().await;
         }
-        let Some(group) = self.replica.started_group() else { return };
+        let Some(group) = self.replica.opened_group() else { return };
         if let Err(error) = group.shut_down().await {
             tracing::error!(%error, shard = %self.replica.id, "the log had stopped before");
         }

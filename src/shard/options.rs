@@ -1,10 +1,12 @@
 //! Values that a shard is built from, and the errors of its start.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use crate::config::Spread;
 use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
 use crate::journal::{QueueFileError, SessionFileError};
+use crate::manifest::State;
 use crate::problems::Problems;
 use crate::replica::Addresses;
 use crate::segment::{DiskError, Store};
@@ -22,6 +24,8 @@ pub struct ShardOptions {
     pub node: NodeId,
     /// This node's incarnation.
     pub incarnation: Incarnation,
+    /// Manifest to which the shard's group applies its entries.
+    pub manifest: Rc<RefCell<State>>,
     /// Store of the shard's files on this disk, already recovered.
     pub store: Rc<Store>,
     /// Connections of the core.

@@ -153,9 +153,7 @@ impl Shard {
     fn held(&self, id: SegmentId) {
         self.replication.remove_superseded(id);
         self.replication.settle(id);
-        if let Some(group) = self.replica.started_group()
-            && let Some(entry) = group.state().entry(&id)
-        {
+        if let Some(entry) = self.replica.manifest().entry(&id) {
             self.events.log().change_here(entry, Local::Landed);
             self.tails.segment_landed(entry);
             self.replication.content_landed(entry);

@@ -17,6 +17,7 @@ mod public_api;
 mod released_api;
 mod results;
 mod source;
+mod tasks;
 mod tiers;
 
 use source::{Source, body_of, close, inline_modules, mentions, name_at, paths_from, words};
@@ -185,7 +186,7 @@ fn head(source: &Source) -> Vec<String> {
 }
 
 fn banned(source: &Source) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut found = tasks::begun_on_the_core(source);
     if source.path.starts_with("src/") && !UNSAFE_ROOMS.iter().any(|room| source.path.starts_with(room)) {
         let places = words(&source.code, "unsafe");
         found.extend(

@@ -198,10 +198,12 @@ async fn open_shard(
     }
     tracing::debug!(shard = %id, ?recovery, "the shard's files are recovered");
     store.give_files_to(parts.owners.of(id));
+    let stored = stored.map_err(OpenError::group(&path))?;
     let opened = Shard::open(ShardOptions {
         id,
         node: config.node,
         incarnation: identity.incarnation,
+        manifest: stored.machine(),
         store: Rc::new(store),
         transport: transport.clone(),
         addresses: Rc::clone(addresses),
@@ -237,7 +239,6 @@ async fn open_shard(
         config: hooks.group_config(&shard_times(config)),
     };
     shards.return_pins(&shard);
-    let stored = stored.map_err(OpenError::group(&path))?;
     start_shard(&shard, options, stored, &path).await?;
     Ok(shard)
 }

@@ -1,5 +1,6 @@
 //! Reads the files of a group before the group opens. The owner of the group can read its own files meanwhile.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use futures_util::future::join;
@@ -39,5 +40,10 @@ impl<M: Machine> StoredGroup<M> {
         let state = StateMachineStore::open(group, own.clone(), dir.clone(), scheduler, Rc::clone(&changed));
         let (state_store, log) = join(state, StoredLog::read(dir, group)).await;
         Ok(Self { own, state_store: state_store?, log: log?, changed })
+    }
+
+    /// Returns the state of the snapshot. The group goes on with this very value.
+    pub(crate) fn machine(&self) -> Rc<RefCell<M>> {
+        Rc::clone(self.state_store.machine())
     }
 }

@@ -65,10 +65,10 @@ impl Proposals {
         let Either::Left((opened, _)) = select(pin!(opening), pin!(succeeded)).await else { return None };
         let (sender, receiver) = opened.ok()?.split();
         let forwarder = Rc::new(Forwarder::new(leader, sender));
-        let core = Core::current();
-        drop(core.spawn(Priority::Urgent, answers(Rc::downgrade(&forwarder), receiver)));
-        drop(
-            core.spawn(Priority::Urgent, succession(Rc::downgrade(&forwarder), self.replica.group().clone())),
+        self.replica.spawn_to_end(Priority::Urgent, answers(Rc::downgrade(&forwarder), receiver));
+        self.replica.spawn_to_end(
+            Priority::Urgent,
+            succession(Rc::downgrade(&forwarder), self.replica.group().clone()),
         );
         self.forwarder.replace(Some(Rc::clone(&forwarder)));
         Some(forwarder)
@@ -102,7 +102,7 @@ impl Proposals {
                 let _gone = sender.send(ProposeReply { id, status, bytes: &bytes }).await;
                 drop(place);
             };
-            drop(Core::current().spawn(Priority::Urgent, answer));
+            self.replica.spawn_to_end(Priority::Urgent, answer);
         }
     }
 

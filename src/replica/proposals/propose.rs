@@ -147,12 +147,9 @@ impl Proposals {
     /// Makes the manifest keep the index of its last change, which `Condition::Unchanged` needs. The leader proposes
     /// this once.
     pub(crate) async fn begin_conditions(self: Rc<Self>) {
-        let keeps = || {
-            self.replica.started_group().is_some_and(|group| group.machine().borrow().last_change().is_some())
-        };
+        let keeps = || self.replica.manifest().last_change().is_some();
         while !keeps() && !self.replica.is_stopped() {
-            if self.replica.started_group().is_some_and(|group| group.watermarks().role == GroupRole::Leader)
-            {
+            if self.replica.group().watermarks().role == GroupRole::Leader {
                 let bytes = CommandV3::KeepLastChange.encode();
                 let attempt =
                     self.replica.group().propose(Encoded::v3(&bytes).to_command(), PROPOSE_TIMEOUT).await;

@@ -192,7 +192,7 @@ impl Proposals {
 
     /// Starts a task that retires the sessions in which no node proposes any more.
     pub(crate) fn retire_soon(self: &Rc<Self>) {
-        if self.replica.started_group().is_some() && !self.retiring.replace(true) {
+        if !self.retiring.replace(true) {
             self.replica.spawn(Priority::Urgent, Rc::clone(self).retire());
         }
     }

@@ -3,7 +3,7 @@
 //! pin.
 
 use crate::digest::{ChunkList, VerifiedChunks};
-use crate::ids::{Digest, SegmentId};
+use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::uring::{Dir, Errno, File, OpenOptions};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -95,12 +95,15 @@ impl Store {
     }
 
     /// Takes the name of a segment's file away and keeps the file, because another path needs the name as a folder, or
-    /// a folder as its name. The name of an engine's file belongs to the engine and stays.
+    /// a folder as its name. The name of an engine's file belongs to the engine and stays. `at` is the log index
+    /// at which the name is needed. A segment of a later entry keeps its name.
     ///
     /// # Errors
     /// A disk operation fails. The segment then has its name, as before.
-    pub async fn take_name(&self, id: SegmentId) -> Result<(), DiskError> {
-        let Some(record) = self.record(id).filter(|record| record.owner == Ownership::Ours) else {
+    pub async fn take_name(&self, id: SegmentId, at: LogIndex) -> Result<(), DiskError> {
+        debug_assert!(id.index <= at, "entry {at} takes the name of the newer segment {id}");
+        let Some(record) = self.record(id).filter(|record| record.owner == Ownership::Ours && id.index <= at)
+        else {
             return Ok(());
         };
         let _name = self.0.names.lock(record.path.clone()).await;

@@ -47,16 +47,15 @@ impl Events {
     #[must_use]
     pub fn end_now(&self) -> Option<EventCursor> {
         let log = self.log.borrow();
-        let at = self.replica.started_group()?.machine().borrow().applied();
+        let at = self.replica.manifest().applied();
         (at >= log.applied()).then(|| log.end())
     }
 
     /// Begins to write events, and to report the node's role in its group. No event is emitted before.
     pub(crate) fn begin(self: &Rc<Self>) {
-        let core = Core::current();
         self.writer.set(EventWriter::Writes);
-        drop(core.spawn(Priority::Urgent, Rc::clone(self).watch_role()));
-        drop(core.spawn(Priority::Urgent, Rc::clone(self).write_events_forever()));
+        self.replica.spawn_to_end(Priority::Urgent, Rc::clone(self).watch_role());
+        self.replica.spawn_to_end(Priority::Urgent, Rc::clone(self).write_events_forever());
     }
 
     /// Emits events for the segments that were installed before this start, if no earlier start has reported them.
@@ -77,10 +76,8 @@ impl Events {
             return;
         }
         let this = Rc::clone(self);
-        drop(Core::current().spawn(Priority::Urgent, async move {
-            let Some(group) = this.replica.started_group() else { return };
-            let machine = group.machine();
-            let state = machine.borrow();
+        self.replica.spawn_to_end(Priority::Urgent, async move {
+            let state = this.replica.manifest();
             let mut events = this.log.borrow_mut();
             for (id, what) in events.take_held_back() {
                 if let Some(entry) = state.entry(&id) {
@@ -88,7 +85,7 @@ impl Events {
                 }
             }
             this.replica.changed.notify();
-        }));
+        });
     }
 
     /// Emits the event that the node's data root was empty although the cluster knew the node.

@@ -133,10 +133,8 @@ impl Health {
     pub fn verified_at(&self, id: SegmentId) -> Option<u64> {
         let modified = self.replica.store.record(id)?.identity.modified;
         // A file with attributes has the time of its original. It has landed after its registration.
-        let registered = self.replica.started_group().and_then(|group| {
-            let entry = group.machine().borrow().entry(&id).cloned()?;
-            entry.label(ATTRIBUTES_LABEL).map(|_| entry.sealed_at)
-        });
+        let entry = self.replica.manifest().entry(&id).cloned();
+        let registered = entry.and_then(|entry| entry.label(ATTRIBUTES_LABEL).map(|_| entry.sealed_at));
         let landed = registered.unwrap_or(modified).0 / Nanos::SECOND.0;
         let (read, now) = (self.times.borrow().of(id).unwrap_or_default(), seconds());
         // A time in the future comes from a wrong clock, and says nothing.

@@ -22,8 +22,7 @@ const SILENCE_MAX: Nanos = Nanos::from_secs(5);
 impl Objects {
     /// Begins to watch the hidden segments, if any of these entries is one.
     pub(crate) fn watch_hidden<'a>(self: &Rc<Self>, mut entries: impl Iterator<Item = &'a Rc<Entry>>) {
-        let is_due = self.replica.started_group().is_some() && entries.any(|entry| entry.is_hidden());
-        if is_due && !self.is_sweeping.replace(true) {
+        if entries.any(|entry| entry.is_hidden()) && !self.is_sweeping.replace(true) {
             self.replica.spawn(Priority::Urgent, Rc::clone(self).sweep_hidden());
         }
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::state::Readers;
+use crate::broken::{self, Broken};
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
@@ -65,7 +66,7 @@ impl Readers {
             return;
         }
         let this = Rc::clone(self);
-        drop(Core::current().spawn(Priority::Urgent, async move {
+        self.replica.spawn_to_end(Priority::Urgent, async move {
             for entry in kept {
                 let (id, root, store) = (entry.id, entry.root, &this.replica.store);
                 let is_here = match store.pin_deleted(id).await {
@@ -85,7 +86,7 @@ impl Readers {
                 }
             }
             this.advance_readable();
-        }));
+        });
     }
 
     /// Gives up all files that are kept for readers only.
@@ -112,19 +113,19 @@ impl Readers {
         }
         let this = Rc::clone(self);
         // The caller may still borrow the manifest.
-        drop(Core::current().spawn(Priority::Bulk, async move {
+        self.replica.spawn_to_end(Priority::Bulk, async move {
             // After a start, the log lists a segment again before it comes to its removal. The file stays until then.
-            // What the log removes before the group runs, the first comparison with the inventory finds as surplus.
-            let Some(machine) = this.replica.started_group().map(|group| group.machine()) else { return };
-            let removed = free.into_iter().filter(|id| machine.borrow().has_removed(id));
+            let removed = free.into_iter().filter(|id| this.replica.manifest().has_removed(id));
             removed.for_each(|id| this.replication.remove_file(id));
-        }));
+        });
     }
 
     /// Obtains a new segment. If removed segments that are kept for readers are in the way of its path, their names are
     /// taken away first.
     pub(crate) fn obtain_added(self: &Rc<Self>, entry: &Rc<Entry>, work: Work) {
         let mut in_the_way = self.versions.borrow().in_the_way_of(entry.path().as_str());
+        // After a start, the kept files may be those of entries to which the log is yet to come.
+        in_the_way.retain(|id| *id < entry.id || broken::is(Broken::NewerNamesTaken));
         if let Some(want) = entry.is_object().then(|| segment_want(entry)).flatten() {
             // A reader may hold a deleted object for any time, and needs only its file.
             in_the_way.extend(
@@ -139,20 +140,18 @@ impl Readers {
             return self.replication.obtain(entry, work);
         }
         let (this, entry) = (Rc::clone(self), Rc::clone(entry));
-        drop(Core::current().spawn(Priority::Urgent, async move {
-            this.take_names(in_the_way).await;
-            let group = this.replica.started_group();
-            let is_removed = group.is_some_and(|group| group.state().has_removed(&entry.id));
+        self.replica.spawn_to_end(Priority::Urgent, async move {
+            this.take_names(in_the_way, entry.id.index).await;
             // An origin pins its file all the same, because a rename may have removed the segment.
-            if entry.origin == this.replica.node || !is_removed {
+            if entry.origin == this.replica.node || !this.replica.manifest().has_removed(&entry.id) {
                 this.replication.obtain(&entry, work);
             }
-        }));
+        });
     }
 
-    async fn take_names(self: &Rc<Self>, segments: Vec<SegmentId>) {
+    async fn take_names(self: &Rc<Self>, segments: Vec<SegmentId>, at: LogIndex) {
         for id in segments {
-            if let Err(error) = self.replica.store.take_name(id).await {
+            if let Err(error) = self.replica.store.take_name(id, at).await {
                 tracing::debug!(%error, shard = %self.replica.id, segment = %id, "the segment stays in the way");
                 return self.give_up_kept("one of them was in the way of a new path");
             }

@@ -49,7 +49,7 @@ impl Readers {
     /// Returns the index of the manifest, if readers may see it and its missing segments are known. A node that has
     /// just started may still apply its log again, or may have an empty disk.
     fn offered_index(&self) -> Option<LogIndex> {
-        let applied = self.replica.started_group()?.machine().borrow().applied();
+        let applied = self.replica.manifest().applied();
         let readable = self.versions.borrow().index();
         let is_caught_up =
             readable.map_or(self.replication.readiness_target().is_some(), |index| applied >= index);

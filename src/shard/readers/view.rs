@@ -36,8 +36,8 @@ impl Readers {
                 return Some(None);
             }
             // After a start, the log may first have to be applied again up to the version.
-            let applied = self.replica.started_group().map(|group| group.machine().borrow().applied());
-            let is_there = index().is_some_and(|index| index >= from && applied >= Some(index));
+            let applied = self.replica.manifest().applied();
+            let is_there = index().is_some_and(|index| index >= from && applied >= index);
             is_there.then(|| self.versions.borrow_mut().hold())
         });
         deadline(until, ready).await.unwrap_or_default().ok_or_else(index)

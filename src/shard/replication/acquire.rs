@@ -162,7 +162,7 @@ impl Replication {
             Grown::Doubted => true,
             Grown::Here(copy) if self.pinning.borrow_mut().insert(entry.id) => {
                 let landing = Rc::clone(self).land_grown(copy, Rc::clone(entry), want.clone());
-                drop(Core::current().spawn(Priority::Urgent, landing));
+                self.replica.spawn_to_end(Priority::Urgent, landing);
                 true
             }
             Grown::Here(_) | Grown::Absent => false,

@@ -46,13 +46,12 @@ impl Replication {
     /// Adds the segments that did not fit the fetch plan, beginning with the first of them. So each missing segment is
     /// visited a few times, however many there are, and not once for every landing.
     pub(super) fn refill(&self) {
-        let (Some(driver), Some(group)) = (self.driver(), self.replica.started_group()) else { return };
+        let Some(driver) = self.driver() else { return };
         if !driver.take_overflow() {
             return;
         }
         let Some(from) = self.left_out.take() else { return };
-        let machine = group.machine();
-        let state = machine.borrow();
+        let state = self.replica.manifest();
         let rest = state.entry(&from).into_iter().chain(state.entries(Some(from)));
         for entry in rest {
             if !self.replica.store.is_held(entry.id, entry.root) && !self.plan(entry, Work::CatchUp) {

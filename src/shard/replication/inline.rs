@@ -260,10 +260,9 @@ impl Replication {
         if self.is_deriving() {
             return Some(LogIndex(0)); // the missing segments are not known yet
         }
-        let has_files = |index| self.replica.started_group().is_some_and(|group| group.has_files(index));
         let is_kept = |(id, bytes): &(SegmentId, u64)| {
             (1..=INLINE_FILE_BYTES_MAX).contains(bytes)
-                && has_files(id.index)
+                && self.replica.group().has_files(id.index)
                 && !self.is_served_by_others(*id)
                 && !self.is_known_absent_from_log(*id)
                 // A log that filled the disk could not take the deletions that free it.

@@ -34,7 +34,7 @@ impl Replication {
         let (removals, item) = (&self.removals, (Core::current().now().plus(time), removal));
         removals.waiting.borrow_mut().insert(item);
         if !removals.is_watched.replace(true) {
-            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).watch_removals()));
+            self.replica.spawn_to_end(Priority::Bulk, Rc::clone(self).watch_removals());
         } else if removals.waiting.borrow().first() == Some(&item) {
             removals.wake.notify();
         }
@@ -76,7 +76,7 @@ impl Replication {
             },
         };
         workers.set(workers.get() + 1);
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).remove_free_files(permit)));
+        self.replica.spawn_to_end(Priority::Bulk, Rc::clone(self).remove_free_files(permit));
     }
 
     async fn remove_free_files(self: Rc<Self>, _descriptors: Option<Permit>) {
@@ -122,11 +122,8 @@ impl Replication {
 
     /// Returns whether the manifest has a cut. The names outside of its folder are no longer the store's then.
     fn has_cuts(&self) -> bool {
-        let (Some(group), head) = (self.replica.started_group(), format!("{CUTS_FOLDER}/head-")) else {
-            return false;
-        };
-        let machine = group.machine();
-        let state = machine.borrow();
+        let head = format!("{CUTS_FOLDER}/head-");
+        let state = self.replica.manifest();
         state.after_path(Some(&head)).next().is_some_and(|entry| entry.path().as_str().starts_with(&head))
     }
 

@@ -11,7 +11,7 @@ use crate::replica::segment_want;
 use crate::segment::{ATTRIBUTES_LABEL, Attributes, DiskError, Want as SegmentWant};
 use crate::transfer::{Driver, Failure, Fetcher};
 use crate::transport::Peer;
-use crate::uring::{Core, Priority};
+use crate::uring::Priority;
 
 impl Replication {
     /// Settles the files that an earlier process has left. `kept` returns the removed segments that readers need.
@@ -63,7 +63,7 @@ impl Replication {
     pub(crate) fn begin_tasks(self: &Rc<Self>) {
         let driver = Rc::clone(self.driver().expect("the start has created it"));
         self.replica.spawn(Priority::Urgent, Rc::clone(self).catch_up());
-        drop(Core::current().spawn(Priority::Bulk, driver.run()));
+        self.replica.spawn_to_end(Priority::Bulk, driver.run());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).derive_forever());
     }

@@ -103,7 +103,7 @@ impl Replication {
     /// Returns the current watermarks, whose order is asserted.
     #[must_use]
     pub fn watermarks(&self) -> Watermarks {
-        let Some(group) = self.replica.started_group() else { return Watermarks::default() };
+        let group = self.replica.group();
         let at = group.watermarks();
         let installed = self.installed().installed();
         let applied = at.applied.max(installed);
@@ -142,7 +142,8 @@ impl Replication {
 
     /// Returns the index of the oldest hidden segment that is here. Every level with such segments knows ranges.
     fn first_held_hidden(&self) -> Option<LogIndex> {
-        let (state, installed) = (self.replica.started_group()?.state(), self.installed());
+        let state = self.replica.manifest();
+        let installed = self.installed();
         state.hidden().filter(|entry| installed.holds(entry.id)).map(|entry| entry.id.index).min()
     }
 }

@@ -164,12 +164,12 @@ impl Replication {
         ids.truncate(PATHS_MAX);
         stuck.is_looking = true;
         let this = Rc::clone(self);
-        drop(Core::current().spawn(Priority::Bulk, async move {
+        self.replica.spawn_to_end(Priority::Bulk, async move {
             for id in ids {
                 Box::pin(this.take_returned(id)).await;
             }
             this.stuck.borrow_mut().is_looking = false;
-        }));
+        });
     }
 
     async fn take_returned(self: &Rc<Self>, id: SegmentId) {

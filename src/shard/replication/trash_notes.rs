@@ -35,9 +35,9 @@ impl Replication {
     /// Notes all segments, because this node gives its copy of the shard up.
     pub(super) async fn note_all_for_trash(&self) {
         let mut after = None;
-        while let Some(group) = self.replica.started_group().filter(|_| self.replica.store.has_trash()) {
+        while self.replica.store.has_trash() {
             let page: Vec<_> =
-                group.machine().borrow().entries(after).take(self.deriving.page).cloned().collect();
+                self.replica.manifest().entries(after).take(self.deriving.page).cloned().collect();
             page.iter().for_each(|entry| self.note_for_trash(entry, TrashCause::GivenUp));
             let Some(last) = page.last() else { break };
             after = Some(last.id);

@@ -1,0 +1,28 @@
+//! Finds tasks of a shard that could run before its start, because they do not come from its replica.
+
+use crate::source::Source;
+
+/// Folders with the parts of a shard.
+const PARTS: [&str; 3] = ["src/shard/", "src/replica/", "src/growing/"];
+
+/// Returns the calls of `spawn` on anything but a replica.
+pub fn begun_on_the_core(source: &Source) -> Vec<String> {
+    if source.path == "src/replica/tasks.rs" || !PARTS.iter().any(|part| source.path.starts_with(part)) {
+        return Vec::new();
+    }
+    let is_of_replica = |at: usize| {
+        let receiver = source.code[..at].trim_end();
+        receiver.ends_with("replica") || receiver.ends_with("self")
+    };
+    let calls = source.code.match_indices(".spawn(").map(|(at, _)| at);
+    let what = "a part of a shard begins its tasks by `Replica::spawn` or `Replica::spawn_to_end`";
+    calls.filter(|at| !is_of_replica(*at)).map(|at| source.finding(at, what)).collect()
+}
+
+#[test]
+fn a_task_that_passes_its_replica_by_is_found() {
+    let found = |path: &str, line: &str| begun_on_the_core(&Source::new(path, line)).len();
+    assert_eq!(found("src/shard/a.rs", "Core::current().spawn(a); core\n.spawn(b);"), 2);
+    assert_eq!(found("src/shard/a.rs", "self.replica\n.spawn(a);"), 0);
+    assert_eq!(found("src/raft/a.rs", "core.spawn(a);"), 0);
+}
