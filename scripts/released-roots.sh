@@ -6,6 +6,7 @@
 #
 # Builds the commit, and tests/system/released/make*.rs with it. Needs git, cargo, and 127.0.0.0/8 on loopback. The
 # files of a release are written once and never change. So run this script for a new release only.
+# RELEASED_ONLY=SCENE writes one scene.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 COMMIT LEVEL" >&2; exit 2; }
 cd "$(dirname "$0")/.."
@@ -16,8 +17,8 @@ sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 git archive "$1" | tar -x -C "$sources"
 mkdir -p "$out" "$sources/tests/make_roots/released"
-cp tests/system/released/{archive,make,make_store}.rs "$sources/tests/make_roots/released/"
-printf '%s\n' '//! Makes the data of a release.' '#[allow(deprecated)]' 'mod released { mod archive; mod make; mod make_store; }' > "$sources/tests/make_roots/main.rs"
+cp tests/system/released/{archive,make,make_buckets,make_store}.rs "$sources/tests/make_roots/released/"
+printf '%s\n' '//! Makes the data of a release.' '#[allow(deprecated)]' 'mod released { mod archive; mod make; mod make_buckets; mod make_store; }' > "$sources/tests/make_roots/main.rs"
 cd "$sources"
 RELEASED_OUT=$out CARGO_TARGET_DIR=$target \
     cargo test --profile dev --package ringway --test make_roots -- --ignored --exact --nocapture released::make::make_all

@@ -24,6 +24,7 @@ use ringway::engine::{
 use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use super::archive::pack;
+use super::make_buckets::buckets;
 use super::make_store::store;
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
@@ -39,12 +40,20 @@ pub const GROWING: &str = "wal/1.log";
 pub const APPEND_BYTES: usize = 100;
 
 type Scene = (&'static str, fn(&Path));
-const SCENES: [Scene; 5] =
-    [("one", one), ("three", three), ("pull", pulled), ("unflushed", unflushed), ("store", store)];
+const SCENES: [Scene; 6] = [
+    ("one", one),
+    ("three", three),
+    ("pull", pulled),
+    ("unflushed", unflushed),
+    ("store", store),
+    ("buckets", buckets),
+];
 /// Environment variable that tells the child process the name of its scene and its folder.
 const SCENE: &str = "RELEASED_SCENE";
 /// Environment variable with the folder for the packed scenes.
 const OUT: &str = "RELEASED_OUT";
+/// Environment variable with the one scene to write. Without it, all are written.
+const ONLY: &str = "RELEASED_ONLY";
 
 /// Returns the configuration of a node. The committed membership contains these addresses, so they have to stay. The
 /// network 127.0.0.0/8 belongs to every host, and nothing else uses this part of it.
@@ -310,7 +319,8 @@ fn make_one() {
 #[ignore = "writes the data of a release; run by scripts/released-roots.sh"]
 fn make_all() {
     let out = PathBuf::from(std::env::var_os(OUT).expect("the folder for the packed scenes"));
-    for (name, _) in SCENES {
+    let only = std::env::var(ONLY).unwrap_or_default();
+    for (name, _) in SCENES.into_iter().filter(|(name, _)| only.is_empty() || *name == only) {
         let dir = tempfile::tempdir().expect("a folder");
         let mut player = Command::new(std::env::current_exe().expect("this test"));
         player.args(["--ignored", "--exact", "released::make::make_one", "--nocapture"]);

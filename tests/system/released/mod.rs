@@ -1,12 +1,14 @@
 //! Checks that this build opens all data that earlier releases have written.
 //!
-//! Files of a release are written once and never changed. For a release with new formats, add these to `make.rs` or
-//! `make_store.rs`. Then `scripts/released-roots.sh COMMIT LEVEL` writes `released/roots/LEVEL`.
+//! Files of a release are written once and never changed. For a release with new formats, add these to a file
+//! `make*.rs`. Then `scripts/released-roots.sh COMMIT LEVEL` writes `released/roots/LEVEL`.
 
 mod archive;
+mod buckets;
 mod levels;
 #[allow(deprecated, reason = "this module is built in older releases too")]
 mod make;
+mod make_buckets;
 mod make_store;
 mod store;
 mod unpacked;

@@ -1,0 +1,37 @@
+//! Opens the buckets that level 15, commit 5f2e76a0, has stored.
+
+use std::collections::BTreeMap;
+
+use super::make::content;
+use super::make_buckets::{HEADERS, KEYS, done, listings, nodes, request};
+use super::unpacked::Unpacked;
+use support::binary::files;
+use support::wait::until;
+
+/// Regression test: that release panics at every start on two of these roots. It replays the creation of a bucket,
+/// finds a kept file of a later entry in its way, and begins a task before the shard has its group.
+#[test]
+fn buckets_open_whole_on_roots_that_keep_an_overwritten_key_and_go_on() {
+    let scene = Unpacked::new(include_bytes!("roots/15/buckets.roots"), 3);
+    let _nodes = nodes(scene.path(), "");
+    let mut expected = BTreeMap::from(KEYS.map(|(key, name, bytes)| (key.to_owned(), content(name, bytes))));
+    for node in 1..=3 {
+        assert_eq!(listings(node), scene.noted("listings"));
+        for (key, bytes) in &expected {
+            assert!(request(node, &format!("GET /{key}")).send(b"").succeeded().body == *bytes, "{key}");
+        }
+        let labelled = request(node, "GET /data/labelled").send(b"");
+        HEADERS.iter().for_each(|(name, value)| assert_eq!(labelled.header(name), Some(*value)));
+        assert_eq!(request(node, "PUT /deleted/key").send(b"late").error(), "404 NoSuchBucket");
+    }
+
+    done("PUT /deleted", b"");
+    for key in ["deleted/key", "data/overwritten"] {
+        done(&format!("PUT /{key}"), &content(key, 20_000));
+        expected.insert(key.to_owned(), content(key, 20_000));
+    }
+    expected
+        .extend(["again", "data", "deleted"].map(|name| (format!(".ringway-buckets/{name}"), Vec::new())));
+    let directory = |node| files(&scene.path().join(format!("node-{node}/shard-0000/segments")));
+    until("each node has these files, and no others", || (1..=3).all(|node| directory(node) == expected));
+}
