@@ -32,6 +32,14 @@ const TELLING_BYTES: u64 = 8;
 
 /// Beginning of the paths of objects. A rename may bring a content back, so their history replaces `applied_once`.
 pub const OBJECTS: &str = "objects/";
+/// Name of the bucket of each shard, and the path of its record.
+pub const BUCKET: &str = "bucket";
+pub const BUCKET_RECORD: &str = ".ringway-buckets/bucket";
+
+/// Returns whether clients put a path, so that it has no origin.
+pub fn is_object(path: &str) -> bool {
+    [OBJECTS, BUCKET, BUCKET_RECORD].iter().any(|beginning| path.starts_with(beginning))
+}
 
 /// One change of the manifest, in the checkers' own types.
 #[derive(Clone, PartialEq, Eq, Debug)]

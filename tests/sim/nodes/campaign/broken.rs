@@ -116,6 +116,8 @@ faults! {
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
+    slow_a_task_before_the_start_is_found: "a panic", TasksBeforeStart, 1, [Buckets, Kill];
+    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 1, [Buckets, Kill];
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Shards for buckets. The endpoint for S3 is outside of the simulation; it adds only this list to the objects.
+//! Shards for buckets. The endpoint for S3 is outside of the simulation, so the run makes the endpoint's calls.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -11,7 +11,7 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::is_hidden;
 use ringway::segment::{RelativePath, SegmentVersion, may_be_draft_for};
 
-use crate::nodes::checks::{Found, OBJECTS};
+use crate::nodes::checks::{Found, is_object};
 use crate::nodes::host::ROOT;
 use crate::nodes::ledger::root_of;
 use crate::nodes::tails::{file_at, found, tails_folder};
@@ -153,8 +153,7 @@ impl Run {
                 }
             }
             drop(checks);
-            for (_, (id, root, _)) in new.iter().filter(|(path, one)| path.starts_with(OBJECTS) && one.2 > 0)
-            {
+            for (_, (id, root, _)) in new.iter().filter(|(path, one)| is_object(path) && one.2 > 0) {
                 let Copies { heirs, excused, named, .. } = &mut self.copies;
                 let earlier = heirs.entry((shard, *root)).or_default();
                 if earlier.iter().any(|source| excused.contains(&(shard, *source))) {
@@ -263,7 +262,7 @@ impl Run {
                 .cluster
                 .shard(node, shard)
                 .is_some_and(|shard| ids.any(|id| shard.group().has_files(id.index)));
-        (*bytes <= INLINE_FILE_BYTES_MAX && has_entry) || (*bytes == 0 && path.starts_with(OBJECTS))
+        (*bytes <= INLINE_FILE_BYTES_MAX && has_entry) || (*bytes == 0 && is_object(path))
     }
 
     /// Checks the growing files whose acknowledged bytes a deleted content had.
@@ -321,13 +320,13 @@ impl Run {
                 let Ok(inode) = disk.absolute(name.as_bytes()) else { continue };
                 let (bytes, mut root) = (disk.stat(inode).bytes, None);
                 let open = segments.iter().zip(&mut best).filter(|((path, one), best)| {
-                    let may_be_source = counts_sources && path.starts_with(OBJECTS);
+                    let may_be_source = counts_sources && is_object(path);
                     one.2 == bytes && **best < Best::Good && (may_be_source || belongs(name, path, one))
                 });
                 for ((path, (_, wanted, _)), best) in open {
                     if self.cluster.ledger.rotten_files.contains(&(*node, disk.serial(inode))) {
                         // A rotten object may have got another name since.
-                        let is_its = path.starts_with(OBJECTS)
+                        let is_its = is_object(path)
                             || self.cluster.ledger.rotten.contains(&(*node, shard, path.clone()));
                         *best = if is_its { Best::Rotten } else { *best };
                     } else if *root.get_or_insert_with(|| disk.file(name).map(|bytes| root_of(&bytes)))

@@ -43,6 +43,7 @@ impl Run {
             self.rests_until = self.now().plus(millis(1500 + self.choose(1000)));
             self.work(millis(1500))?;
         }
+        let _views = self.overwrite_beside_readers()?;
         self.load(millis(60))?;
         if items.len() > 1 && self.cluster.hosts.iter().all(|host| host.engine().is_none()) {
             // A pair needs a node to happen on.

@@ -2,7 +2,7 @@
 //!
 //! - `plan` has the choices of a seed, and `run` drives the cluster and its engines in steps.
 //! - `files`, `queue`, `registers`, `objects` and `growing` are the engines, each with the checker of its answers.
-//!   The engine with markers is `nodes::markers`. `buckets` has the cluster's part of S3.
+//!   The engine with markers is `nodes::markers`. `buckets` and `bucket_clients` do what the endpoint for S3 does.
 //! - `events` orders what happens: `faults`, `losses`, `commands` and `recoveries`.
 //! - `copies` checks each deletion. `progress` checks the shards while some trouble stays, and `settle` after it.
 //! - `pairs` counts what has really overlapped. `verdict` has the tests, and reduces a seed that fails.
@@ -11,6 +11,7 @@
 //! docs/internals/proof.md says how to run it.
 
 mod broken;
+mod bucket_clients;
 mod buckets;
 mod commands;
 mod copies;

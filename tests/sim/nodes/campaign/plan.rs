@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use ringway::config::{Rates, WorkShares};
+use ringway::config::{RaftConfig, Rates, WorkShares};
 
 use crate::nodes::host::{Shape, three};
 use crate::simulator::Rng;
@@ -41,7 +41,7 @@ items! {
         Objects,
         /// The run ends with bit rot under a read, with full disks on all holders, and with a large deletion.
         Store,
-        /// Nodes race to fix the shards for buckets.
+        /// Nodes race to fix the shards for buckets. Clients make and delete buckets, and overwrite their keys.
         Buckets;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
@@ -241,7 +241,7 @@ fn shape(rng: &mut Rng, items: &BTreeSet<Item>) -> Shape {
         // A node that can open none of its shards does not start.
         shards: rng.within(1..=2) as u32 + u32::from(is_placed || items.contains(&Item::Unopened)),
         cores: 1 + u16::from(rng.below(5) == 0),
-        snapshot_entries: [16, 30, 1000][rng.index(3)],
+        snapshot_entries: [16, 30, RaftConfig::default().snapshot_entries][rng.index(3)],
         rates: Rates { receive, serve, shard_receive, shard_serve, shares: WorkShares::default() },
         churn: true,
         has_duties: true,

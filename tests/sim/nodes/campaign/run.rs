@@ -20,6 +20,7 @@ use crate::nodes::tails::{UNLISTED, found};
 use crate::nodes::{millis, secs};
 use crate::simulator::{Rng, SimOptions};
 
+use super::bucket_clients::check_keys;
 use super::buckets::Buckets;
 use super::commands::Orders;
 use super::copies::Copies;
@@ -124,6 +125,7 @@ impl Run {
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
         cluster.checks.borrow_mut().observer = Some(Box::new(move |shard, changes, state| {
             check_writer(shard, changes, state)?;
+            check_keys(shard, state)?;
             holders.borrow_mut().insert((shard, state.applied()), state.fence().writer.holder);
             if shard == SHARD { observer.borrow_mut().applied(state) } else { Ok(()) }
         }));
@@ -222,6 +224,7 @@ impl Run {
             self.step_queue();
             self.step_registers()?;
             self.step_objects()?;
+            self.step_buckets();
             self.step_engines()?;
             self.step_readers()?;
             if self.plan.has(Item::Log) {
