@@ -2,6 +2,7 @@
 //!
 //! All blocks of a page that are fenced as `sh` run in their order, in one shell and an empty folder. A command has to
 //! succeed. Lines that begin with `# ` under it are its output; without such lines the output is not compared.
+//! The program that is built already stands in for `cargo run --`.
 //!
 //! | in the output | meaning |
 //! |---|---|

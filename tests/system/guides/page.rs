@@ -27,7 +27,7 @@ pub(super) struct Step {
 impl Step {
     fn new(lines: &str) -> Self {
         let (command, remark) = lines.rsplit_once("  # ").unwrap_or((lines, ""));
-        let command = command.trim_end().to_owned();
+        let command = command.trim_end().replace("cargo run -- ", "ringway ");
         let run = if remark.contains("until Ctrl-C") {
             Run::InBackground
         } else if remark.contains("after a moment") || REPORTS.contains(&command.as_str()) {

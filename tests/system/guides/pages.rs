@@ -48,6 +48,16 @@ fn the_start_is_true() {
     follow("docs/start.md", &[]);
 }
 
+/// The first put came after three builds, which took more than half an hour.
+#[test]
+fn the_first_put_of_readme_needs_one_build() {
+    let page = read("README.md");
+    let (before, _) = page.split_once("-X PUT").expect("README has a put");
+    let builds = Vec::from_iter(before.lines().filter(|line| line.starts_with("cargo ")));
+    assert!(matches!(builds[..], [only] if only.starts_with("cargo run -- up --s3")), "{builds:?}");
+    assert_eq!(steps(&page)[0].command, "ringway up --s3");
+}
+
 #[test]
 #[ignore = "CI tier"]
 fn slow_readme_is_true() {
