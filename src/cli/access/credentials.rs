@@ -9,9 +9,6 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::{AdminRules, Loaded, TlsFiles, s3};
 
-/// Largest file with certificates. The bundle of all public authorities has less than 1 MiB.
-const PUBLIC_BYTES_MAX: u64 = 16 << 20;
-
 /// Secrets, certificates and tokens of a node, from the files that its configuration names.
 pub(crate) struct ReadAccess {
     pub(crate) secret: String,
@@ -128,8 +125,7 @@ impl OwnTls {
 
 /// Reads a file or a pipe that others may read, such as one with certificates.
 pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, Failure> {
-    secret::read_file_or_pipe(path, PUBLIC_BYTES_MAX)
-        .map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
+    secret::read_file_or_pipe(path).map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
 }
 
 pub(crate) fn access(secret: &str, previous: Option<&str>, tls: Option<&OwnTls>) -> Result<Access, Failure> {

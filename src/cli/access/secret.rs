@@ -18,8 +18,8 @@ use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::output::{Output, print};
 use crate::daemon::{home, text};
 
-/// Largest file with a secret or a certificate. The rest of a larger one is not read.
-const PRIVATE_BYTES_MAX: u64 = 64 << 10;
+/// Largest file with secrets, keys or certificates. The bundle of all public authorities has less than 1 MiB.
+const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Beginning of a token of `ringway token`.
 const TOKEN_START: &str = "ringway.";
 
@@ -99,11 +99,21 @@ pub(crate) fn read_private(what: &str, path: &Path) -> Result<Vec<u8>, Failure> 
     if !is_private(mode, facts.uid() == 0 || is_credential) {
         return Err(bad(&format!("others may read or write it (mode {mode:04o}); chmod 600 it")));
     }
-    read_file_or_pipe(&path, PRIVATE_BYTES_MAX).map_err(|error| bad(&error))
+    read_file_or_pipe(&path).map_err(|error| bad(&error))
+}
+
+/// Reads a whole file or pipe, or refuses it for its size.
+pub(super) fn read_file_or_pipe(path: &Path) -> io::Result<Vec<u8>> {
+    let bytes = read_beginning(path, FILE_BYTES_MAX + 1)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        let most = FILE_BYTES_MAX >> 20;
+        return Err(io::Error::other(format!("the file exceeds the limit of {most} MiB; shorten it")));
+    }
+    Ok(bytes)
 }
 
 /// Reads the beginning of a file. A pipe gives its content once, so the process keeps that for every later call.
-pub(super) fn read_file_or_pipe(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+fn read_beginning(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     /// Content of each pipe, by its device and its inode.
     static PIPES: Mutex<BTreeMap<(u64, u64), Vec<u8>>> = Mutex::new(BTreeMap::new());
     let read = || {

@@ -1,5 +1,6 @@
 //! Settings of the endpoint, and its access keys.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -80,9 +81,10 @@ impl Keys {
     pub(crate) fn read(text: &str) -> Result<Self, String> {
         let mut keys = Self::parse(text)?;
         keys.key.extend(Key::of_environment()?);
-        for (at, key) in keys.key.iter().enumerate() {
+        let mut by_id = BTreeMap::new();
+        for key in &keys.key {
             key.check()?;
-            if keys.key[..at].iter().any(|earlier| earlier.id == key.id && earlier != key) {
+            if by_id.insert(&key.id, key).is_some_and(|earlier| earlier != key) {
                 return Err(format!("two keys have the id {:?}", key.id));
             }
         }

@@ -2,6 +2,7 @@
 
 mod access;
 mod elsewhere;
+mod key_files;
 mod limits;
 mod objects;
 mod operations;
