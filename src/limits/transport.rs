@@ -21,7 +21,7 @@ pub const STREAMS_MAX: usize = 1024;
 /// Connections that a core dials for the streams of one class to one core of a peer. A node that leads 1,024 shards has
 /// three streams for each of them.
 pub const CONNECTIONS_DIALLED_MAX: usize = 4;
-/// Connections that one node accepts in total.
+/// Connections that one node accepts in total, at least. Cores and shards raise this limit and the next two.
 pub const CONNECTIONS_MAX: usize = 512;
 /// Connections accepted but not yet authenticated.
 pub const CONNECTIONS_UNPROVEN_MAX: usize = 64;

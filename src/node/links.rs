@@ -13,8 +13,8 @@ use crate::node::state::request::Request;
 use crate::node::state::test_hooks::Hooks;
 use crate::root::identity::Identity;
 use crate::transfer::{HelpRequest, Helpers, LocalShards};
-use crate::transport::{Transport, TransportOptions};
-use crate::uring::{SendError, SocketOptions};
+use crate::transport::{Caps, Transport, TransportOptions};
+use crate::uring::{Core, SendError, SocketOptions};
 
 /// Returns the transport of a core.
 pub(crate) fn transport(
@@ -34,6 +34,7 @@ pub(crate) fn transport(
     options.core_index = parts.index;
     options.protocol = hooks.protocol();
     options.core_count = config.cores.count;
+    options.caps = Caps::of_node(config.cores.count, config.shards, Core::current().descriptors_max());
     options.socket = SocketOptions { congestion: congestion(config) };
     options.suits_distance = config.transfer.congestion == Some(CONGESTION_AUTO);
     let (admission, noting) = (Rc::clone(admission), Rc::clone(admission));

@@ -206,6 +206,11 @@ impl Connection {
         self.facts.remote_core.is_some_and(|(index, count)| core_of(group, count) == index)
     }
 
+    /// Whether no stream is open.
+    pub(super) fn is_unused(&self) -> bool {
+        self.streams.borrow().is_empty()
+    }
+
     /// Whether no further stream can be opened now.
     pub(super) fn is_full(&self) -> bool {
         self.streams.borrow().len() >= self.facts.caps.streams

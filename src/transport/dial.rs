@@ -15,7 +15,7 @@ use crate::uring::{Core, Errno, Notify, Priority, Socket, timeout};
 use crate::wire::Class;
 
 use super::connection::{AuthenticatedSocket, Connection, ConnectionFacts};
-use super::error::{DialError, DialPhase, RefusedCode};
+use super::error::{DialError, DialPhase, Disconnect, RefusedCode};
 use super::handshake::{self, Ours, Proven};
 use super::options::{Peer, core_of};
 use super::secure_socket::Connected;
@@ -209,7 +209,17 @@ impl Inner {
         attempt
     }
 
+    /// Closes the unused connections for files to a peer, if this core dials it to help another core. A core helps one
+    /// other at a time. It would otherwise keep a connection for each, with two descriptors and its buffers.
+    fn close_earlier_help(&self, key: DialKey, group: GroupId) {
+        if key.class == Class::Bulk && self.options.core_of(group) != self.options.core_index {
+            let unused = self.connections_where(|one| one.facts.dialled == Some(key) && one.is_unused());
+            unused.iter().for_each(|connection| connection.disconnect(Disconnect::Unused));
+        }
+    }
+
     async fn dial(self: &Rc<Self>, key: DialKey, group: GroupId) -> Result<Rc<Connection>, DialError> {
+        self.close_earlier_help(key, group);
         let most = self.options.caps.connections;
         if self.connection_count() >= most {
             return Err(DialError::TooManyConnections { most });

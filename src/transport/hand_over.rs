@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::auth::{SessionKeys, TlsSession};
 use crate::ids::NodeId;
+use crate::limits::CONNECTIONS_PEER_MAX;
 use crate::uring::Loose;
 
 use super::call_back::Ticket;
@@ -73,7 +74,11 @@ impl ConnectionPermits {
         let mut peers = self.peers.borrow_mut();
         peers.retain(|_, count| count.load(Ordering::Relaxed) > 0);
         let count = Arc::clone(peers.entry(peer).or_default());
-        let is_full = count.load(Ordering::Relaxed) >= caps.peer;
+        let most = match peer {
+            Who::Node(_) => caps.peer,
+            Who::From(_) => caps.peer.min(CONNECTIONS_PEER_MAX),
+        };
+        let is_full = count.load(Ordering::Relaxed) >= most;
         if is_full || self.total.load(Ordering::Relaxed) >= caps.connections {
             return None;
         }

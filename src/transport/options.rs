@@ -7,8 +7,8 @@ use std::rc::Rc;
 use crate::auth::{KeyId, SecretSet, Side};
 use crate::ids::{ClusterId, GroupId, Incarnation, Nanos, NodeId};
 use crate::limits::{
-    CONNECTIONS_DIALLED_MAX, CONNECTIONS_MAX, CONNECTIONS_PEER_MAX, CONNECTIONS_UNPROVEN_MAX, DIAL_TIMEOUT,
-    HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, PING_AFTER, STREAMS_MAX, UNUSED_TIMEOUT,
+    CONNECTIONS_DIALLED_MAX, CONNECTIONS_MAX, CONNECTIONS_PEER_MAX, CONNECTIONS_UNPROVEN_MAX, CORES_MAX,
+    DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, LEND_CORES_MAX, PING_AFTER, STREAMS_MAX, UNUSED_TIMEOUT,
 };
 use crate::stats::Sent;
 use crate::uring::SocketOptions;
@@ -173,6 +173,27 @@ impl Default for Caps {
     }
 }
 
+impl Caps {
+    /// Returns the limits of a node with these numbers of cores and shards, whose process may open `descriptors` files.
+    ///
+    /// Each pair of cores that share a group has a connection of each class, and each helping core has one more. A peer
+    /// that dials does not tell its number of cores, so the limits have room for every number. Helping cores thus have
+    /// places of their own.
+    pub(crate) fn of_node(cores: u16, shards: u32, descriptors: usize) -> Self {
+        let least = Self::default();
+        let groups = shards as usize + 1;
+        let pairs_max = usize::from(cores) * CORES_MAX;
+        let control_and_tail = 2 * groups.min(pairs_max);
+        let bulk = (groups * (1 + usize::from(LEND_CORES_MAX))).min(pairs_max);
+        let peer = least.peer + control_and_tail + bulk;
+        // A node dials about as many connections as it accepts.
+        let connections = (peer * (least.connections / least.peer)).min(descriptors / 2);
+        // When a node starts, all cores of its peers dial at once.
+        let unproven = (4 * groups).min(descriptors / 16).clamp(least.unproven, least.connections);
+        Self { connections: connections.max(least.connections), unproven, peer, ..least }
+    }
+}
+
 /// Peer to dial.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Peer {
@@ -244,4 +265,33 @@ pub struct ConnectionInfo {
     pub congestion: Option<String>,
     /// Last measured time from a ping to its answer.
     pub round_trip: Option<Nanos>,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn all_cores_of_a_peer_and_their_helpers_fit_whatever_their_number() {
+        let counts = [1, 2, 8, 31, 32, 256];
+        for (ours, theirs) in counts.into_iter().flat_map(|ours| counts.map(|theirs| (ours, theirs))) {
+            for shards in [1, 8, 64, 1024] {
+                let pair = |group| (core_of(GroupId(group), theirs), core_of(GroupId(group), ours));
+                let own = BTreeSet::from_iter((0..=shards).map(pair));
+                let bulk = BTreeSet::from_iter(own.iter().flat_map(|&(from, to)| {
+                    (0..=LEND_CORES_MAX).map(move |next| ((from + next) % theirs, to))
+                }));
+                let needed = 2 * own.len() + bulk.len();
+                let caps = Caps::of_node(ours, shards, 65_536);
+                assert!(needed < caps.peer && 2 * needed < caps.connections, "{ours} {theirs} {shards}");
+            }
+        }
+    }
+
+    #[test]
+    fn accepted_connections_take_at_most_half_of_the_open_files() {
+        assert_eq!([1024, 4096].map(|files| Caps::of_node(32, 64, files).connections), [512, 2048]);
+    }
 }

@@ -147,7 +147,7 @@ impl Outbox {
         self.work.notify();
     }
 
-    /// Queues the request for a call-back, unless as many wait as the peer would accept.
+    /// Queues the request for a call-back, unless too many wait. The dial then fails, and is repeated.
     pub(super) fn call_back(&self, ticket: Ticket) {
         let mut tickets = self.call_backs.borrow_mut();
         if tickets.len() < CONNECTIONS_PEER_MAX {

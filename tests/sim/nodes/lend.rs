@@ -4,6 +4,7 @@ use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::stats::TransferStats;
+use ringway::transport::Class;
 use support::seeds::Seeds;
 
 use crate::simulator::{Loss, SimOptions};
@@ -110,4 +111,49 @@ fn slow_a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
             "seed {seed}: the first version never landed"
         );
     }
+}
+
+/// A core kept a connection for each core that it had helped. Eight cores used up the 64 that a peer accepted.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_core_keeps_one_connection_for_all_cores_that_it_helps() {
+    let shape = Shape { nodes: 2, cores: 4, shards: 4, ..three() };
+    let mut cluster = Cluster::new(1, SimOptions::default(), shape);
+    cluster.working = false;
+    assert!(sound(1, cluster.until(secs(20), |cluster| cluster.is_founded())));
+    for id in cluster.shards() {
+        let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+        let file = ("large".to_owned(), content(id.0.into(), 24 * CHUNK_BYTES).to_vec());
+        cluster.ask(ONE, id, vec![file], options);
+        let shard = cluster.shard(TWO, id).expect("it runs");
+        assert!(sound(1, cluster.until(secs(10), |_| shard.store().held().count() == 1)));
+        assert!(shard.stats().bytes_lent.get() > 0);
+    }
+    for probe in cluster.host(TWO).probes.borrow().iter() {
+        let all = probe.transport().expect("it runs").connections();
+        let bulk = all.iter().filter(|one| one.peer.dialled && one.class == Class::Bulk);
+        assert_eq!(bulk.count(), 2, "one for its own shard, and one for the others");
+    }
+}
+
+/// A node accepted 64 connections of a peer, so the shards of further cores had no leader. Nine cores and eight share
+/// their groups in 72 pairs, as 72 cores on each side do.
+#[test]
+#[ignore = "CI tier"]
+fn slow_every_pair_of_cores_gets_its_connection() {
+    let mut cluster =
+        Cluster::new(1, SimOptions::default(), Shape { nodes: 2, cores: 9, shards: 71, ..three() });
+    cluster.working = false;
+    cluster.hosts[1].step(
+        &mut cluster.sim,
+        &Shape { nodes: 2, cores: 8, shards: 71, ..three() },
+        &cluster.checks,
+    );
+    assert!(sound(1, cluster.until(secs(20), |cluster| cluster.is_founded())));
+    let is_led =
+        |cluster: &mut Cluster| cluster.shards().iter().all(|id| cluster.leader_of(id.group()).is_some());
+    assert!(sound(1, cluster.until(secs(5), is_led)));
+    let probes = cluster.host(TWO).probes.borrow();
+    let all = probes.iter().flat_map(|probe| probe.transport().expect("it runs").connections());
+    assert_eq!(all.filter(|one| !one.peer.dialled && one.class == Class::Control).count(), 72);
 }
