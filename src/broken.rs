@@ -65,6 +65,8 @@ pub enum Broken {
     RejoinRenews,
     /// A leader that no quorum answers keeps its followers.
     QuorumLossUnprobed,
+    /// An election begins while the last one still waits for slow disks.
+    SlowVotesIgnored,
     /// A snapshot is stored while the disk may still hold log entries that contradict it.
     SnapshotOutrunsLog,
     /// A replica of the cluster group that starts anew admits only the members of the state that it has applied so far.

@@ -25,6 +25,8 @@ pub const APPENDS_IN_FLIGHT_MAX: usize = 16;
 /// Time limit for the answer to a message with entries. The follower flushes its log first, in the worst case beside
 /// bulk writes.
 pub const APPEND_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Time limit for the answer to a request for a vote. The voter flushes its vote first, and may need a new log file.
+pub(crate) const VOTE_TIMEOUT: Nanos = Nanos::from_secs(5);
 /// Time limit for the answer to one piece of a snapshot.
 pub const SNAPSHOT_PIECE_TIMEOUT: Nanos = Nanos::from_secs(15);
 /// Time limit for the answer to a whole snapshot. The follower checks and installs the snapshot first.

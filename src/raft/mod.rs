@@ -25,6 +25,7 @@ mod serve;
 #[cfg(test)]
 mod serve_tests;
 mod signs;
+mod slow_votes;
 mod snapshot;
 mod stall;
 mod state_store;

@@ -40,6 +40,8 @@ struct Inner {
     covered: Cell<u64>,
     /// Newest log file that exists.
     newest: Cell<u64>,
+    /// Newest log file that an earlier process has left.
+    inherited: u64,
     challenge: Challenge,
     /// Whether the log has begun in this process.
     is_new: bool,
@@ -78,6 +80,7 @@ impl OwnLog {
             mark: Cell::new(mark),
             covered: Cell::new(mark.newest_file),
             newest: Cell::new(newest),
+            inherited: if is_lost { 0 } else { newest },
             challenge: if is_lost { Core::current().random() } else { Challenge::default() },
             is_new: is_lost || newest == 0,
             writing: Semaphore::new(1),
@@ -138,7 +141,20 @@ impl OwnLog {
         if inner.covered.get() >= inner.newest.get() {
             return Ok(());
         }
-        inner.change(|mark| mark.newest_file = inner.newest.get()).await
+        inner.writing.room().await;
+        let _one_at_a_time = inner.writing.take();
+        // The caller before this one may have done it.
+        if inner.covered.get() >= inner.newest.get() {
+            return Ok(());
+        }
+        inner.store(LogMark { newest_file: inner.newest.get(), ..inner.mark.get() }).await
+    }
+
+    /// Makes the mark cover the files of earlier processes. The writer covers each new file before it reports a batch,
+    /// so heartbeats need not wait for those flushes.
+    pub(super) async fn cover_inherited(&self) -> Result<(), Errno> {
+        let is_due = self.0.as_ref().is_some_and(|inner| inner.covered.get() < inner.inherited);
+        if is_due { self.cover().await } else { Ok(()) }
     }
 
     /// Notes that a new log file exists.
@@ -184,6 +200,7 @@ impl OwnLog {
             mark: Cell::new(LogMark { incarnation, member_from: from, ..LogMark::default() }),
             covered: Cell::new(0),
             newest: Cell::new(0),
+            inherited: 0,
             challenge: Challenge::default(),
             is_new: false,
             writing: Semaphore::new(1),
@@ -198,6 +215,11 @@ impl Inner {
         let _one_at_a_time = self.writing.take();
         let mut mark = self.mark.get();
         change(&mut mark);
+        self.store(mark).await
+    }
+
+    /// Replaces the mark. The caller holds `writing`.
+    async fn store(&self, mark: LogMark) -> Result<(), Errno> {
         if let Some(root) = &self.root {
             mark.store(root, self.group).await?;
         }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use openraft::Raft;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 use rkyv::util::AlignedVec;
 
@@ -19,7 +19,7 @@ use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
 use crate::limits::RAFT_CALLS_MAX;
 use crate::stats::LogThrottle;
 use crate::transport::{Stream, StreamSender};
-use crate::uring::{Core, Priority, Semaphore};
+use crate::uring::{Core, Priority, Semaphore, timeout};
 use crate::wire::{Body, CodecError, RaftResponse};
 
 use super::call::Call;
@@ -55,7 +55,7 @@ pub(super) struct Inner<M: Machine> {
     led: Cell<Option<Nanos>>,
     /// Snapshot that is being installed.
     installing: Installing,
-    stall: Stall,
+    pub(super) stall: Stall,
     pub(super) node_calls: NodeCalls,
     pub(super) before_replacing_log: RefCell<Option<BeforeReplacingLog<M>>>,
     /// Answers `Call::Sign`, in the cluster group.
@@ -194,12 +194,12 @@ impl<M: Machine> Server<M> {
                 let request = rpc::read_vote_request(argument.bytes(), self.vote()).map_err(misread)?;
                 self.0.unled.note(own(&request.vote)?);
                 sleep.check_candidate(request.leadership_transfer_from.is_some())?;
-                raft.pre_vote(request).await.map(|reply| rpc::write_vote_reply(&reply)).map_err(text)
+                self.pre_vote(request).await
             }
             Call::Transfer => {
                 let request = rpc::read_transfer(argument.bytes()).map_err(misread)?;
                 own(request.from_leader())?;
-                raft.handle_transfer_leader(request).await.map_err(text)?.map_err(text).map(|()| Vec::new())
+                self.transfer(request).await.map(|()| Vec::new())
             }
             Call::SnapshotBegin => {
                 let offer = rpc::read_offer(argument.bytes(), &self.0.own).map_err(misread)?;
@@ -258,6 +258,28 @@ impl<M: Machine> Server<M> {
         }
     }
 
+    /// Takes part in the hand-over of the group. openraft gives the successor only `election_min` to flush its log, and
+    /// then the former leader stands again. On a slow disk both have to wait.
+    async fn transfer(&self, request: TransferLeaderRequest<Types>) -> Result<(), String> {
+        let Inner { log, raft, .. } = &*self.0;
+        // One batch is being flushed, and the last entries are in the next one.
+        let backlog = Nanos(2 * log.usual_flush().0);
+        let now = Core::current().now();
+        log.slow_votes().note(backlog, now);
+        if log.slow_votes().is_settling(now) {
+            let _openraft_checks_again = timeout(log.patience(), log.written()).await;
+        }
+        raft.handle_transfer_leader(request).await.map_err(text)?.map_err(text)
+    }
+
+    /// Answers a request for a pre-vote.
+    async fn pre_vote(&self, request: VoteRequest<Types>) -> Result<Vec<u8>, String> {
+        let mut reply = self.0.raft.pre_vote(request).await.map_err(text)?;
+        // openraft answers nothing while it stores a vote, so that vote is noted by now.
+        reply.vote_granted &= !self.0.log.slow_votes().is_settling(Core::current().now());
+        Ok(rpc::write_vote_reply(&reply))
+    }
+
     /// Passes a leader's append on to openraft.
     async fn append(&self, request: AppendEntriesRequest<Types>) -> Result<Vec<u8>, String> {
         if request.vote.leader_id.term >= self.vote().leader_id.term {
@@ -267,10 +289,11 @@ impl<M: Machine> Server<M> {
         // contradicts that snapshot.
         let committed = LogPosition::of(request.leader_commit.as_ref());
         self.0.installing.check(committed).map_err(misread)?;
+        self.0.stall.leader_committed.set(committed.index);
         let reply = if request.entries.is_empty() {
             // The follower takes the heartbeat all the same, and so starts no election.
             let reply = self.0.raft.append_entries(request).await;
-            self.0.stall.check()?;
+            self.0.stall.check(self.0.log.patience())?;
             reply
         } else {
             self.0.stall.watch(self.0.raft.append_entries(request)).await
@@ -440,7 +463,8 @@ impl<M: Machine> Server<M> {
             | Call::Sleep => {}
         }
         // The mark may not cover the last batch of an earlier process yet, and an answer may repeat it without a write.
-        inner.own.cover().await.map_err(|errno| format!("the mark of the log cannot be written: {errno}"))
+        let covered = inner.own.cover_inherited().await;
+        covered.map_err(|errno| format!("the mark of the log cannot be written: {errno}"))
     }
 
     /// Whether this node lost its log of the group and is silent in it.

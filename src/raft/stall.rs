@@ -5,8 +5,7 @@
 
 use std::cell::Cell;
 
-use crate::ids::Nanos;
-use crate::limits::APPEND_TIMEOUT;
+use crate::ids::{LogIndex, Nanos};
 use crate::uring::Core;
 
 /// Appends that wait for the log.
@@ -15,6 +14,10 @@ pub(super) struct Stall {
     waiting: Cell<usize>,
     /// Time at which the first of them came, or at which one has ended since.
     moved: Cell<Nanos>,
+    /// Whether the node has found a disk hanging. A log without new entries would not notice.
+    pub(super) disk_hangs: Cell<bool>,
+    /// Commit index in the leader's last call. Heartbeats bring it also while no entries arrive.
+    pub(super) leader_committed: Cell<LogIndex>,
 }
 
 impl Stall {
@@ -29,9 +32,12 @@ impl Stall {
         outcome
     }
 
-    /// Fails if appends wait, and none has ended within the time that a leader waits for one.
-    pub(super) fn check(&self) -> Result<(), String> {
-        match self.waiting.get() > 0 && Core::current().now().since(self.moved.get()) > APPEND_TIMEOUT {
+    /// Fails if a disk hangs, or if appends wait and none has ended within `patience`.
+    pub(super) fn check(&self, patience: Nanos) -> Result<(), String> {
+        if self.disk_hangs.get() {
+            return Err("a disk of this node hangs".to_owned());
+        }
+        match self.waiting.get() > 0 && Core::current().now().since(self.moved.get()) > patience {
             true => Err("this node's log waits for its disk".to_owned()),
             false => Ok(()),
         }

@@ -1,5 +1,6 @@
 //! Problems of a group that this node can see by itself. A missing leader and lost members are found by the node.
 
+use crate::ids::LogIndex;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::machine::Machine;
 
@@ -7,6 +8,16 @@ use super::handle::Group;
 use super::watch::GroupRole;
 
 impl<M: Machine> Group<M> {
+    /// Notes whether a disk of this node hangs. The leader takes the node for silent meanwhile.
+    pub(crate) fn note_disk(&self, hangs: bool) {
+        self.server().0.stall.disk_hangs.set(hangs);
+    }
+
+    /// Returns the commit index that a leader has told last. This node's log may end before it.
+    pub(crate) fn leader_committed(&self) -> LogIndex {
+        self.server().0.stall.leader_committed.get()
+    }
+
     /// Returns the present problems of the group's log, snapshots and replication.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {

@@ -14,6 +14,7 @@ mod history_tests;
 mod index;
 mod keep;
 mod open;
+mod pace;
 mod reader;
 pub(super) mod record;
 mod recovery;

@@ -11,13 +11,15 @@ use openraft::storage::IOFlushed;
 use crate::ids::{GroupId, LogIndex, Nanos};
 use crate::limits::{LOG_CACHE_BYTES, LOG_PENDING_BYTES_MAX};
 use crate::raft::own_log::OwnLog;
+use crate::raft::slow_votes::SlowVotes;
 use crate::raft::types::{Entry, LogPosition, Types, Vote};
-use crate::uring::{Dir, File, Mapping, Notify, OneshotSender, WriteScheduler, oneshot};
+use crate::uring::{Core, Dir, File, Mapping, Notify, OneshotSender, WriteScheduler, oneshot};
 
 use super::error::LogStopped;
 use super::files::Active;
 use super::index::{Index, Spot, Written};
 use super::keep::{KeepFrom, has_files};
+use super::pace::FlushPace;
 use super::record::HEADER_BYTES;
 use super::replay::Replay;
 
@@ -39,6 +41,8 @@ pub(super) struct Inner {
     pub(super) flushed: Notify,
     /// Old files are being removed, or are about to be.
     pub(super) sweeping: Cell<bool>,
+    slow_votes: SlowVotes,
+    pub(super) pace: FlushPace,
     pub(super) keep: OnceCell<KeepFrom>,
 }
 
@@ -301,6 +305,8 @@ impl Log {
             work: Notify::default(),
             flushed: Notify::default(),
             sweeping: Cell::new(false),
+            slow_votes: SlowVotes::default(),
+            pace: FlushPace::default(),
             keep: OnceCell::new(),
         }))
     }
@@ -344,7 +350,24 @@ impl Log {
     pub(in crate::raft) async fn keep_vote(&self, vote: Vote) -> Result<(), LogStopped> {
         self.0.state.borrow_mut().check()?;
         self.0.state.borrow_mut().vote = Some(vote);
-        self.durable(What::Vote(vote)).await
+        let begun = Core::current().now();
+        self.durable(What::Vote(vote)).await?;
+        let now = Core::current().now();
+        self.0.slow_votes.note(now.since(begun), now);
+        Ok(())
+    }
+
+    pub(in crate::raft) fn usual_flush(&self) -> Nanos {
+        self.0.pace.usual()
+    }
+
+    /// Returns the time that an append may take before the log counts as stalled.
+    pub(in crate::raft) fn patience(&self) -> Nanos {
+        self.0.pace.patience()
+    }
+
+    pub(in crate::raft) fn slow_votes(&self) -> &SlowVotes {
+        &self.0.slow_votes
     }
 
     /// Waits until `what`, and everything before it, is durable.

@@ -307,6 +307,7 @@ impl Writer {
             return Err(failed("write", active.number, errno));
         }
         let took = core.now().since(begun);
+        self.log.pace.note(took);
         let base = active.offset;
         active.offset += padded as u64;
         self.ahead.go_on(active, padded as u64);

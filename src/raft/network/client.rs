@@ -16,7 +16,7 @@ use openraft_rt::{AsyncRuntime, Select2};
 
 use crate::ids::{GroupId, Nanos};
 use crate::limits::{
-    APPEND_TIMEOUT, SNAPSHOT_INSTALL_TIMEOUT, SNAPSHOT_PIECE_BYTES_MAX, SNAPSHOT_PIECE_TIMEOUT,
+    APPEND_TIMEOUT, SNAPSHOT_INSTALL_TIMEOUT, SNAPSHOT_PIECE_BYTES_MAX, SNAPSHOT_PIECE_TIMEOUT, VOTE_TIMEOUT,
 };
 use crate::raft::call::Call;
 use crate::raft::plausible::believed;
@@ -27,7 +27,7 @@ use crate::raft::rpc::{
 use crate::raft::runtime::{CoreRuntime, nanos};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::types::{Leader, LogId, LogPosition, Member, Membership, RaftId, Types, Vote};
-use crate::uring::Buffer;
+use crate::uring::{Buffer, Core};
 use crate::wire::CodecError;
 
 use super::channel::RpcChannel;
@@ -148,14 +148,13 @@ impl Client {
         &self,
         call: Call,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        length: Nanos,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let kind = RPCTypes::Vote;
         if !self.pool.may_stand() {
             return Err(self.failed(&CallError::LogBehind, kind));
         }
-        let answer =
-            self.call(ChannelUse::Signs, call, write_vote_request(&request), kind, soft(&option)).await?;
+        let answer = self.call(ChannelUse::Signs, call, write_vote_request(&request), kind, length).await?;
         let reply = read_vote_reply(&answer).map_err(|error| self.failed(&CallError::Answer(error), kind))?;
         Ok(VoteResponse { vote: believed(reply.vote, request.vote), ..reply })
     }
@@ -232,7 +231,13 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_for_vote(Call::Vote, request, option).await
+        let begun = Core::current().now();
+        let reply = self.ask_for_vote(Call::Vote, request, soft(&option).max(VOTE_TIMEOUT)).await?;
+        if reply.vote_granted {
+            let now = Core::current().now();
+            self.pool.slow_votes().note(now.since(begun), now);
+        }
+        Ok(reply)
     }
 
     async fn pre_vote(
@@ -240,7 +245,10 @@ impl RaftNetworkV2<Types> for Client {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.ask_for_vote(Call::PreVote, request, option).await
+        if self.pool.slow_votes().is_settling(Core::current().now()) {
+            return Err(self.failed(&CallError::Settling, RPCTypes::Vote));
+        }
+        self.ask_for_vote(Call::PreVote, request, soft(&option)).await
     }
 
     async fn full_snapshot(

@@ -56,6 +56,9 @@ pub enum CallError {
     /// No quorum has answered this leader lately, so it sends no heartbeat for now.
     #[error("no quorum answers, and the heartbeats pause")]
     Paused,
+    /// The last election may not have ended, so this node asks for no pre-vote for now.
+    #[error("the last election may still wait for a slow disk")]
+    Settling,
     /// The group is shut down.
     #[error("the group is shut down")]
     Closed,
@@ -73,6 +76,7 @@ impl CallError {
             | Self::FormerLog
             | Self::LogBehind
             | Self::Paused
+            | Self::Settling
             | Self::Closed => true,
             Self::Stream(_) | Self::TimedOut { .. } | Self::Answer(_) => false,
         }

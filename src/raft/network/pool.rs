@@ -16,6 +16,7 @@ use crate::raft::call::Call;
 use crate::raft::log::Log;
 use crate::raft::own_log::{Challenge, OwnLog};
 use crate::raft::rpc::{LogVerdict, write_verdict};
+use crate::raft::slow_votes::SlowVotes;
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::{Class, DialError, DialPhase, Peer, Purpose, Transport};
 use crate::uring::{Core, Notify, Priority, deadline};
@@ -90,9 +91,13 @@ impl RpcPool {
         self.0.replica
     }
 
-    /// Whether this leader may send a heartbeat now.
+    /// Whether this leader may send a heartbeat now. Followers that still flush its election cannot answer yet.
     pub(super) fn may_beat(&self, vote: Vote) -> bool {
-        self.0.beats.may_beat(vote)
+        self.0.beats.may_beat(vote) || self.slow_votes().is_settling(Core::current().now())
+    }
+
+    pub(super) fn slow_votes(&self) -> &SlowVotes {
+        self.0.log.slow_votes()
     }
 
     /// Whether this node may ask for votes: its log has all that it acknowledged.

@@ -81,7 +81,7 @@ fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 18);
+    is_found(Broken::QuorumLossUnprobed, 7);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.

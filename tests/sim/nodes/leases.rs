@@ -26,13 +26,13 @@ const WRITES_WITHIN: Nanos = secs(10);
 const OUTSTANDING_MAX: usize = 3;
 
 /// Cluster whose engines write under the writer lease.
-struct Leases {
-    cluster: Cluster,
+pub(super) struct Leases {
+    pub(super) cluster: Cluster,
     outstanding: Vec<(NodeId, Reply<Committed, ChangeError>)>,
     next: u64,
     accepted: u64,
     /// Number of refused changes, by the text of the error.
-    refused: BTreeMap<String, u64>,
+    pub(super) refused: BTreeMap<String, u64>,
 }
 
 impl Leases {
@@ -45,7 +45,11 @@ impl Leases {
             has_duties: true,
             ..three()
         };
-        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+        Self::of(Cluster::new(seed, SimOptions::default(), shape))
+    }
+
+    /// Founds the cluster, and switches the lease on.
+    pub(super) fn of(mut cluster: Cluster) -> Result<Self, Found> {
         cluster.working = false;
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
         let (outstanding, refused) = (Vec::new(), BTreeMap::new());
@@ -82,7 +86,7 @@ impl Leases {
     }
 
     /// Returns the nodes whose engines take their node for the primary writer, with the epoch.
-    fn primaries(&self) -> Vec<(NodeId, u64)> {
+    pub(super) fn primaries(&self) -> Vec<(NodeId, u64)> {
         let held = |host: &super::host::Host| Some((host.node, host.engine()?.primary_writer()?));
         self.cluster.hosts.iter().filter_map(held).collect()
     }
@@ -100,7 +104,7 @@ impl Leases {
     }
 
     /// Lets the engines write for this long.
-    fn work(&mut self, length: Nanos) -> Result<(), Found> {
+    pub(super) fn work(&mut self, length: Nanos) -> Result<(), Found> {
         let end = self.cluster.sim.now().plus(length);
         while self.cluster.sim.now() < end {
             for (node, epoch) in self.primaries() {
@@ -122,7 +126,7 @@ impl Leases {
     }
 
     /// Waits until a write is accepted that was begun from now on, and returns the time that it took.
-    fn takes_writes(&mut self, within: Nanos, after: &str) -> Result<Nanos, Found> {
+    pub(super) fn takes_writes(&mut self, within: Nanos, after: &str) -> Result<Nanos, Found> {
         let begun = self.cluster.sim.now();
         let first = self.next;
         let is_new = |leases: &Self| {

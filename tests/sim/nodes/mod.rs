@@ -59,6 +59,7 @@ mod seeds;
 mod settle;
 mod shard_leases;
 mod shares;
+mod slow_disks;
 mod spread;
 mod steered;
 mod stuck;

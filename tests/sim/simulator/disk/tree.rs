@@ -73,7 +73,7 @@ pub struct Disk {
     pub(super) capacity: BTreeMap<u64, u64>,
     /// Number of power cuts so far. The devices get new numbers at each start.
     pub(super) starts: u64,
-    pub(super) options: DiskOptions,
+    pub options: DiskOptions,
 }
 
 /// Result of a path's resolution.
