@@ -28,5 +28,6 @@ pub(crate) mod stop_signal;
 pub(crate) mod tail;
 mod trash;
 pub(crate) mod upload;
+mod upload_sums;
 pub(crate) mod view;
 mod write;

@@ -10,7 +10,7 @@ use crate::manifest::RESERVED_COMPONENT;
 use crate::types::batch::Batch;
 use crate::types::change::{ChangeError, NewSegment};
 use crate::types::condition::Condition;
-use crate::types::content::{Content, NewFile};
+use crate::types::content::{Content, NewFile, PutContent};
 use crate::types::error::LocateError;
 
 /// Time-out of each wait in which no bytes move.
@@ -116,7 +116,7 @@ impl Shard {
         let private: NewFile = self.create().wait()?;
         let name = private.name.path();
         match fs::remove_file(&name).and_then(|()| fs::hard_link(staged, &name)) {
-            Ok(()) => Ok(private.into()),
+            Ok(()) => Ok(Content(PutContent::File(private.into_name()))),
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 Err(ChangeError::DiskFull { why: error.to_string() })
             }

@@ -1,19 +1,24 @@
 //! Content of a put that arrives in parts, and that the shard's core writes.
 //!
 //! Parts lie in a private file in the order of their reservations. If that is their order in the object, each commit
-//! gets a hard link of the file. Otherwise it gets a copy of the parts.
+//! gets a hard link of the file. Otherwise it gets a copy of the parts. Either one has to have the checksum that the
+//! parts had on arrival.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crc32fast::Hasher;
 
 use super::repeat::with_room;
 use super::shard::Shard;
+use super::upload_sums::{Block, Blocks};
 use crate::limits::SEGMENT_BYTES_MAX;
 use crate::node::state::request::Need;
 use crate::shard::{self};
 use crate::types::change::ChangeError;
-use crate::types::content::{Content, NewFile, PrivateFile, PutContent};
+use crate::types::content::{Arrival, Content, Damage, NewFile, PrivateFile, PutContent};
 use crate::types::reply::Reply;
 
 /// Content of a put that is written in parts, for callers that must not block. Parts may be written at the same time,
@@ -21,6 +26,8 @@ use crate::types::reply::Reply;
 ///
 /// An upload lives on one node, and has one open file. It ends with its last clone, or when its shard
 /// is closed. Its calls wait while the node is busy, and work only while their replies are polled.
+///
+/// If the disk loses or changes a written byte of the content, the put fails with `Disk`. Begin a new upload then.
 ///
 /// ```no_run
 /// # use ringway::{ChangeError, Shard, Upload};
@@ -46,12 +53,14 @@ struct Inner {
     state: Mutex<State>,
     /// Value of which each write in progress has a clone.
     writes: Arc<()>,
+    damage: Damage,
 }
 
 #[derive(Debug, Default)]
 struct State {
     reserved_bytes: u64,
     written: Ranges,
+    blocks: Blocks,
     /// Whether content was taken. The file may be an object from then on.
     is_closed: bool,
 }
@@ -66,7 +75,13 @@ impl Upload {
         let shard = shard.clone();
         Reply::of(async move {
             let file = Some(with_room(&shard, || shard.create()).await?);
-            Ok(Self(Arc::new(Inner { shard, file, state: Mutex::default(), writes: Arc::default() })))
+            Ok(Self(Arc::new(Inner {
+                shard,
+                file,
+                state: Mutex::default(),
+                writes: Arc::default(),
+                damage: Damage::default(),
+            })))
         })
     }
 
@@ -103,7 +118,10 @@ impl Upload {
                 })
             };
             with_room(&upload.0.shard, write).await?;
-            upload.state().written.insert(range);
+            let blocks = Block::of_write(offset, pieces.iter().map(B::as_ref));
+            let mut state = upload.state();
+            blocks.into_iter().for_each(|block| state.blocks.insert(block));
+            state.written.insert(range);
             Ok(())
         })
     }
@@ -117,20 +135,80 @@ impl Upload {
         let (upload, parts) = (self.clone(), Arc::<[Range<u64>]>::from(parts));
         Reply::of(async move {
             let is_whole = upload.close(&parts)?;
+            let crc = upload.crc_of(&parts).await?;
             let join = || {
                 let parts = Arc::clone(&parts);
                 upload.ask(async move |shard, file| {
                     shard.objects.join_parts(file, (!is_whole).then_some(&parts)).await
                 })
             };
-            Ok(Content(PutContent::File(with_room(&upload.0.shard, join).await?)))
+            let mut file = with_room(&upload.0.shard, join).await?;
+            file.arrival = Some(Arrival { crc, damage: upload.0.damage.clone() });
+            Ok(Content(PutContent::File(file)))
         })
     }
 
     /// Returns the private file, in which each part has its reserved place. Only read it.
     #[must_use]
     pub fn as_file(&self) -> &std::fs::File {
-        self.0.file.as_ref().expect("only the drop takes the file").as_file()
+        self.file().as_file()
+    }
+
+    /// Returns the first bytes of a written range as they arrived, at most a MiB. The call blocks, and also works
+    /// after the shard has left this node.
+    ///
+    /// # Errors
+    /// `Refused` if the range is not written. `Disk`.
+    #[doc(hidden)]
+    pub fn read_some(&self, range: &Range<u64>) -> Result<Vec<u8>, ChangeError> {
+        let block = self.first_block(range)?;
+        let mut bytes = vec![0; block.bytes()];
+        let read = self.as_file().read_exact_at(&mut bytes, block.place.start);
+        read.ok().and_then(|()| block.cut(bytes, range)).ok_or_else(|| self.report_damage())
+    }
+
+    /// Returns whether a read or a put has found that the disk has lost or changed bytes of the upload.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.0.damage.is_found()
+    }
+
+    /// Returns the CRC-32 that these parts had on arrival. Only a block that a part cuts through is read.
+    async fn crc_of(&self, parts: &[Range<u64>]) -> Result<u32, ChangeError> {
+        let mut sum = Hasher::new();
+        for part in parts {
+            let mut rest = part.clone();
+            while !rest.is_empty() {
+                let block = self.first_block(&rest)?;
+                let Range { start, end } = block.place;
+                if start == rest.start && end <= rest.end {
+                    sum.combine(&Hasher::new_with_initial_len(block.crc, end - start));
+                } else {
+                    let bytes = block.bytes();
+                    let read = || {
+                        self.ask(async move |shard, file| shard.objects.read_part(file, start, bytes).await)
+                    };
+                    let read = with_room(&self.0.shard, read).await?;
+                    sum.update(&block.cut(read, &rest).ok_or_else(|| self.report_damage())?);
+                }
+                rest.start = end;
+            }
+        }
+        Ok(sum.finalize())
+    }
+
+    fn first_block(&self, range: &Range<u64>) -> Result<Block, ChangeError> {
+        let found = self.state().blocks.at(range.start).filter(|_| !range.is_empty()).cloned();
+        found.ok_or_else(|| refused(format!("the bytes {range:?} of the upload are not written")))
+    }
+
+    fn report_damage(&self) -> ChangeError {
+        self.0.damage.report(&self.file().name.folder)
+    }
+
+    fn file(&self) -> &NewFile {
+        self.0.file.as_ref().expect("only the drop takes the file")
     }
 
     fn begin_write(&self, range: &Range<u64>) -> Result<Arc<()>, ChangeError> {

@@ -125,6 +125,12 @@ impl BatchName {
         Self { key: token_key(token), operations: operations_key(operations), is_token: true }
     }
 
+    /// Returns the name of a batch whose token stands for its operations. A mark takes the place of their digest, which
+    /// the manifest only compares.
+    pub(crate) fn of_attempt(token: &str, mark: u64) -> Self {
+        Self { key: token_key(token), operations: u128::from(mark).to_le_bytes(), is_token: true }
+    }
+
     /// Returns the name of a batch that registers files. `files` has the inode and the time of change of each.
     #[must_use]
     pub fn of_files(
@@ -199,6 +205,12 @@ impl State {
         let paths = paths_key(paths.iter().copied());
         let receipt = self.receipts.get(&token_key(token))?;
         (receipt.operations[..PATHS_BYTES] == paths[..PATHS_BYTES]).then(|| receipt.outcome())
+    }
+
+    /// Returns the index and the mark of the attempt that was applied with this token.
+    pub(crate) fn attempt_of_token(&self, token: &str) -> Option<(LogIndex, u64)> {
+        let receipt = self.receipts.get(&token_key(token))?;
+        Some((receipt.index, u128::from_le_bytes(receipt.operations).try_into().ok()?))
     }
 
     /// Returns whether a batch has left a receipt. The cluster then has level 9.

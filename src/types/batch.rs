@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use super::caller::{Caller, LATER_ATTEMPT};
 use super::change::{ChangeError, Durability};
 use super::condition::Condition;
 use super::content::{Content, PutContent};
@@ -30,6 +31,9 @@ pub struct Batch {
     pub(crate) root: Option<Arc<OnceLock<Digest>>>,
     pub(crate) conditions: Vec<Condition>,
     pub(crate) token: Option<String>,
+    /// Mark by which the token's receipt tells the attempt that has left it.
+    pub(crate) mark: Option<u64>,
+    pub(crate) caller: Option<Caller>,
     pub(crate) compacts: bool,
     /// Durability to wait for after the commit. `None` is a majority.
     pub(crate) durability: Option<Durability>,
@@ -125,6 +129,25 @@ impl Batch {
     pub fn once(mut self, token: impl Into<String>) -> Self {
         let is_empty = self.token.insert(token.into()).is_empty();
         if is_empty { self.wrong(EMPTY_TOKEN) } else { self }
+    }
+
+    /// Performs the batch at most once for a token that stands for its changes, and that several calls may share.
+    /// `first` is a random number for the first attempt of a call, and `None` for a later attempt.
+    ///
+    /// A later attempt succeeds through any commit with the token, and a first one only through its own. After another
+    /// first attempt it is a new batch. After a later attempt it is refused, because its call may be over.
+    #[doc(hidden)]
+    pub fn once_as_attempt(mut self, token: impl Into<String>, first: Option<u64>) -> Self {
+        self.mark = Some(first.map_or(LATER_ATTEMPT, |number| number | 1));
+        self.once(token)
+    }
+
+    /// Sends the batch to no leader once `has_left` returns true. The commit then fails with `Refused`, or with
+    /// `OutcomeUnknown` if it was sent before. The shard's core calls the function, which must not block.
+    #[doc(hidden)]
+    pub fn unless_left(mut self, has_left: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
+        self.caller = Some(Caller::new(has_left));
+        self
     }
 
     /// Marks the batch as a compaction. While the compactor lease is on, the batch needs that lease and no other.

@@ -3,6 +3,8 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, mem};
 
 use super::change::ChangeError;
@@ -14,16 +16,24 @@ pub struct Content(pub(crate) PutContent);
 /// File that no reader sees until it is put. It is removed when the value is dropped, and after a crash.
 ///
 /// Writes are not buffered. The put makes them durable, and no clone of the descriptor may write after that.
+///
+/// The put fails if the disk has changed the written bytes. That check ends with a seek, and with
+/// [`as_file`](Self::as_file).
 #[derive(Debug)]
 pub struct NewFile {
     pub(crate) name: PrivateFile,
     file: File,
+    /// CRC-32 of the written bytes, and whether these are known to be the whole file.
+    sum: crc32fast::Hasher,
+    is_summed: AtomicBool,
 }
 
 impl NewFile {
     pub(crate) fn open(name: PrivateFile) -> Result<Self, ChangeError> {
         match OpenOptions::new().read(true).write(true).open(name.path()) {
-            Ok(file) => Ok(Self { name, file }),
+            Ok(file) => {
+                Ok(Self { name, file, sum: crc32fast::Hasher::new(), is_summed: AtomicBool::new(true) })
+            }
             Err(error) => Err(ChangeError::Disk { why: format!("{}: {error}", name.path().display()) }),
         }
     }
@@ -36,17 +46,25 @@ impl NewFile {
     /// Returns the file, which is open for reading and writing.
     #[must_use]
     pub fn as_file(&self) -> &File {
+        self.is_summed.store(false, Ordering::Relaxed);
         &self.file
     }
 }
 
 impl Write for NewFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes)
+        self.file.write(bytes).inspect(|count| self.sum.update(&bytes[..*count]))
     }
 
     fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.file.write_vectored(slices)
+        let count = self.file.write_vectored(slices)?;
+        let mut left = count;
+        for slice in slices {
+            let written = &slice[..slice.len().min(left)];
+            self.sum.update(written);
+            left -= written.len();
+        }
+        Ok(count)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -56,12 +74,14 @@ impl Write for NewFile {
 
 impl Seek for NewFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        *self.is_summed.get_mut() &= to == SeekFrom::Current(0);
         self.file.seek(to)
     }
 }
 
 impl From<NewFile> for Content {
-    fn from(file: NewFile) -> Self {
+    fn from(mut file: NewFile) -> Self {
+        file.name.arrival = file.is_summed.into_inner().then_some(Arrival::of(file.sum.finalize()));
         Self(PutContent::File(file.name))
     }
 }
@@ -107,6 +127,38 @@ pub(crate) enum PutContent {
 pub(crate) struct PrivateFile {
     pub(crate) folder: String,
     pub(crate) name: String,
+    pub(crate) arrival: Option<Arrival>,
+}
+
+/// Checksum of a content before it went to the disk. The pass that digests the content compares it.
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) crc: u32,
+    pub(crate) damage: Damage,
+}
+
+/// Flag for a content that the disk has changed. An upload shares it with its puts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Damage(Arc<AtomicBool>);
+
+impl Arrival {
+    pub(crate) fn of(crc: u32) -> Self {
+        Self { crc, damage: Damage::default() }
+    }
+}
+
+impl Damage {
+    /// Notes and logs damage to a private file in this folder. Returns the error for its put.
+    pub(crate) fn report(&self, folder: &str) -> ChangeError {
+        self.0.store(true, Ordering::Relaxed);
+        tracing::error!(folder, "the disk has lost or changed bytes of a put, which fails; check this disk");
+        let why = "the node's disk has lost or changed bytes since they arrived; send the whole object again";
+        ChangeError::Disk { why: why.to_owned() }
+    }
+
+    pub(crate) fn is_found(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl PutContent {

@@ -15,6 +15,7 @@ use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
 use crate::transport::{Stream, StreamError, StreamReceiver, StreamSender};
+use crate::types::caller::Caller;
 use crate::uring::{Core, Notify, OneshotSender, Priority, Semaphore, oneshot};
 use crate::wire::{
     Body, Class, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, Purpose,
@@ -22,7 +23,7 @@ use crate::wire::{
 
 impl Proposals {
     /// Makes one attempt at a proposal, at this node or at the leader.
-    pub(super) async fn attempt(&self, command: Encoded<'_>) -> Attempt {
+    pub(super) async fn attempt(&self, command: Encoded<'_>, callers: &[Caller]) -> Attempt {
         // A sole voter leads without any stream.
         match self.replica.group().watermarks().leader.filter(|_| !self.replica.transport.is_silent()) {
             None => Attempt::NotTaken(None),
@@ -30,12 +31,13 @@ impl Proposals {
                 Attempt::of(self.replica.group().propose(command.to_command(), PROPOSE_TIMEOUT).await)
             }
             // Boxed, to keep the future of a proposal small on the leader.
-            Some(leader) => Box::pin(self.forward(leader, command)).await,
+            Some(leader) => Box::pin(self.forward(leader, command, callers)).await,
         }
     }
 
-    async fn forward(&self, leader: NodeId, command: Encoded<'_>) -> Attempt {
-        match self.forwarder(leader).await {
+    async fn forward(&self, leader: NodeId, command: Encoded<'_>, callers: &[Caller]) -> Attempt {
+        // Opening the stream may have taken long.
+        match self.forwarder(leader).await.filter(|_| !callers.iter().any(Caller::has_left)) {
             Some(forwarder) => match forwarder.propose(command).await {
                 // The group has stopped on the leader only. The next leader knows whether the proposal was applied.
                 Attempt::Stopped => Attempt::Unknown,

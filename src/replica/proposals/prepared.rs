@@ -9,6 +9,7 @@ use crate::manifest::{
     Batch, BatchName, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, InlineFile, Operation,
 };
 use crate::raft::CommandFormat;
+use crate::types::caller::Caller;
 use crate::types::condition::Condition;
 use crate::uring::Core;
 use crate::wire::ValueBytes;
@@ -24,6 +25,10 @@ pub(crate) struct Prepared {
     /// Whether the batch is a compaction, which needs the compactor's lease instead of the writer's.
     pub(crate) compacts: bool,
     pub(crate) recognition: Recognition,
+    /// Mark for the receipt of a token, in place of the digest of the operations.
+    pub(crate) mark: Option<u64>,
+    /// Callers that all have to be waiting whenever the batch is sent.
+    pub(crate) callers: Vec<Caller>,
     /// Identity of each file that the operations register.
     pub(crate) identities: Vec<FileIdentity>,
     /// Position and source of each copy.

@@ -17,6 +17,7 @@ use crate::ids::{LogIndex, Nanos};
 use crate::limits::{ENTRY_BYTES_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{CommandV3, CommandV10, Outcome, Refusal, Ticket};
 use crate::raft::GroupRole;
+use crate::types::caller::Caller;
 use crate::types::change::ChangeError;
 use crate::uring::{Core, deadline, sleep, timeout};
 
@@ -83,7 +84,7 @@ impl Proposals {
                 Recognition::Files(caller) => !self.winners.claim(index, caller),
                 Recognition::Results | Recognition::Token(_) => false,
             };
-            match self.propose_numbered(id, Encoded { bytes: &bytes, format }, until).await? {
+            match self.propose_numbered(id, Encoded { bytes: &bytes, format }, &batch.callers, until).await? {
                 // Another caller has this success, so this one is no repetition.
                 Some(Ok(performed)) if name.is_some() && is_taken(performed.index) => name = None,
                 Some(decision) => return Ok(decision.inspect(|_| self.count_commit(begun))),
@@ -101,7 +102,7 @@ impl Proposals {
         loop {
             let id @ ProposalId { session, number, low_water } = self.ticket_for(false, until).await?;
             let bytes = command(Ticket { session, number, low_water }).encode();
-            if let Some(decision) = self.propose_numbered(id, Encoded::v10(&bytes), until).await? {
+            if let Some(decision) = self.propose_numbered(id, Encoded::v10(&bytes), &[], until).await? {
                 return Ok(decision);
             }
         }
@@ -112,13 +113,14 @@ impl Proposals {
         &self,
         ProposalId { session, number, .. }: ProposalId,
         command: Encoded<'_>,
+        callers: &[Caller],
         until: Nanos,
     ) -> Result<Option<Decision>, ChangeError> {
         if command.bytes.len() > ENTRY_BYTES_MAX {
             self.finish(session, number);
             return Ok(Some(Err(Refusal::EntryTooLong { bytes: command.bytes.len() as u64 })));
         }
-        let answered = self.propose_until_answered(command, until).await;
+        let answered = self.propose_while_awaited(command, callers, until).await;
         // No task sends this number again from here on. A batch of unknown outcome was either applied, or is refused
         // once the low-water mark has passed it.
         self.finish(session, number);
@@ -174,10 +176,23 @@ impl Proposals {
         command: Encoded<'_>,
         until: Nanos,
     ) -> Result<Answered, ChangeError> {
+        self.propose_while_awaited(command, &[], until).await
+    }
+
+    /// Sends the same bytes again until a leader answers, or one of the callers has left.
+    async fn propose_while_awaited(
+        &self,
+        command: Encoded<'_>,
+        callers: &[Caller],
+        until: Nanos,
+    ) -> Result<Answered, ChangeError> {
         let (mut was_sent, mut last) = (false, None);
         loop {
+            if callers.iter().any(Caller::has_left) {
+                return Err(if was_sent { ChangeError::OutcomeUnknown } else { Caller::refusal() });
+            }
             let changed = self.replica.changed.notified();
-            match deadline(until, self.attempt(command)).await {
+            match deadline(until, self.attempt(command, callers)).await {
                 Ok(Attempt::Applied(index, outcome)) => {
                     let outcome = Outcome::decode(&outcome).map_err(|_| ChangeError::OutcomeUnknown)?;
                     return Ok(Answered { index, outcome, is_first: !was_sent });

@@ -56,6 +56,9 @@ impl Proposals {
     /// Returns the name under which a batch leaves a receipt, if it leaves one.
     pub(super) fn name_of(&self, batch: &Prepared) -> Option<BatchName> {
         let Prepared { conditions, operations, rules, recognition, identities, copies, .. } = batch;
+        if let (Recognition::Token(token), Some(mark)) = (recognition, batch.mark) {
+            return Some(BatchName::of_attempt(token, mark));
+        }
         // After a start, the manifest may show the level before the cluster group does.
         let has_level = || self.replica.level() >= Level::RECEIPTS || self.replica.manifest().has_receipts();
         match recognition {

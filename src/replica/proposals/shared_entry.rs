@@ -12,6 +12,7 @@ use super::state::Proposals;
 use crate::ids::Nanos;
 use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{InlineFile, NO_ORIGIN, Operation, Refusal};
+use crate::types::caller::Caller;
 use crate::types::change::ChangeError;
 use crate::uring::{Core, Notify, OneshotSender, Priority, oneshot, timeout};
 
@@ -141,7 +142,8 @@ impl Proposals {
         }
     }
 
-    /// Returns the result of all calls, or `None` if the manifest has refused one of them.
+    /// Returns the result of all calls, or `None` if the manifest has refused one of them, or a caller has left before
+    /// the entry was sent.
     async fn propose_together(self: &Rc<Self>, calls: &mut [Call]) -> Option<Result<Decision, ChangeError>> {
         let (mut all, begun) = (Prepared::default(), Core::current().now());
         for (ordinal, Call { prepared, .. }) in (0..).zip(&mut *calls) {
@@ -151,10 +153,12 @@ impl Proposals {
             }
             all.operations.append(&mut prepared.operations);
             all.files.append(&mut prepared.files);
+            all.callers.extend_from_slice(&prepared.callers);
         }
         let until = calls.iter().map(|call| call.until).max()?;
         match self.propose_alone(&mut all, until).await {
             Ok(Err(Refusal::Operation { .. } | Refusal::EntryTooLong { .. })) => {}
+            Err(error) if error == Caller::refusal() => {}
             Ok(Ok(performed)) => {
                 (1..calls.len()).for_each(|_| self.count_commit(begun));
                 return Some(Ok(Ok(performed)));

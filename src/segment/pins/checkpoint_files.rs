@@ -36,12 +36,23 @@ impl Store {
         from: &str,
         with_flat: bool,
     ) -> Result<Digested, DigestError> {
+        self.digest_checked(path, from, with_flat, None).await
+    }
+
+    /// Digests a file as `digest_taken` does. Fails with `EBADMSG` if the digested bytes have another CRC-32.
+    pub(crate) async fn digest_checked(
+        &self,
+        path: &RelativePath,
+        from: &str,
+        with_flat: bool,
+        crc: Option<u32>,
+    ) -> Result<Digested, DigestError> {
         {
             let _name = self.0.names.lock(path.clone()).await;
             self.0.check_ours(path).await?;
         }
         let member = self.0.drafting.join([0]);
-        self.digest_kept(path, self.keep_taken(from).await?, with_flat, member, None).await
+        self.digest_kept(path, self.keep_taken(from).await?, with_flat, crc, member, None).await
     }
 
     async fn keep_taken(&self, from: &str) -> Result<PinnedFile, DigestError> {

@@ -119,6 +119,18 @@ impl Store {
         }
     }
 
+    /// Returns so many bytes of a private file, or fewer if it ends.
+    pub(crate) async fn read_private_at(
+        &self,
+        name: &str,
+        offset: u64,
+        bytes: usize,
+    ) -> Result<Vec<u8>, DiskError> {
+        let file = self.open_private(name).await?;
+        let (read, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, offset).await;
+        Ok(buffer.memory()[..read.map_err(self.failed_private(Doing::Read, name))?].to_vec())
+    }
+
     /// Removes the name of a private file.
     pub async fn remove_private(&self, name: &str) {
         if let Err(errno) = self.0.folders.checkpoints.remove(name).await {

@@ -88,7 +88,7 @@ impl Store {
         if let Some(opening) = opening {
             Box::pin(opening.arrive()).await;
         }
-        self.digest_kept(path, kept, with_flat, member, readers).await
+        self.digest_kept(path, kept, with_flat, None, member, readers).await
     }
 
     /// Returns whether a file of the engine is being read for its digest.
@@ -102,6 +102,7 @@ impl Store {
         path: &RelativePath,
         PinnedFile { file, direct, identity, name }: PinnedFile,
         with_flat: bool,
+        crc: Option<u32>,
         member: Member,
         readers: Option<&Semaphore>,
     ) -> Result<Digested, DigestError> {
@@ -114,7 +115,7 @@ impl Store {
                 Some(readers) => Some(readers.until(|| readers.try_take()).await),
                 None => None,
             };
-            let digests = self.hash_kept(&file, direct, path, identity, with_flat).await?;
+            let digests = self.hash_kept(&file, direct, path, identity, with_flat, crc).await?;
             drop(reader);
             if let Some(member) = member {
                 member.arrive().await;
@@ -332,9 +333,11 @@ impl Store {
         path: &RelativePath,
         expected: Identity,
         with_flat: bool,
+        crc: Option<u32>,
     ) -> Result<(VerifiedChunks, Option<Digest>), DigestError> {
         check_same(expected, identity_at_open(file, path.as_str()).await?)?;
         let digests = if !with_flat
+            && crc.is_none()
             && expected.bytes >= IMPORTED_BYTES_MIN
             && let Some(chunks) = Box::pin(self.0.imported_list(file)).await
         {
@@ -342,7 +345,7 @@ impl Store {
         } else {
             let _counted = Rc::clone(&self.0.digesting);
             let digesting =
-                self.0.tree_and_flat(file.clone(), direct, path.as_str(), expected.bytes, with_flat);
+                self.0.tree_and_flat(file.clone(), direct, path.as_str(), expected.bytes, with_flat, crc);
             let (tree, flat) = digesting.await?;
             let root = tree.root;
             (ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root"), flat)

@@ -39,6 +39,8 @@ pub(crate) enum FileSource<'a> {
     Inline(&'a mut Vec<InlineFile>, &'a mut Vec<Keeping>, u32),
     /// A checkpoint's file of this name.
     Captured(&'a str),
+    /// The private file of a put, and the CRC-32 that its bytes had on arrival.
+    Put(&'a str, Option<u32>),
 }
 
 impl Commits {
@@ -90,6 +92,9 @@ impl Commits {
             }
             FileSource::Captured(name) => {
                 Box::pin(self.replica.store.digest_taken(&relative, name, with_flat)).await
+            }
+            FileSource::Put(name, crc) => {
+                Box::pin(self.replica.store.digest_checked(&relative, name, with_flat, crc)).await
             }
             FileSource::Inline(files, tasks, ordinal) => {
                 let digested = self

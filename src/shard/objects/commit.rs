@@ -16,6 +16,7 @@ use crate::replica::{FullDisks, Prepared, Recognition, Rules};
 use crate::shard::commits::Pending;
 use crate::shard::replication::Replication;
 use crate::types::batch::{Batch, Step};
+use crate::types::caller::LATER_ATTEMPT;
 use crate::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::types::content::PutContent;
 use crate::uring::{self, Core};
@@ -86,7 +87,7 @@ impl Objects {
     /// Plans and proposes a batch. The plan is made again if a source changes before the commit.
     async fn propose_steps(
         &self,
-        batch: &Batch,
+        batch: &mut Batch,
         uploaded: &[Uploaded],
         lost_before: u64,
         timeout: Nanos,
@@ -115,10 +116,10 @@ impl Objects {
         }
     }
 
-    /// Returns `None` if the plan was not applied because a source has changed.
+    /// Returns `None` if the plan was not applied because a source has changed, or the batch needed another token.
     async fn propose_plan(
         &self,
-        batch: &Batch,
+        batch: &mut Batch,
         mut plan: Plan,
         lost_before: u64,
         timeout: Nanos,
@@ -133,6 +134,8 @@ impl Objects {
             rules: if batch.has_files() { Rules::Objects } else { Rules::Files },
             compacts: batch.compacts,
             recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
+            mark: batch.mark,
+            callers: Vec::from_iter(batch.caller.clone()),
             ..Prepared::default()
         };
         let mut pending = Pending::begin(&self.commits, prepared).await?;
@@ -143,6 +146,12 @@ impl Objects {
             {
                 Ok(None)
             }
+            Err(Refusal::TokenUsed { at }) if batch.mark == Some(LATER_ATTEMPT) => {
+                Ok(Some(self.committed_at(batch, at)))
+            }
+            Err(Refusal::TokenUsed { .. }) if batch.mark.is_some() => {
+                Box::pin(self.take_own_token(batch, timeout)).await.map(|()| None)
+            }
             Err(Refusal::Operation { ordinal, reason }) => {
                 let step = plan.steps.get(ordinal as usize).copied().unwrap_or_default();
                 let why = Box::pin(self.explain(&batch.steps[..=step as usize], reason, timeout)).await;
@@ -150,6 +159,20 @@ impl Objects {
             }
             finished => finished.map(Some).map_err(ChangeError::refused),
         }
+    }
+
+    /// Gives a first attempt a token of its own, if the first attempt of another call has used the shared one.
+    async fn take_own_token(&self, batch: &mut Batch, timeout: Nanos) -> Result<(), ChangeError> {
+        self.apply_committed(timeout).await?;
+        let other = batch.token.as_ref().and_then(|token| self.replica.manifest().attempt_of_token(token));
+        if other.is_none_or(|(_, mark)| mark == LATER_ATTEMPT) {
+            self.check_conditions(batch)?;
+            let why =
+                "a later attempt of this call is committed already; give a new call a new id".to_owned();
+            return Err(ChangeError::Refused { ordinal: None, why });
+        }
+        batch.token = own_token(batch);
+        Ok(())
     }
 
     /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
@@ -303,17 +326,29 @@ impl Objects {
 
     /// Returns the commit that has the token and the paths of this batch. The sources of a repeated rename are gone.
     fn earlier_commit(&self, batch: &Batch) -> Option<Committed> {
-        let (token, paths) = (batch.token.as_ref()?, Vec::from_iter(batch.paths()));
+        let token = batch.token.as_ref()?;
         let state = self.replica.manifest();
-        let Outcome::Applied { index, .. } = state.outcome_of_token(token, &paths)? else { return None };
-        let files = (0..).zip(paths).filter(|(_, (_, has_file))| *has_file);
+        let Some(own) = batch.mark else {
+            let outcome = state.outcome_of_token(token, &Vec::from_iter(batch.paths()))?;
+            let Outcome::Applied { index, .. } = outcome else { return None };
+            return Some(self.committed_at(batch, index));
+        };
+        let shared = state.attempt_of_token(token).filter(|(_, mark)| own == LATER_ATTEMPT || own == *mark);
+        let (index, _) = shared.or_else(|| state.attempt_of_token(&own_token(batch)?))?;
+        Some(self.committed_at(batch, index))
+    }
+
+    /// Returns the result of a batch that an earlier attempt has committed at this index.
+    fn committed_at(&self, batch: &Batch, index: LogIndex) -> Committed {
+        let state = self.replica.manifest();
+        let files = (0..).zip(batch.paths()).filter(|(_, (_, has_file))| *has_file);
         // A registration that changed nothing has kept an older segment.
         let older =
             |path, than: LogIndex| state.by_path(path).map(|entry| entry.id).filter(|id| id.index < than);
         let segments =
             files.map(|(ordinal, (path, _))| older(path, index).unwrap_or(SegmentId { index, ordinal }));
         let replicas = u32::try_from(self.replica.members().len()).unwrap_or(u32::MAX);
-        Some(Committed { index, segments: segments.collect(), landed: 0, replicas, reached: true })
+        Committed { index, segments: segments.collect(), landed: 0, replicas, reached: true }
     }
 
     /// Returns the reason why the last of these steps was refused, with the paths that the reason concerns.
@@ -351,4 +386,9 @@ impl Objects {
             None => Err(ChangeError::NoLeader { last: self.replica.group().leader() }),
         }
     }
+}
+
+/// Returns the token of a first attempt that no other call shares.
+fn own_token(batch: &Batch) -> Option<String> {
+    Some(format!("{}-{:x}", batch.token.as_ref()?, batch.mark?))
 }

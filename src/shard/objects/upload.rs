@@ -19,18 +19,20 @@ use crate::shard::commits::{FileError, FileSource, Pending};
 use crate::shard::replication::{Grants, Replication};
 use crate::types::batch::{Batch, Step};
 use crate::types::change::{ChangeError, ChangeOptions, Committed};
-use crate::types::content::{PrivateFile, PutContent};
+use crate::types::content::{Arrival, PrivateFile, PutContent};
 use crate::uring::{self, Priority, Room};
 
 /// Files of one batch that are written and registered at a time.
 const UPLOADS_MAX: usize = 16;
+/// Bytes in memory that are summed before other tasks get the core, in less than a millisecond.
+const SUMMED_BYTES_MAX: usize = 4 << 20;
 
 impl Objects {
     /// Creates an empty private file.
     pub(crate) async fn create_private(&self) -> Result<PrivateFile, ChangeError> {
         let _turn = self.turns.take().await;
         let name = self.write_private(&[]).await?;
-        Ok(PrivateFile { folder: self.replica.store.checkpoints_folder(), name })
+        Ok(PrivateFile { folder: self.replica.store.checkpoints_folder(), name, arrival: None })
     }
 
     /// Writes pieces into a private file, from an offset on.
@@ -44,6 +46,17 @@ impl Objects {
         self.replica.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk)
     }
 
+    /// Returns so many bytes of a private file, or fewer if it ends.
+    pub(crate) async fn read_part(
+        &self,
+        file: &PrivateFile,
+        offset: u64,
+        bytes: usize,
+    ) -> Result<Vec<u8>, ChangeError> {
+        let _turn = self.turns.take().await;
+        self.replica.store.read_private_at(&file.name, offset, bytes).await.map_err(disk)
+    }
+
     /// Returns another private file with these parts of one, or with all of it.
     pub(crate) async fn join_parts(
         &self,
@@ -55,7 +68,7 @@ impl Objects {
             Some(parts) => self.replica.store.join_private(&file.name, parts).await,
             None => self.replica.store.link_private(&file.name).await,
         };
-        Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk)? })
+        Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk)?, arrival: None })
     }
 
     /// Removes a private file a little later.
@@ -128,7 +141,12 @@ impl Objects {
             let bytes = match content {
                 PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),
                 PutContent::File(file) => {
-                    Box::pin(self.replica.store.read_private(&file.name)).await.filter(|bytes| fits(bytes))
+                    // A damaged file goes the way of the large ones, which reports it.
+                    let is_sound = |bytes: &[u8]| {
+                        file.arrival.as_ref().is_none_or(|arrival| arrival.crc == crc32fast::hash(bytes))
+                    };
+                    let read = Box::pin(self.replica.store.read_private(&file.name)).await;
+                    read.filter(|bytes| fits(bytes) && is_sound(bytes))
                 }
             };
             room -= bytes.as_ref().map_or(0, Vec::len);
@@ -183,11 +201,11 @@ impl Objects {
         compacts: bool,
         timeout: Nanos,
     ) -> Result<Rc<Entry>, ChangeError> {
-        let name = match content {
-            PutContent::Bytes(bytes) => self.write_private(&bytes).await?,
-            PutContent::File(file) => file.into_name(),
+        let (arrival, name) = match content {
+            PutContent::Bytes(bytes) => (Some(arrival_of(&bytes).await), self.write_private(&bytes).await?),
+            PutContent::File(mut file) => (file.arrival.take(), file.into_name()),
         };
-        let registered = self.register_hidden(&name, path, &hidden, compacts, timeout).await;
+        let registered = self.register_hidden(&name, arrival, path, &hidden, compacts, timeout).await;
         self.replica.store.remove_private(&name).await;
         let entry = self.replica.manifest().by_path(&hidden).cloned();
         match registered {
@@ -203,6 +221,7 @@ impl Objects {
     async fn register_hidden(
         &self,
         name: &str,
+        arrival: Option<Arrival>,
         path: &str,
         hidden: &str,
         compacts: bool,
@@ -211,15 +230,21 @@ impl Objects {
         let prepared = Prepared { rules: Rules::Objects, compacts, ..Prepared::default() };
         let (mut pending, changes) =
             (Pending::begin(&self.commits, prepared).await?, [Change::register(hidden)]);
-        let (mut added, mut is_full) = (pending.add(&changes[0], FileSource::Captured(name)).await, false);
+        let source = FileSource::Put(name, arrival.as_ref().map(|arrival| arrival.crc));
+        let mut added = pending.add(&changes[0], source).await;
+        let mut cause = None;
         if let Err(FileError::Digest { path: named, error }) = &mut added {
             path.clone_into(named);
-            is_full = matches!(error, DigestError::Disk(error) if error.is_disk_full());
+            if let DigestError::Disk(error) = error {
+                let damaged = arrival.filter(|_| error.errno.0 == libc::EBADMSG);
+                cause = match damaged {
+                    Some(arrival) => Some(arrival.damage.report(&self.replica.store.checkpoints_folder())),
+                    None => error.is_disk_full().then(|| ChangeError::from(FullDisks::Own)),
+                };
+            }
         }
-        match pending.finish(added, &changes, ChangeOptions::default().within(timeout)).await {
-            Err(_) if is_full => Err(FullDisks::Own.into()),
-            finished => finished?.map_err(ChangeError::refused),
-        }
+        let finished = pending.finish(added, &changes, ChangeOptions::default().within(timeout)).await;
+        finished.map_err(|error| cause.unwrap_or(error))?.map_err(ChangeError::refused)
     }
 
     /// Refuses a private file that another shard or node has created.
@@ -241,6 +266,17 @@ impl Objects {
     async fn write_private(&self, content: &[u8]) -> Result<String, ChangeError> {
         self.replica.store.create_private(content).await.map_err(disk)
     }
+}
+
+async fn arrival_of(content: &[u8]) -> Arrival {
+    let mut sum = crc32fast::Hasher::new();
+    for (index, bytes) in content.chunks(SUMMED_BYTES_MAX).enumerate() {
+        if index > 0 {
+            uring::yield_now().await;
+        }
+        sum.update(bytes);
+    }
+    Arrival::of(sum.finalize())
 }
 
 fn disk(error: DiskError) -> ChangeError {

@@ -4,6 +4,7 @@
 mod absent;
 mod adapter;
 mod adopt;
+mod arrived_bytes;
 mod backups;
 mod busy_store;
 mod changes;
