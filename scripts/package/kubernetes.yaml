@@ -102,7 +102,8 @@ spec:
     metadata:
       labels: {app: ringway}
     spec:
-      terminationGracePeriodSeconds: 60
+      # A node that stops serves its clients for up to 60 s.
+      terminationGracePeriodSeconds: 90
       automountServiceAccountToken: false
       securityContext:
         runAsUser: 10001
@@ -152,9 +153,10 @@ spec:
             exec: {command: [/ringway, status, -q]}
             periodSeconds: 20
             timeoutSeconds: 10
+          # A new pod passes when it has caught up, which a rollout waits for. A cause that all pods share fails none.
           readinessProbe:
-            exec: {command: [/ringway, status, --check, -q]}
-            periodSeconds: 5
+            httpGet: {path: /-/ready, port: admin}
+            periodSeconds: 2
             timeoutSeconds: 5
           securityContext:
             allowPrivilegeEscalation: false

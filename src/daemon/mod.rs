@@ -4,7 +4,7 @@
 //! - `admin` answers the requests that `http` receives. `metrics` writes the status for Prometheus.
 //! - `overview` gathers and judges the whole cluster, and `page` shows that in a browser.
 //! - `watch` registers the files of a directory, and `cuts` replicates an engine's directory.
-//! - `s3` serves the objects to clients of S3.
+//! - `s3` serves the objects to clients of S3, and `serving` tells load balancers whether they should come.
 //! - `names` follows members whose address changes.
 
 mod address;
@@ -25,6 +25,7 @@ mod reference_tests;
 pub(crate) mod s3;
 #[cfg(test)]
 pub(crate) mod sample;
+pub(crate) mod serving;
 pub(crate) mod text;
 pub(crate) mod units;
 pub(crate) mod watch;

@@ -262,6 +262,7 @@ fn the_page_has_every_field_of_a_status() {
             .chain(fields_of::<ShardCuts>().into_iter().map(|line| format!("cuts[].{line}")))
             .chain(fields_of::<TrashStatus>().into_iter().map(|line| format!("trash.{line}")))
             .chain(fields_of::<s3::figures::S3Status>().into_iter().map(|line| format!("s3.{line}")))
+            .chain(fields_of::<s3::figures::S3Work>().into_iter().map(|line| format!("s3_work.{line}")))
             .chain(problems)
             .chain(warnings.map(str::to_owned))
             .collect(),

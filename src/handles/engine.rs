@@ -195,6 +195,10 @@ impl Engine {
         &self.0.cores[0]
     }
 
+    pub(super) fn all_cores(&self) -> &[MailSender<Request>] {
+        &self.0.cores
+    }
+
     fn core_of(&self, group: GroupId) -> &MailSender<Request> {
         let core = self.0.config.core_of(group);
         &self.0.cores[usize::from(core)]

@@ -23,6 +23,7 @@ mod registrar;
 pub(crate) mod repeat;
 pub(crate) mod restore;
 pub(crate) mod router;
+pub(crate) mod serving;
 pub(crate) mod shard;
 pub(crate) mod stop_signal;
 pub(crate) mod tail;

@@ -11,12 +11,14 @@ pub use crate::handles::duties::{has_own_writer, holds_buckets};
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
+pub use crate::handles::serving::{fitness, hand_leads_over};
 pub use crate::handles::view::{append_segments, cached_segments};
 pub use crate::host::cached::CachedPart;
 pub use crate::host::imported::ImportWriter;
 pub use crate::host::new_file::{create_anew, create_flushed, replace_durably, sync_folder, write_anew};
 pub use crate::host::outline::{Outline, Shape};
 pub use crate::host::paths::{entries_below, folders, with_folders};
+pub use crate::node::fitness::Fitness;
 #[cfg(feature = "sim")]
 pub use crate::node::open::Opened;
 pub use crate::node::state::section::HandOverDelay;

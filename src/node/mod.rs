@@ -8,12 +8,15 @@
 //! `open` starts a core with its tasks, and reads its mailbox. `accept` takes the streams of peers. `status_report`
 //! describes the core, `observe` logs changes, and `generation` stops a node that a recovery has left behind.
 //! `ready` founds or finds the cluster for an embedder.
+//! `fitness` has the facts for load balancers, and `hung_disk` acts on a disk that does not answer.
 
 mod accept;
 pub(crate) mod access;
 pub(crate) mod calls;
 pub(crate) mod control;
+pub(crate) mod fitness;
 mod generation;
+mod hung_disk;
 pub(crate) mod leader;
 mod links;
 pub(crate) mod observe;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::access::{plain_traffic, store_tls_peers};
+use super::hung_disk::HungDisk;
 use super::one_way::bridge;
 use super::own_problems::{LOST_AFTER, look_for_problems};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
@@ -51,8 +52,10 @@ pub(crate) async fn observe(node: Rc<CoreNode>) {
     let records = node.parts.problems.reporter();
     let (plain, mut had_tls) = (node.parts.problems.reporter(), false);
     let (groups, removal) = (node.parts.problems.reporter(), node.parts.problems.reporter());
+    let mut disks = HungDisk::new(&node);
     loop {
         sleep(LOOK_INTERVAL).await;
+        disks.look(&node, LOOK_INTERVAL);
         let now = Core::current().now();
         if let Some(control) = &node.control {
             if control.group.watermarks().role == GroupRole::Stopped && node.is_stopping() {

@@ -6,6 +6,7 @@ use super::status_gather::CoreReport;
 use crate::ids::{GroupId, Incarnation, LogIndex, Nanos, NodeId};
 use crate::limits::UNAVAILABLE_SHOWN_MAX;
 use crate::node::state::core_node::CoreNode;
+use crate::problems::ProblemKind;
 use crate::raft::{Group, GroupRole, Machine, Member, bridge};
 use crate::shard::Shard;
 use crate::transport::{ConnectionInfo, SendPath};
@@ -27,37 +28,16 @@ pub(crate) fn core(node: &CoreNode) -> CoreReport {
         groups: Vec::new(),
         shards: Vec::new(),
         members: members(node),
-        not_ready: Vec::new(),
+        not_ready: outside_of_cluster(node),
         rates: Vec::new(),
     };
-    if let Some(told) = node.generation.left_behind() {
-        report.not_ready.push(format!(
-            "the cluster was recovered on node {} without this node; restart this node, and it joins the cluster",
-            told.node
-        ));
-    }
     if let Some(control) = &node.control {
         report.rates = node.parts.limits.figures().into_iter().map(RateStatus::from).collect();
         report.groups.push(group(GroupId::CLUSTER, &control.group));
         report.not_ready.extend(log_not_ready(GroupId::CLUSTER, &control.group));
-        if control.group.machine().borrow().cluster().is_none() {
-            let why = match node.generation.problems().is_empty() {
-                true => {
-                    "no cluster yet: start one node with --bootstrap, or check that this node reaches the others"
-                }
-                false => "the cluster has not admitted this node yet",
-            };
-            report.not_ready.push(why.to_owned());
+        if node.parts.problems.has(ProblemKind::DiskHangs) {
+            report.not_ready.push("a disk does not answer".to_owned());
         }
-        // If the founder is stopped now, the cluster stays at level 1 for a day. A silent member delays no readiness.
-        if control.levels.is_raising.get() && control.heard.borrow().values().all(|member| member.is_heard) {
-            report.not_ready.push("the new cluster is getting its level".to_owned());
-        }
-        let own = node.parts.config.node;
-        if node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&own)) {
-            report.not_ready.push("the cluster has removed this node".to_owned());
-        }
-        report.not_ready.extend(other_shards(node));
     }
     let is_placed = |id| node.admission.placement().is_none_or(|now| now.runs(node.parts.config.node, id));
     let unopened = node.shards.unopened().into_iter().filter(|(id, _)| is_placed(*id));
@@ -71,6 +51,38 @@ pub(crate) fn core(node: &CoreNode) -> CoreReport {
         report.shards.push(status);
     }
     report
+}
+
+/// Returns the reasons why the node is no working member of a cluster.
+pub(super) fn outside_of_cluster(node: &CoreNode) -> Vec<String> {
+    let mut reasons = Vec::new();
+    if let Some(told) = node.generation.left_behind() {
+        reasons.push(format!(
+            "the cluster was recovered on node {} without this node; restart this node, and it joins the cluster",
+            told.node
+        ));
+    }
+    if let Some(control) = &node.control {
+        if control.group.machine().borrow().cluster().is_none() {
+            let why = match node.generation.problems().is_empty() {
+                true => {
+                    "no cluster yet: start one node with --bootstrap, or check that this node reaches the others"
+                }
+                false => "the cluster has not admitted this node yet",
+            };
+            reasons.push(why.to_owned());
+        }
+        // If the founder is stopped now, the cluster stays at level 1 for a day. A silent member delays no readiness.
+        if control.levels.is_raising.get() && control.heard.borrow().values().all(|member| member.is_heard) {
+            reasons.push("the new cluster is getting its level".to_owned());
+        }
+        let own = node.parts.config.node;
+        if node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&own)) {
+            reasons.push("the cluster has removed this node".to_owned());
+        }
+        reasons.extend(other_shards(node));
+    }
+    reasons
 }
 
 fn core_status(node: &CoreNode) -> CoreStatus {
@@ -196,7 +208,7 @@ pub(super) fn other_shards(node: &CoreNode) -> Option<String> {
 }
 
 /// Returns a message if the log of a group does not accept entries or gives no vote.
-fn log_not_ready<M: Machine>(id: GroupId, group: &Group<M>) -> Option<String> {
+pub(super) fn log_not_ready<M: Machine>(id: GroupId, group: &Group<M>) -> Option<String> {
     let figures = group.figures();
     if figures.watermarks.role == GroupRole::Stopped {
         return Some(format!(

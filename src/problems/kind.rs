@@ -156,6 +156,8 @@ kinds! {
     EngineFailing = "engine_failing" Degraded after 0,
     /// The clock of a node differs from the others by a minute or more. Only the verdict on the cluster has this kind.
     ClockDiffers = "clock_differs" Notice after 0,
+    /// A disk of the node has stopped to complete reads or writes.
+    DiskHangs = "disk_hangs" Degraded after 0,
     /// A problem of the embedding program, or one of a kind that only a later version knows.
     Other = "other" Degraded after 0,
 }

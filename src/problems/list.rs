@@ -100,6 +100,11 @@ impl Problems {
         state.present().into_iter().filter_map(shown).collect()
     }
 
+    /// Returns whether a reporter has a problem of this kind, of any age.
+    pub(crate) fn has(&self, kind: ProblemKind) -> bool {
+        self.lock().reported.values().flatten().any(|(key, _)| key.kind == kind)
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -24,6 +24,7 @@ mod core;
 mod depth_beside_log;
 mod depth_without_log;
 mod disk_full;
+mod disk_watch;
 mod errno;
 #[cfg(test)]
 mod executor_tests;
@@ -57,6 +58,7 @@ pub use buffer::{Buffer, Slab, Span};
 pub(crate) use convoy::{Convoy, Member};
 pub use core::{Core, Turn, WeakCore};
 pub use disk_full::DiskFull;
+pub(crate) use disk_watch::DiskWatch;
 pub use errno::Errno;
 pub use file::{DESCRIPTORS, Dir, Extent, File};
 #[cfg(feature = "glommio")]

@@ -13,6 +13,7 @@ use crate::limits::OPERATIONS_IN_FLIGHT_MAX;
 
 use super::buffer::Buffer;
 use super::core::{Core, WeakCore};
+use super::disk_watch::DiskWork;
 use super::errno::Errno;
 use super::op::{Completion, Op, Outcome};
 
@@ -48,6 +49,7 @@ struct Slot {
     /// Whether the operation may wait for a peer for ever.
     waits: bool,
     is_short: bool,
+    disk_work: Option<DiskWork>,
     state: Option<State>,
 }
 
@@ -63,14 +65,15 @@ impl Table {
             usize::from(std::mem::take(&mut self.slots[(token & u64::from(u32::MAX)) as usize].is_short));
     }
 
-    fn insert(&mut self, state: State, waits: bool, is_short: bool) -> u64 {
+    fn insert(&mut self, state: State, waits: bool, is_short: bool, disk_work: Option<DiskWork>) -> u64 {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot { life: 0, waits, is_short, state: None });
+            self.slots.push(Slot { life: 0, waits, is_short, disk_work, state: None });
             u32::try_from(self.slots.len() - 1).expect("fewer operations than memory has bytes")
         });
         let slot = &mut self.slots[index as usize];
         slot.life = slot.life.wrapping_add(1);
         (slot.waits, slot.is_short) = (waits, is_short);
+        slot.disk_work = disk_work;
         slot.state = Some(state);
         u64::from(slot.life) << 32 | u64::from(index)
     }
@@ -99,7 +102,7 @@ impl Operations {
     pub(crate) fn start(&self, op: Op) -> (u64, Option<Op>) {
         let mut table = self.0.borrow_mut();
         let is_short = op.is_short_step();
-        let token = table.insert(State::Pending(None), op.waits_for_a_peer(), is_short);
+        let token = table.insert(State::Pending(None), op.waits_for_a_peer(), is_short, DiskWork::of(&op));
         if is_short || (table.has_room() && table.waiting.is_empty()) {
             table.short += usize::from(is_short);
             table.in_flight += 1;
@@ -134,8 +137,17 @@ impl Operations {
 
     /// Returns the tokens of unfinished operations that wait for a peer.
     pub(crate) fn cancellable(&self) -> Vec<u64> {
+        self.unfinished(|slot| slot.waits)
+    }
+
+    /// Returns the tokens of unfinished operations that give a disk this amount of work.
+    pub(super) fn on_disk(&self, work: DiskWork) -> Vec<u64> {
+        self.unfinished(|slot| slot.disk_work == Some(work))
+    }
+
+    fn unfinished(&self, is_meant: impl Fn(&Slot) -> bool) -> Vec<u64> {
         let table = self.0.borrow();
-        let waits = |slot: &Slot| slot.waits && !matches!(slot.state, None | Some(State::Ready(_)));
+        let waits = |slot: &Slot| is_meant(slot) && !matches!(slot.state, None | Some(State::Ready(_)));
         let named = (0_u64..).zip(&table.slots).filter(|(_, slot)| waits(slot));
         named.map(|(index, slot)| u64::from(slot.life) << 32 | index).collect()
     }

@@ -90,7 +90,18 @@ def start(node, command, **options):
     return subprocess.Popen(enter + command, env=variables | {"PATH": os.environ["PATH"]}, **options)
 
 
+def port_of(name):
+    return next(port["containerPort"] for port in CONTAINER["ports"] if port["name"] == name)
+
+
+def status_of(node, probe):
+    request = CONTAINER[probe]["httpGet"]
+    return ask(f"192.0.2.{node}:{port_of(request['port'])}", "GET", request["path"])[0]
+
+
 def passes(probe):
+    if "httpGet" in CONTAINER[probe]:
+        return all(status_of(node, probe) == 200 for node in NODES)
     command = CONTAINER[probe]["exec"]["command"]
     return all(start(node, command, stdout=subprocess.DEVNULL).wait() == 0 for node in NODES)
 
@@ -122,7 +133,7 @@ def switch_s3_on(pods):
 
 
 def s3(node, method, path, *arguments):
-    port = next(port["containerPort"] for port in CONTAINER["ports"] if port["name"] == "s3")
+    port = port_of("s3")
     signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "{access-key}:{secret-key}".format_map(S3_SECRET)]
     command = ["curl", "-fsS", "--noproxy", "*", *signed, "-X", method, *arguments, f"192.0.2.{node}:{port}{path}"]
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
@@ -135,6 +146,29 @@ def check_s3():
     upload = re.search("<UploadId>(.*)</UploadId>", s3(1, "POST", "/demo/large?uploads="))[1]
     s3(2, "DELETE", f"/demo/large?uploadId={upload}")
     print("the pods serve S3, and pass requests on to each other", flush=True)
+
+
+def check_readiness(pods):
+    """Stops all pods, and starts them with one object lost everywhere and one that the last pod has to fetch."""
+    for key in ["lost", "missed"]:
+        s3(1, "PUT", f"/demo/{key}", "--data", secrets.token_hex(50_000))
+    folders = [WORK / str(node) / "data/node/shard-0000/segments/demo" for node in NODES]
+    until("every pod has the objects", lambda: all(len(list(folder.iterdir())) == 3 for folder in folders))
+    for node, pod in enumerate(pods, 1):
+        status_of(node, "readinessProbe")
+        time.sleep(CONTAINER["readinessProbe"]["periodSeconds"])
+        status_of(node, "readinessProbe")
+        pod.terminate()
+        if node == 1:
+            until("a pod that stops is not ready", lambda: status_of(1, "readinessProbe") == 503)
+            assert s3(1, "GET", "/demo/key") == "hello"
+        assert pod.wait(POD["terminationGracePeriodSeconds"]) == 0
+        (folders[node - 1] / "lost").unlink()
+    (folders[-1] / "missed").unlink()
+    pods[:] = [start(node, ["/ringway", *CONTAINER["args"]]) for node in NODES]
+    until("a lost object takes no pod out of the Service", lambda: passes("readinessProbe"))
+    assert (folders[-1] / "missed").exists()
+    s3(1, "DELETE", "/demo/lost")
 
 
 def main():
@@ -155,11 +189,12 @@ def main():
     for probe in ["startupProbe", "livenessProbe", "readinessProbe"]:
         until(f"every {probe} passes", lambda probe=probe: passes(probe))
 
-    port = next(port["containerPort"] for port in CONTAINER["ports"] if port["name"] == "admin")
+    port = port_of("admin")
     assert ask(f"192.0.2.1:{port}", "GET", "/metrics")[0] == 200
     assert [ask(f"192.0.2.1:{port}", "POST", path)[0] for path in ["/v1/change", "/v1/content"]] == [401, 401]
     switch_s3_on(pods)
     check_s3()
+    check_readiness(pods)
     options = ["--web.listen-address=127.0.0.1:9090", f"--storage.tsdb.path={WORK}/metrics", "--log.level=warn"]
     subprocess.Popen(["prometheus", "--config.file=scripts/observe/prometheus-kubernetes.yaml", *options])
     until("Prometheus sees every node ready", lambda: count("ringway_node_ready==1") == len(NODES))

@@ -87,7 +87,19 @@ dpkg --install /root/ringway.deb | grep 'systemctl restart ringway'
 is Description 'Ringway node'
 is MainPID "$second"
 is UnitFileState enabled
-systemctl stop ringway
+
+: A stop answers a balancer with 503 before it closes its ports.
+probed() (
+    exec 3<>/dev/tcp/127.0.0.1/7401
+    printf 'GET /-/ready HTTP/1.0\r\n\r\n' >&3
+    grep -q "^HTTP/1.. $1" <&3
+)
+soon probed 200
+sleep 2
+probed 200
+systemctl stop --no-block ringway
+soon probed 503
+soon is ActiveState inactive
 is Result success
 
 : A root elsewhere needs the lines of docs/deployment.md.

@@ -8,7 +8,7 @@ use clap::Args;
 use ringway::engine::{ClusterReport, CopyReport};
 use serde::Serialize;
 
-use super::obstacles::{lost_majorities, remaining_work};
+use super::obstacles::{lost_majorities, moving_clients, remaining_work};
 use super::removal::write_losses;
 use crate::cli::client::args::{LIMIT_MIN, WriteArgs};
 use crate::cli::client::endpoint::{Done, Endpoint, write_client};
@@ -16,6 +16,7 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
 use crate::cli::process::{limit, log};
 use crate::daemon::overview::Overview;
+use crate::daemon::s3::figures::UploadStatus;
 use crate::daemon::units::{DAY, Unit};
 use crate::daemon::{CopiesBody, DutyBody, RemovalReport, StatusReport, TransferBody};
 
@@ -54,6 +55,8 @@ struct Drained {
     copies: Vec<CopyReport>,
     /// Losses of majorities and of closed files that `--accept-loss` has accepted.
     accepted: Vec<String>,
+    /// Open uploads of S3 that rest. A stop ends them.
+    uploads: Vec<UploadStatus>,
 }
 
 struct Draining<'a> {
@@ -96,6 +99,7 @@ pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
             out,
             "node {node} leads nothing ({groups} handed over) and can be stopped; afterwards, run this with --undo"
         )?;
+        done.uploads.iter().try_for_each(|upload| writeln!(out, "a stop ends {upload}"))?;
         done.accepted.iter().try_for_each(|loss| writeln!(out, "accepted: {loss}"))?;
         done.copies.iter().try_for_each(|report| write_losses(out, report))
     })
@@ -165,10 +169,13 @@ impl Draining<'_> {
     /// Transfers every group that the node leads, and waits until nothing needs the node.
     fn hand_over(&mut self) -> Result<(), Failure> {
         loop {
+            let waited = self.began.elapsed();
             let (report, cluster) = self.look()?;
             let (status, mut waits) = (&report.status, remaining_work(&report, &cluster));
             waits.extend(self.unaccepted(lost_majorities(status, &cluster)));
+            waits.extend(moving_clients(&report, waited));
             if waits.is_empty() {
+                self.done.uploads = report.s3_work.uploads;
                 return Ok(());
             }
             let mut refusal = None;

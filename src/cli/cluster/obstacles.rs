@@ -1,29 +1,32 @@
 //! Reasons why a node cannot be stopped yet.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use ringway::engine::{ClusterMember, ClusterReport, LeaseStatus, NodeStatus, ProblemKind};
+use ringway::engine::{ClusterMember, ClusterReport, GroupStatus, LeaseStatus, NodeStatus, ProblemKind};
 
 use crate::cli::process::output::count;
 use crate::daemon::StatusReport;
 use crate::daemon::overview::numbers;
+use crate::daemon::serving::takes_no_entries;
 
 /// Fewest voters of a group that can go on without one of them.
 const VOTERS_MIN: usize = 3;
-/// Problems with which a voter takes no entries of a group, or of any group if they name no shard.
-const NO_VOTE: [ProblemKind; 4] =
-    [ProblemKind::ShardUnopened, ProblemKind::GroupStopped, ProblemKind::LogFull, ProblemKind::LogBehind];
+const CATCHES_UP: &str = "has to catch up before it votes";
 
 /// Names the groups that would have no majority without this node. Other drained nodes count as stopped.
 pub(super) fn lost_majorities(status: &NodeStatus, cluster: &ClusterReport) -> Option<String> {
     let (mut groups, mut absent) = (Vec::new(), BTreeSet::new());
-    for group in
-        status.groups.iter().filter(|one| one.voters.len() >= VOTERS_MIN && one.voters.contains(&status.node))
-    {
+    for group in status.groups.iter().filter(|one| one.voters.contains(&status.node)) {
+        let coming = coming_voters(status, cluster, group);
+        if group.voters.len() + coming.len() < VOTERS_MIN {
+            continue;
+        }
         // The stop of a full node takes no room for new files away.
         let needs_space =
             !cluster.members.iter().any(|one| one.node == status.node && is_full(one, group.group));
         let why_absent = |node: &u64| match cluster.members.iter().find(|member| member.node == *node) {
+            Some(member) if has_new_root(member) => Some((*node, CATCHES_UP)),
             Some(member) => Some((*node, absence(member, group.group, cluster.level, needs_space)?)),
             None => Some((*node, "is no member")),
         };
@@ -32,6 +35,7 @@ pub(super) fn lost_majorities(status: &NodeStatus, cluster: &ClusterReport) -> O
         if 2 * (others.len() + 1) >= group.voters.len() {
             groups.push(group.group);
             absent.extend(others);
+            absent.extend(coming.into_iter().map(|node| (node, CATCHES_UP)));
         }
     }
     let absent = Vec::from_iter(absent.iter().map(|(node, why)| format!("node {node} {why}"))).join(", ");
@@ -61,8 +65,6 @@ pub(super) fn remaining_work(report: &StatusReport, cluster: &ClusterReport) -> 
             named(&Vec::from_iter(groups))
         ));
     }
-    let uploads = report.s3.as_ref().map_or(0, |s3| s3.uploads_moving);
-    waits.extend((uploads > 0).then(|| format!("clients of S3 still use {} here", count(uploads, "upload"))));
     let uncut = report
         .cuts
         .iter()
@@ -73,11 +75,42 @@ pub(super) fn remaining_work(report: &StatusReport, cluster: &ClusterReport) -> 
     waits
 }
 
+/// Names the uploads and requests of S3 that move, for a drain that has `waited` so long.
+pub(super) fn moving_clients(report: &StatusReport, waited: Duration) -> Vec<String> {
+    let mut waits = Vec::new();
+    if let uploads @ 1.. = report.s3.as_ref().map_or(0, |s3| s3.uploads_moving) {
+        let moving = report.s3_work.uploads.iter().filter(|upload| upload.is_moving);
+        let all = format!("clients of S3 still use {} here", count(uploads, "upload"));
+        waits.push(Vec::from_iter([all].into_iter().chain(moving.map(ToString::to_string))).join(", "));
+    }
+    if report.s3_work.has_long_request(waited) {
+        waits.push("it still answers a request of S3".to_owned());
+    }
+    waits
+}
+
+/// Returns the members that are to vote in a group, and do not yet. One that refills its disk has lost its vote.
+fn coming_voters(status: &NodeStatus, cluster: &ClusterReport, group: &GroupStatus) -> Vec<u64> {
+    let learns = |node: u64| {
+        let mut seats = status.members.iter().filter(|one| one.node == node).flat_map(|one| &one.seats);
+        seats.any(|seat| seat.group == group.group)
+    };
+    let others =
+        cluster.members.iter().filter(|one| one.role != "non_voter" && !group.voters.contains(&one.node));
+    others.filter(|one| learns(one.node) || has_new_root(one)).map(|one| one.node).collect()
+}
+
+/// Returns whether a member has just joined or returned empty. A group may still list its former root as a voter.
+fn has_new_root(member: &ClusterMember) -> bool {
+    member.state == "joining"
+}
+
 /// Returns why a voter does not count for the majority of a group. Members tell of themselves from level 5 on.
 fn absence(member: &ClusterMember, group: u32, level: u32, needs_space: bool) -> Option<&'static str> {
     let is_silent = if level < 5 { member.state == "unhealthy" } else { member.version.is_none() };
-    let concerns = |shard: Option<u32>| shard.is_none_or(|shard| shard + 1 == group);
-    if is_silent || matches!(member.state.as_str(), "unhealthy" | "dead") {
+    if member.problems.iter().any(|one| one.kind == ProblemKind::DiskHangs) {
+        Some("has a disk that hangs")
+    } else if is_silent || matches!(member.state.as_str(), "unhealthy" | "dead") {
         Some("does not answer")
     } else if member.is_drained {
         Some("is drained")
@@ -86,8 +119,7 @@ fn absence(member: &ClusterMember, group: u32, level: u32, needs_space: bool) ->
     } else if needs_space && is_full(member, group) {
         Some("has a full disk")
     } else {
-        let is_stuck = member.problems.iter().any(|one| NO_VOTE.contains(&one.kind) && concerns(one.shard));
-        is_stuck.then_some("has trouble with its log")
+        takes_no_entries(member, group).then_some("has trouble with its log")
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use ringway::engine::{BootstrapError, Builder, Engine, OpenError, block_on};
@@ -14,14 +14,14 @@ use ringway::ids::{NodeId, ShardId};
 use serde::Serialize;
 
 use super::reload::Running;
-use super::{start, systemd};
+use super::{farewell, start, systemd};
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, announce};
 use crate::cli::process::stop::{pause, reload_signal, stop_signal};
 use crate::cli::process::{log, open_files};
 use crate::daemon::cuts::{self, presets, run_keeper, runners, stopping};
-use crate::daemon::{Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, s3, watch};
+use crate::daemon::{Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, s3, serving, watch};
 
 /// Longest interval between two checks whether the node has to stop. A signal ends it early.
 const STOP_INTERVAL: Duration = Duration::from_millis(250);
@@ -106,7 +106,7 @@ fn run_once(
     is_first: bool,
 ) -> Result<End, Failure> {
     let host = start::host(args.host, &loaded)?;
-    open_files::check(loaded.node.shards);
+    open_files::check(&loaded.node);
     if let Some(founder) =
         args.bootstrap_node.filter(|node| !loaded.node.members.contains_key(&NodeId(*node)))
     {
@@ -119,6 +119,7 @@ fn run_once(
     let timeouts = loaded.changeable.timeouts;
     block_on(engine.set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
+    serving::open();
     let s3 = read.s3.clone().map(|rules| serve_s3(&engine, rules)).transpose()?;
     let s3_address = s3.as_ref().map(|server| server.address().to_string());
     let running = Running::new(&args.config, engine.clone(), Arc::clone(&rules), s3, loaded.changeable, read);
@@ -150,10 +151,7 @@ fn run_once(
     systemd::opened(&engine)?;
     let founds = args.bootstrap || args.bootstrap_node == Some(node);
     let ended = work(&running, &executors, founds && is_first, stop, is_replaced);
-    if matches!(ended, Ok(End::Stopped) | Err(_)) {
-        systemd::stopping();
-    }
-    let finished = stopping::finish(&engine, systemd::goes_on).map_err(Failure::failed);
+    let finished = finish(&running, ended.as_ref().ok().copied());
     drop(runs);
     drop(keepers);
     drop(running);
@@ -163,6 +161,20 @@ fn run_once(
     drop(admin);
     systemd::closed();
     outcome(ended.and_then(|ended| hosted.map(|()| ended)), finished)
+}
+
+/// Ends the work for engines and clients, while the node still runs. `end` is `None` after a failure.
+fn finish(running: &Running, end: Option<End>) -> Result<(), Failure> {
+    let began = Instant::now();
+    serving::begin_stop();
+    if matches!(end, Some(End::Stopped) | None) {
+        systemd::stopping();
+    }
+    let finished = stopping::finish(running.engine(), systemd::goes_on).map_err(Failure::failed);
+    if end == Some(End::Stopped) {
+        farewell::see_clients_off(running.engine(), running.s3(), began);
+    }
+    finished
 }
 
 /// Returns the end of a run. A last cut that is missing fails only a planned stop.

@@ -3,6 +3,7 @@
 mod applicant;
 pub(super) mod config;
 pub(super) mod doctor;
+mod farewell;
 pub(super) mod join;
 pub(super) mod lifecycle;
 pub(super) mod reload;

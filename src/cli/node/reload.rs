@@ -94,6 +94,10 @@ impl Running {
         &self.engine
     }
 
+    pub(super) fn s3(&self) -> Option<&s3::Server> {
+        self.s3.as_ref()
+    }
+
     /// Reads the configuration and all files that it names again. Nothing changes if one of them cannot be used.
     pub(super) fn reload(&self) -> Result<ReloadReport, String> {
         let reloaded = self.read_again();

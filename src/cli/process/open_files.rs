@@ -2,19 +2,27 @@
 
 use std::{fs, io};
 
+use ringway::config::NodeConfig;
+
 use super::output::count;
 
 /// Open files of a shard at rest.
 const SHARD_FILES: u64 = 12;
 /// Open files of a node beside those of its shards, with a reserve for connections and transfers.
 const NODE_FILES: u64 = 256;
+/// Open files of each further core, without its connections.
+const CORE_FILES: u64 = 8;
+/// Connections of such a core with one peer. Each side dials for Raft, files, growing files, and to help other cores.
+const PEER_FILES: u64 = 8;
 const REMEDY: &str = "raise the hard limit (`ulimit -n`, systemd LimitNOFILE=, docker --ulimit nofile=)";
 
 /// Warns if a node could not hold all shards. It starts all the same, because placement may give it fewer.
-pub(crate) fn check(shards: u32) {
-    let needed = NODE_FILES + SHARD_FILES * u64::from(shards);
+pub(crate) fn check(node: &NodeConfig) {
+    let peers = node.members.len().saturating_sub(1) as u64;
+    let of_cores = u64::from(node.cores.count.saturating_sub(1)) * (CORE_FILES + PEER_FILES * peers);
+    let needed = NODE_FILES + SHARD_FILES * u64::from(node.shards) + of_cores;
     if let Some(limit) = limit().filter(|limit| *limit < needed) {
-        let shards = count(shards, "shard");
+        let shards = count(node.shards, "shard");
         tracing::warn!(
             "a node that holds {shards} needs about {needed} open files, and the limit is {limit}; {REMEDY}"
         );

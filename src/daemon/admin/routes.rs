@@ -68,7 +68,7 @@ fn answer(
 /// Returns the methods of a path, or `None` if the path does not exist.
 fn methods(path: &str) -> Option<&'static str> {
     match path {
-        "/" | "/metrics" | "/livez" | "/readyz" | "/v1/cluster" | "/v1/log" | "/v1/status"
+        "/" | "/metrics" | "/livez" | "/readyz" | "/-/ready" | "/v1/cluster" | "/v1/log" | "/v1/status"
         | "/v1/overview" | "/v1/segments" => Some("GET, HEAD"),
         "/v1/members" | "/v1/placement" => Some("GET, HEAD, POST"),
         "/v1/change"
@@ -112,7 +112,7 @@ fn route(
 ) -> Result<Answer, Refusal> {
     let url = request.target().to_owned();
     let path = url.split_once('?').map_or(url.as_str(), |(path, _)| path);
-    if request.method() == "GET" && !matches!(path, "/" | "/livez" | "/readyz") {
+    if request.method() == "GET" && !matches!(path, "/" | "/livez" | "/readyz" | "/-/ready") {
         access.check_read(request)?;
     }
     let text = match (request.method(), path) {
@@ -120,6 +120,7 @@ fn route(
         ("GET", "/") => return Ok(typed(PAGE_TYPE, PAGE.to_owned())),
         ("GET", "/livez") => Ok(json(Empty {})),
         ("GET", "/readyz") => ready(engine),
+        ("GET", "/-/ready") => status::ready_for_clients(engine),
         ("GET", "/v1/cluster") => duties::cluster(engine).map(json),
         ("GET", "/v1/log") => Ok(json(LogReport::now())),
         ("GET", "/v1/overview") => gatherer.document(engine, elsewhere::figures),

@@ -11,7 +11,8 @@ use crate::daemon::clock::since_epoch;
 use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
 use crate::daemon::http::{Empty, Refusal, json, unavailable};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
-use crate::daemon::s3::figures::{self, S3Status};
+use crate::daemon::s3::figures::{self, S3Status, S3Work};
+use crate::daemon::serving;
 
 /// Status of a node.
 #[derive(Serialize, Deserialize)]
@@ -57,6 +58,9 @@ pub(crate) struct StatusReport {
     /// Endpoint for S3. `None` without one.
     #[serde(default)]
     pub(crate) s3: Option<S3Status>,
+    /// Work of that endpoint which a stop would end. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) s3_work: S3Work,
 }
 
 /// Members of the cluster.
@@ -100,6 +104,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         build,
         disk,
         s3: figures::status(),
+        s3_work: figures::work(),
     }))
 }
 
@@ -142,4 +147,8 @@ fn peers(engine: &Engine) -> Result<(ClusterLevel, Vec<HeardStatus>), Refusal> {
 pub(super) fn ready(engine: &Engine) -> Result<String, Refusal> {
     let status = node_status(engine)?;
     if status.ready { Ok(json(Empty {})) } else { Err((503, status.not_ready.join("; "))) }
+}
+
+pub(super) fn ready_for_clients(engine: &Engine) -> Result<String, Refusal> {
+    serving::probe(engine, None).map(|()| json(Empty {})).map_err(|why| (503, why))
 }

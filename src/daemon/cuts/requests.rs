@@ -118,13 +118,17 @@ fn age(time: i128) -> u64 {
     u64::try_from(now.saturating_sub(time) / 1_000_000).unwrap_or(0)
 }
 
-/// Returns a status that is not ready while a directory with a section has not had the last cut.
-pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
-    let directories = all();
+/// Returns the shards whose directory has a section, and has not had the last cut.
+pub(crate) fn lacking_last_cut() -> Vec<u32> {
     let is_behind =
         |directory: &Directory| directory.has_section && !directory.control.status().has_caught_up;
-    for shard in status.shards.iter_mut().filter(|shard| directories.get(&shard.shard).is_some_and(is_behind))
-    {
+    all().iter().filter(|(_, directory)| is_behind(directory)).map(|(shard, _)| *shard).collect()
+}
+
+/// Returns a status that is not ready while a directory with a section has not had the last cut.
+pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
+    let lacking = lacking_last_cut();
+    for shard in status.shards.iter_mut().filter(|shard| lacking.contains(&shard.shard)) {
         status
             .not_ready
             .push(format!("the directory of shard {} does not have the last cut yet", shard.shard));

@@ -52,6 +52,10 @@ const OF_FULL_DISK: [Kind; 12] = [
     Kind::EngineFailing,
 ];
 
+/// Problems of a node, or about it, that follow from its hung disk.
+const OF_HUNG_DISK: [Kind; 5] =
+    [Kind::DiskHangs, Kind::MemberLost, Kind::NoLeader, Kind::ShardBehind, Kind::ReplicationRefused];
+
 /// Problems that follow from an engine that fails.
 const OF_ENGINE: [Kind; 5] =
     [Kind::EngineMissing, Kind::EngineFailing, Kind::LeaseVacant, Kind::HandOverWaits, Kind::FilesSetAside];
@@ -84,6 +88,8 @@ enum Event {
     Silence,
     /// Disks are full.
     FullDisks,
+    /// Disks hang.
+    HungDisks,
     /// The engine of this shard fails, or runs nowhere.
     Engine(u32),
     /// Some members do not hear this one, which answers others.
@@ -95,6 +101,7 @@ struct Facts<'a> {
     shards: &'a [ShardRow],
     silent: BTreeSet<u64>,
     full: BTreeSet<u64>,
+    hung: BTreeSet<u64>,
     /// Event behind each shard whose engine fails or is missing.
     engines: BTreeMap<u32, Event>,
 }
@@ -130,7 +137,10 @@ impl<'a> Facts<'a> {
     fn new(problems: &[Located], known: &'a Known<'a>, shards: &'a [ShardRow]) -> Self {
         let members = known.cluster.members.iter().map(|member| member.node);
         let silent = members.filter(|node| !known.answers(*node)).collect();
-        let mut facts = Self { known, shards, silent, full: known.full_nodes(), engines: BTreeMap::new() };
+        let hung =
+            known.problems().filter(|(_, one)| one.kind == Kind::DiskHangs).map(|(node, _)| node).collect();
+        let mut facts =
+            Self { known, shards, silent, hung, full: known.full_nodes(), engines: BTreeMap::new() };
         // An engine that fails is the reason why it is missing, so those problems come last and count.
         for kind in [Kind::EngineMissing, Kind::EngineFailing] {
             for (node, problem) in problems.iter().filter(|(_, problem)| problem.kind == kind) {
@@ -175,7 +185,10 @@ impl<'a> Facts<'a> {
         let is_on_full_node = node.is_some_and(|node| self.full.contains(&node));
         let is_of_full_disk = OF_FULL_DISK.contains(&kind) || (kind == Kind::NotRegistered && !is_own);
         let engine = problem.shard.and_then(|shard| self.engines.get(&shard));
-        if let (Kind::MemberLost, Some(lost)) = (kind, problem.node) {
+        let is_of_hung_node = problem.node.or(node).is_some_and(|node| self.hung.contains(&node));
+        if (is_of_hung_node && OF_HUNG_DISK.contains(&kind)) || (is_of_holders && is_held_by(&self.hung)) {
+            Some(Event::HungDisks)
+        } else if let (Kind::MemberLost, Some(lost)) = (kind, problem.node) {
             Some(if self.silent.contains(&lost) { Event::Silence } else { Event::Unheard(lost) })
         } else if let Some(event) = engine.filter(|_| OF_ENGINE.contains(&kind)) {
             Some(*event)
@@ -196,13 +209,14 @@ impl<'a> Facts<'a> {
         let heading = match event {
             Event::Silence => Some(self.silence()),
             Event::FullDisks => Some(self.full_disks()),
-            Event::Engine(_) | Event::Unheard(_) => None,
+            Event::HungDisks | Event::Engine(_) | Event::Unheard(_) => None,
         };
-        if heading.is_some() {
+        if heading.is_some() || event == Event::HungDisks {
             shorten(event, &mut problems);
         }
         let mut all = merged(&problems, self.known);
         all.sort_by_key(|one| (one.kind != Kind::EngineMissing || heading.is_some(), Reverse(one.severity)));
+        all.sort_by_key(|one| one.kind != Kind::DiskHangs);
         let refusal = all.iter().position(|one| REFUSALS.contains(&one.kind)).map(|place| all.remove(place));
         let heading = heading.and_then(|heading| merged(&[(None, heading)], self.known).pop());
         let mut all = refusal.into_iter().chain(heading).chain(all);
@@ -243,7 +257,9 @@ fn shorten(event: Event, problems: &mut Vec<Located>) {
     });
     for (_, problem) in problems {
         let helps = LAST_RESORTS.contains(&problem.kind) || REFUSALS.contains(&problem.kind);
-        if problem.kind != Kind::EngineMissing && !(event == Event::Silence && helps) {
+        if !matches!(problem.kind, Kind::EngineMissing | Kind::DiskHangs)
+            && !(event == Event::Silence && helps)
+        {
             problem.remedy.clear();
         }
     }

@@ -2,6 +2,7 @@
 //! megabytes with many shards.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -41,6 +42,9 @@ pub(in crate::daemon) struct Figures {
 
 #[derive(Serialize, Deserialize)]
 struct GroupFigures {
+    /// Whether the node leads, and has no connections to a majority. Raft notices that only after seconds.
+    #[serde(default)]
+    is_deserted: bool,
     group: u32,
     leader: Option<u64>,
 }
@@ -84,7 +88,13 @@ impl Figures {
                     .with_severity(severity),
             );
         }
-        let groups = status.groups.iter().map(|one| GroupFigures { group: one.group, leader: one.leader });
+        let heard =
+            BTreeSet::from_iter(status.connections.iter().filter_map(|one| one.node).chain([status.node]));
+        let groups = status.groups.iter().map(|one| {
+            let votes = one.voters.iter().filter(|voter| heard.contains(voter)).count();
+            let is_deserted = one.role == "leader" && 2 * votes <= one.voters.len();
+            GroupFigures { is_deserted, group: one.group, leader: one.leader }
+        });
         let shards = status.shards.into_iter().map(|one| ShardFigures {
             shard: one.shard,
             ready: one.ready,
@@ -112,6 +122,11 @@ impl Figures {
             engines: run_keeper::figures(),
             s3: figures::status(),
         })
+    }
+
+    /// Returns whether the node leads a group in name only.
+    pub(super) fn is_deserted(&self, group: u32) -> bool {
+        self.groups.iter().any(|one| one.group == group && one.is_deserted)
     }
 
     /// Returns the figures of a shard that the node has open.

@@ -159,7 +159,10 @@ impl Known<'_> {
         };
         // The nodes answer at different moments, so during a hand-over only a follower may name the leader.
         let named = nodes().filter_map(|node| self.figures.get(&node)?.leader(group));
-        let leader = nodes().filter(leads).chain(named).find(|node| self.answers(*node));
+        let is_deserted =
+            |node: &u64| self.figures.get(node).is_some_and(|figures| figures.is_deserted(group));
+        let leader =
+            nodes().filter(leads).chain(named).find(|node| self.answers(*node) && !is_deserted(node));
         let told = nodes().filter_map(|node| self.figures.get(&node)?.shard(shard));
         let furthest = told.max_by_key(|figures| (figures.committed, figures.installed));
         let committed = furthest.map_or(0, |figures| figures.committed);

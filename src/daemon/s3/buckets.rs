@@ -11,11 +11,13 @@ use hyper::StatusCode;
 use ringway::{Batch, ChangeError, Condition, NodeId, Shard, ShardId};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_text};
+use super::attempt::Attempt;
 use super::call::Call;
-use super::commit::{RACES_MAX, commit, conflict, find};
+use super::commit::{RACES_MAX, conflict, find};
 use super::payload::Payload;
 use super::relay::{self, Relayed};
 use super::uploads;
+use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::names::{RECORDS, record_of};
 use super::wire::xml::{Element, Xml};
@@ -85,7 +87,7 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
         let is_ours = left.as_ref().is_none_or(|file| file.labels.iter().any(|(name, _)| name == DELETED));
         Code::BucketAlreadyExists.unless(is_ours, &folder)?;
         if call.rules.settings.adopts_folders {
-            adopt(shard, bucket).await?;
+            adopt(call, shard, bucket).await?;
         }
         let batch = || async {
             let batch = Batch::new().require(Condition::not_registered(&record));
@@ -99,7 +101,7 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
             };
             Ok(batch.put(&record, ""))
         };
-        match commit(shard, None, batch).await {
+        match attempt(call).commit(shard, batch).await {
             Err(ChangeError::ConditionFailed { .. }) => {}
             Err(ChangeError::Refused { .. }) => {
                 return Err(Code::BucketAlreadyExists
@@ -112,15 +114,19 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
 }
 
 /// Makes objects of the registered files in a bucket's folder. Their origin would keep them after a deletion.
-async fn adopt(shard: &Shard, bucket: &str) -> Result<()> {
+async fn adopt(call: &Call, shard: &Shard, bucket: &str) -> Result<()> {
     let registered = shard.list(format!("{bucket}/")).try_filter(|info| ready(info.origin != NodeId(0)));
     let mut batches = pin!(registered.try_chunks(ADOPTED_MAX));
     while let Some(some) = batches.try_next().await.map_err(|failed| failed.1)? {
         let batch =
             || ready(Ok(some.iter().fold(Batch::new(), |batch, one| batch.rename(&one.path, &one.path))));
-        commit(shard, None, batch).await?;
+        Attempt::plain(call).commit(shard, batch).await?;
     }
     Ok(())
+}
+
+fn attempt(call: &Call) -> Attempt {
+    Attempt::of(call, &call.head.bucket, &Conditions::default(), String::new)
 }
 
 fn created(bucket: &str) -> Answer {
@@ -134,7 +140,7 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
         let batch = Batch::new().require(Condition::registered(&record)).delete(&record);
         Ok(batch.put(bucket, "").label(DELETED, ""))
     };
-    match commit(shard, None, batch).await {
+    match attempt(call).commit(shard, batch).await {
         Err(ChangeError::ConditionFailed { .. }) => {
             Err(Code::NoSuchBucket.because("the bucket does not exist"))
         }

@@ -10,10 +10,12 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
+use super::attempt::INVOCATION;
 use super::open_uploads::OpenUploads;
 use super::payload;
-use super::relay::{Peers, Relayed};
+use super::relay::{Peers, REQUEST, Relayed};
 use super::rules::{Key, Rules};
+use super::sender::{Audiences, Sender};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::names::{check_bucket, place_of};
@@ -34,6 +36,7 @@ pub(super) struct Service {
     pub(super) engine: Engine,
     pub(super) peers: Peers,
     pub(super) uploads: OpenUploads,
+    pub(super) completions: Audiences,
     rules: RwLock<Arc<Rules>>,
     shards: OnceLock<Vec<ShardId>>,
     untold: Semaphore,
@@ -56,6 +59,9 @@ pub(super) struct Call {
     /// Name that all attempts of this request have, and whether another one may have come before.
     pub(super) name: String,
     pub(super) may_be_repeated: bool,
+    /// Random name that this attempt has got from the first node that it reached.
+    pub(super) request: String,
+    pub(super) sender: Arc<Sender>,
 }
 
 impl Service {
@@ -63,7 +69,16 @@ impl Service {
         let (peers, uploads) = (Peers::new(&engine, rules.tls.as_ref()), OpenUploads::default());
         let (untold, large_documents) = (Semaphore::new(UNTOLD_MAX), Semaphore::new(LARGE_DOCUMENTS_MAX));
         let (rules, shards) = (RwLock::new(Arc::new(rules)), OnceLock::new());
-        Self { engine, peers, uploads, rules, shards, untold, large_documents }
+        Self {
+            engine,
+            peers,
+            uploads,
+            completions: Audiences::default(),
+            rules,
+            shards,
+            untold,
+            large_documents,
+        }
     }
 
     pub(super) fn set_rules(&self, rules: Rules) {
@@ -117,6 +132,7 @@ impl Call {
         mut head: Head,
         mut body: Body,
         id: &str,
+        sender: &Sender,
     ) -> Result<(Self, Body)> {
         let (rules, claim) = (service.rules(), Claim::of(&head, seconds(SystemTime::now()))?);
         let unknown = || Code::InvalidAccessKeyId.because("this node does not know the access key");
@@ -139,10 +155,10 @@ impl Call {
         head.lift_parameters()?;
         let operation = Operation::of(&head)?;
         let given = relayed.as_ref().map(|(_, name)| name.clone());
-        let given =
-            given.or_else(|| head.header("amz-sdk-invocation-id").map(|id| digest_of(&[&key.id, id])));
+        let given = given.or_else(|| head.header(INVOCATION).map(|id| digest_of(&[&key.id, id])));
         let (may_be_repeated, name) = (given.is_some(), given.unwrap_or_else(|| id.to_owned()));
         let relayed = relayed.map(|(task, _)| task);
+        let request = relayed.and(head.header(REQUEST)).unwrap_or(id).to_owned();
         let call = Self {
             service,
             rules,
@@ -155,6 +171,8 @@ impl Call {
             relayed,
             name,
             may_be_repeated,
+            request,
+            sender: Arc::new(sender.clone()),
         };
         if operation != Operation::ListBuckets {
             call.check_bucket(&call.head.bucket)?;

@@ -1,12 +1,10 @@
 //! Commits a change of one key, under the conditions of its request.
-//!
-//! A change without a condition has no token, so that small ones share entries of the log. It is never repeated after
-//! an attempt that may have happened.
 
 use ringway::ids::LogIndex;
 use ringway::{Batch, ChangeError, Condition, LocateError, SegmentInfo, Shard, repeat};
 
-use super::call::{Call, digest_of};
+use super::attempt::{Attempt, Token};
+use super::call::Call;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::metadata::etag_of;
@@ -20,16 +18,25 @@ pub(super) struct Change<'a> {
     pub(super) shard: &'a Shard,
     pub(super) path: &'a str,
     pub(super) conditions: &'a Conditions,
-    /// Name under which the change happens at most once, and whether it may have happened before.
-    pub(super) once: Option<(String, bool)>,
+    pub(super) attempt: Attempt,
+    /// Whether the change may have happened before, under its token.
+    pub(super) may_be_done: bool,
     /// Whether the batch has a condition of its own, as that of a copy has on its source.
     pub(super) has_own_condition: bool,
 }
 
 impl<'a> Change<'a> {
-    pub(super) fn new(call: &Call, shard: &'a Shard, path: &'a str, conditions: &'a Conditions) -> Self {
-        let once = (!conditions.are_none()).then(|| (digest_of(&[&call.name, path]), call.may_be_repeated));
-        Self { shard, path, conditions, once, has_own_condition: false }
+    /// Returns the change of a request. `asked` describes its content or its source.
+    pub(super) fn new(
+        call: &Call,
+        shard: &'a Shard,
+        path: &'a str,
+        conditions: &'a Conditions,
+        asked: impl FnOnce() -> String,
+    ) -> Self {
+        let attempt = Attempt::of(call, path, conditions, asked);
+        let may_be_done = attempt.token.is_some() && call.may_be_repeated;
+        Self { shard, path, conditions, attempt, may_be_done, has_own_condition: false }
     }
 
     /// Commits the batch that `make` returns. Returns false if the batch's own condition may have failed.
@@ -37,12 +44,30 @@ impl<'a> Change<'a> {
         &self,
         make: impl Fn() -> F,
     ) -> Result<bool> {
+        let done = self.decide(&make).await;
+        if let (Err(error), Some(Token::Later { former, .. })) = (&done, &self.attempt.token)
+            && error.code == Code::PreconditionFailed
+        {
+            // During an upgrade, an older node may have committed the first attempt.
+            let attempt = Attempt { token: Some(Token::Unique(former.clone())), ..self.attempt.clone() };
+            match Box::pin(Self { attempt, ..*self }.is_recorded(&make)).await {
+                Ok(false) | Err(ChangeError::Refused { .. }) => {}
+                recorded => return Ok(recorded?),
+            }
+        }
+        done
+    }
+
+    async fn decide<F: Future<Output = Result<Batch, ChangeError>>>(
+        &self,
+        make: &impl Fn() -> F,
+    ) -> Result<bool> {
         let (path, conditions) = (self.path, self.conditions);
-        let (absent, present) = (Condition::not_registered(path), Condition::registered(path));
+        let absent = Condition::not_registered(path);
         if conditions.are_none() {
-            return Ok(self.attempt(&make, &[]).await?);
+            return Ok(self.commit_if(make, &[]).await?);
         } else if conditions.matches.is_none() && conditions.none_matches.as_deref() == Some("*") {
-            if self.attempt(&make, std::slice::from_ref(&absent)).await? {
+            if self.commit_if(make, std::slice::from_ref(&absent)).await? {
                 return Ok(true);
             }
             let is_there = !self.has_own_condition || find(self.shard, path).await?.is_some();
@@ -51,13 +76,12 @@ impl<'a> Change<'a> {
         for _ in 0..RACES_MAX {
             let found = find(self.shard, path).await?;
             if let Err(refusal) = conditions.check_write(found.as_ref().map(etag_of).as_deref()) {
-                // The key may have the result of an earlier attempt. Only its token gets past these conditions.
-                let may_be_done = self.once.as_ref().is_some_and(|(_, is_repeated)| *is_repeated);
-                let is_done = may_be_done && self.attempt(&make, &[absent, present]).await?;
+                // The key may have the result of an earlier attempt.
+                let is_done = self.may_be_done && self.is_recorded(make).await?;
                 return if is_done { Ok(true) } else { Err(refusal) };
             }
             let unchanged = found.map_or(absent.clone(), |found| Condition::segment(path, found.id));
-            let is_done = self.attempt(&make, &[unchanged]).await?;
+            let is_done = self.commit_if(make, &[unchanged]).await?;
             if is_done || self.has_own_condition {
                 return Ok(is_done);
             }
@@ -67,44 +91,37 @@ impl<'a> Change<'a> {
 
     /// Returns the index at which an earlier attempt has given the path a content, if one has.
     pub(super) async fn earlier(&self) -> Result<Option<LogIndex>> {
-        let Some((token, true)) = &self.once else { return Ok(None) };
+        if !self.may_be_done {
+            return Ok(None);
+        }
         // No bucket has this name. A copy without a source succeeds only as the repetition of its token.
-        let batch = || Batch::new().copy(record_of("-"), self.path).once(token);
+        let batch = || self.attempt.bind(Batch::new().copy(record_of("-"), self.path));
         match repeat(self.shard, |_| self.shard.commit(batch())).await {
             Err(ChangeError::NotFound { .. }) => Ok(None),
             done => Ok(Some(done?.index)),
         }
     }
 
+    /// Returns whether the batch was committed before. Only its token gets past these conditions.
+    async fn is_recorded<F: Future<Output = Result<Batch, ChangeError>>>(
+        &self,
+        make: &impl Fn() -> F,
+    ) -> Result<bool, ChangeError> {
+        self.commit_if(make, &[Condition::not_registered(self.path), Condition::registered(self.path)]).await
+    }
+
     /// Returns false if a condition has failed.
-    async fn attempt<F: Future<Output = Result<Batch, ChangeError>>>(
+    async fn commit_if<F: Future<Output = Result<Batch, ChangeError>>>(
         &self,
         make: &impl Fn() -> F,
         required: &[Condition],
     ) -> Result<bool, ChangeError> {
-        let token = self.once.as_ref().map(|(token, _)| token.as_str());
         let batch = || async { Ok(required.iter().cloned().fold(make().await?, Batch::require)) };
-        match commit(self.shard, token, batch).await {
+        match self.attempt.commit(self.shard, batch).await {
             Err(ChangeError::ConditionFailed { .. }) => Ok(false),
             done => done.map(|()| true),
         }
     }
-}
-
-/// Commits a batch, and repeats it for as long as that is safe.
-pub(super) async fn commit<F: Future<Output = Result<Batch, ChangeError>>>(
-    shard: &Shard,
-    token: Option<&str>,
-    make: impl Fn() -> F,
-) -> Result<(), ChangeError> {
-    let attempt = |_| async {
-        let batch = make().await?;
-        match shard.commit(token.into_iter().fold(batch, Batch::once)).await {
-            Err(error @ ChangeError::OutcomeUnknown) if token.is_none() => Ok(Err(error)),
-            done => done.map(|_| Ok(())),
-        }
-    };
-    repeat(shard, attempt).await?
 }
 
 /// Returns the present version of a path.

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
@@ -10,15 +9,17 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Frame};
 use md5::{Digest, Md5};
 use ringway::engine::Capability;
-use ringway::{NodeId, Shard};
+use ringway::{NodeId, Shard, Upload};
 
 use super::answer::{Answer, Body, body_of, document, quoted};
+use super::attempt::{Attempt, Token};
 use super::call::{Call, digest_of};
 use super::commit::{Change, find};
 use super::copy::unread;
 use super::open_uploads::{OpenUpload, Part, is_in_bucket, unknown, upload_id};
 use super::payload::{self, DOCUMENT_BYTES_MAX, Kept, Payload};
 use super::relay::{self, Content, Relayed};
+use super::sender::{self, Audience};
 use super::wire::checksum::{Algorithm, Checksum};
 use super::wire::conditions::{Conditions, has_tag};
 use super::wire::error::{Code, Result};
@@ -31,24 +32,24 @@ use super::{buckets, put};
 
 /// Smallest part but the last one, as in S3.
 const PART_BYTES_MIN: u64 = 5 << 20;
-/// Bytes of one read for another node.
-const PIECE_BYTES: u64 = 1 << 20;
 
 /// Completes an upload of this node. If another node writes the shard by now, that one fetches the content.
 pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
     let (request, uploads) = (payload::whole(body, DOCUMENT_BYTES_MAX).await?, &call.service.uploads);
     let upload = uploads.named(&call.head)?;
+    let audience = audience(call, &request);
     let _alone = upload.completing.lock().await;
     uploads.named(&call.head)?;
     let (metadata, places) = assemble(call, &upload, &request).await?;
     let own = call.service.engine.config().node;
     let done = match call.service.peers.node_for(shard.id(), Capability::Ingest).await? {
         None => {
-            upload.moving(store(call, shard, &Kept::InFile(upload.file.clone(), places), &metadata)).await
+            let kept = Kept::InFile(upload.file.clone(), places);
+            upload.moving(store(call, shard, &kept, &metadata, audience)).await
         }
         Some(writer) => upload.moving(relay::ask(call, writer, Relayed::Take(own.0), request)).await,
     };
-    if done.is_ok() {
+    if done.is_ok() || upload.file.is_damaged() {
         uploads.end(&upload.id);
     }
     done.inspect_err(|_| call.service.peers.forget())
@@ -57,10 +58,17 @@ pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<A
 /// Commits the upload that another node has.
 pub(super) async fn take(call: &Call, shard: &Shard, from: NodeId, body: Body) -> Result<Answer> {
     let request = payload::whole(body, DOCUMENT_BYTES_MAX).await?;
+    let audience = audience(call, &request);
+    let _alone = audience.turn.lock().await;
+    if let Ok(answer) = Box::pin(repeat(call, shard, body_of(request.clone()))).await {
+        return Ok(answer);
+    } else if audience.has_left() {
+        return Err(sender::left());
+    }
     let Content { metadata, bytes, body } =
         Content::of(relay::ask(call, from, Relayed::Source, request).await?)?;
     let (kept, _) = Payload::of_node(body, Some(bytes), false, None).keep(shard).await.map_err(unread)?;
-    store(call, shard, &kept, &metadata).await
+    store(call, shard, &kept, &metadata, Arc::clone(&audience)).await
 }
 
 /// Returns the content of an upload of this node, for the node that takes it.
@@ -68,21 +76,30 @@ pub(super) async fn content(call: &Call, body: Body) -> Result<Content> {
     let upload = call.service.uploads.named(&call.head)?;
     let (metadata, places) =
         assemble(call, &upload, &payload::whole(body, DOCUMENT_BYTES_MAX).await?).await?;
-    let pieces = |Range { start, end }: Range<u64>| {
-        (start..end).step_by(PIECE_BYTES as usize).map(move |at| at..end.min(at + PIECE_BYTES))
-    };
-    let frames = stream::iter(places.into_iter().flat_map(pieces)).then(move |piece| {
-        let (upload, mut bytes) = (Arc::clone(&upload), vec![0; (piece.end - piece.start) as usize]);
-        let read = move || {
-            upload.file.as_file().read_exact_at(&mut bytes, piece.start).map(|()| Frame::data(bytes.into()))
-        };
-        async { tokio::task::spawn_blocking(read).await.map_err(io::Error::other)? }
+    let frames = stream::iter(places).flat_map(move |place| {
+        stream::try_unfold((upload.file.clone(), place), |(file, rest)| next_frame(file, rest))
     });
     Ok(Content {
         bytes: metadata.parts.iter().sum(),
         metadata,
         body: BodyExt::boxed_unsync(StreamBody::new(frames)),
     })
+}
+
+/// Returns the first bytes of a place as they arrived, and the rest of the place.
+async fn next_frame(
+    file: Upload,
+    place: Range<u64>,
+) -> io::Result<Option<(Frame<Bytes>, (Upload, Range<u64>))>> {
+    if place.is_empty() {
+        return Ok(None);
+    }
+    let read = move || {
+        let bytes = file.read_some(&place).map_err(io::Error::other)?;
+        let rest = place.start + bytes.len() as u64..place.end;
+        Ok(Some((Frame::data(bytes.into()), (file, rest))))
+    };
+    tokio::task::spawn_blocking(read).await.map_err(io::Error::other)?
 }
 
 /// Answers for an upload that no node has any more. That succeeds if these very parts have made an object.
@@ -102,12 +119,29 @@ pub(super) async fn repeat(call: &Call, shard: &Shard, body: Body) -> Result<Ans
     Ok(completed(call, &Metadata { etag, ..Metadata::default() }))
 }
 
-async fn store(call: &Call, shard: &Shard, kept: &Kept, metadata: &Metadata) -> Result<Answer> {
+/// Joins the requests for this very completion. It commits while any of them waits, so that a client whose time-out is
+/// shorter than the completion still gets its object.
+fn audience(call: &Call, request: &Bytes) -> Arc<Audience> {
+    let head = &call.head;
+    let tags = ["if-match", "if-none-match"].map(|name| head.header(name).unwrap_or_default());
+    let parts = String::from_utf8_lossy(request);
+    let work = digest_of(&[&head.bucket, &head.key, upload_id(head), tags[0], tags[1], &parts]);
+    call.service.completions.join(work, &call.sender)
+}
+
+async fn store(
+    call: &Call,
+    shard: &Shard,
+    kept: &Kept,
+    metadata: &Metadata,
+    audience: Arc<Audience>,
+) -> Result<Answer> {
     let head = &call.head;
     let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
     let bucket = buckets::id(shard, &head.bucket).await?;
     is_in_bucket(upload_id(head), bucket).then_some(()).ok_or_else(unknown)?;
-    let change = change(call, shard, &path, &conditions, &metadata.etag);
+    let mut change = change(call, shard, &path, &conditions, &metadata.etag);
+    change.attempt.has_left = Arc::new(move || audience.has_left());
     buckets::within(shard, &head.bucket, put::store(&change, kept, metadata)).await?;
     Ok(completed(call, metadata))
 }
@@ -121,7 +155,8 @@ fn change<'a>(
     etag: &str,
 ) -> Change<'a> {
     let token = digest_of(&[upload_id(&call.head), path, etag]);
-    Change { once: Some((token, true)), ..Change::new(call, shard, path, conditions) }
+    let attempt = Attempt { token: Some(Token::Unique(token)), ..Attempt::plain(call) };
+    Change { shard, path, conditions, attempt, may_be_done: true, has_own_condition: false }
 }
 
 /// Returns the tag of an upload's object, from the tags of its parts.

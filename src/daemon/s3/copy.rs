@@ -39,7 +39,9 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
     let changes = !is_same_shard || source.path != path || own.is_some();
     Code::InvalidRequest.unless(changes, "a copy onto itself has to replace the metadata")?;
     let described = |old: Metadata| Metadata { headers: own.clone().unwrap_or(old.headers), ..old };
-    let change = Change::new(call, shard, &path, &conditions);
+    let change = Change::new(call, shard, &path, &conditions, || {
+        put::describe(&source.path, &described(Metadata::default()))
+    });
     if let Some(index) = change.earlier().await? {
         // The source may have changed since. The tag is known only while the copy is the key's version.
         let own = find(shard, &path).await.ok().flatten().filter(|found| found.id.index == index);

@@ -6,8 +6,9 @@ use hyper::StatusCode;
 use ringway::{Batch, Shard};
 
 use super::answer::{Answer, Body, document, empty};
+use super::attempt::Attempt;
 use super::call::Call;
-use super::commit::{Change, commit};
+use super::commit::Change;
 use super::payload::Payload;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
@@ -34,8 +35,9 @@ pub(super) async fn many(call: &Call, shard: &Shard, body: Body) -> Result<Answe
     let plain = objects.iter().filter(|(_, object)| is_plain(object));
     let paths = BTreeSet::from_iter(plain.filter_map(|(key, _)| path_of(&call.head.bucket, key).ok()));
     for (done, paths) in Vec::from_iter(paths).chunks(BATCH_KEYS_MAX).enumerate() {
+        let attempt = Attempt::of(call, &call.head.bucket, &Conditions::default(), || paths.join("\n"));
         let deleted =
-            commit(shard, None, || async { Ok(paths.iter().fold(Batch::new(), Batch::delete)) }).await;
+            attempt.commit(shard, || async { Ok(paths.iter().fold(Batch::new(), Batch::delete)) }).await;
         let partly = |why| Code::InternalError.because(format_args!("only some keys are deleted: {why}"));
         deleted.map_err(|error| if done == 0 { Error::from(error) } else { partly(error) })?;
     }
@@ -67,7 +69,7 @@ fn check(object: &Element) -> Result<()> {
 
 async fn delete(call: &Call, shard: &Shard, key: &str, conditions: &Conditions) -> Result<()> {
     let Ok(path) = path_of(&call.head.bucket, key) else { return Ok(()) };
-    match Change::new(call, shard, &path, conditions)
+    match Change::new(call, shard, &path, conditions, String::new)
         .commit(|| async { Ok(Batch::new().delete(&path)) })
         .await
     {

@@ -1,6 +1,7 @@
 //! Counts of requests and uploads, for the status, the metrics and the page.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -8,11 +9,14 @@ use ringway::engine::HistogramStatus;
 use serde::{Deserialize, Serialize};
 
 use super::call::Service;
+use super::in_progress::oldest_moving;
 use super::wire::error::Code;
 use super::wire::operation::Operation;
 
 /// Upper bounds of the times until an answer begins, in microseconds.
 const BOUNDS: [u64; 9] = [500, 2_000, 8_000, 32_000, 125_000, 500_000, 2_000_000, 8_000_000, 32_000_000];
+/// Age from which a request is no short one, which the last seconds of a stop would finish.
+const LONG_REQUEST: Duration = Duration::from_secs(2);
 
 static STATE: Mutex<State> = Mutex::new(State { service: Weak::new(), counts: BTreeMap::new() });
 
@@ -24,6 +28,23 @@ pub(crate) struct S3Status {
     pub(crate) uploads: u64,
     pub(crate) uploads_moving: u64,
     pub(crate) operations: Vec<OperationStatus>,
+}
+
+/// Work of the endpoint that a stop of the node would end.
+#[derive(Serialize, Deserialize, Default)]
+pub(crate) struct S3Work {
+    /// Age of the oldest request that moves.
+    pub(crate) oldest_request_millis: Option<u64>,
+    pub(crate) uploads: Vec<UploadStatus>,
+}
+
+/// Open upload in parts.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct UploadStatus {
+    bucket: String,
+    key: String,
+    id: String,
+    pub(crate) is_moving: bool,
 }
 
 /// Requests of one operation that clients have sent to this node.
@@ -85,6 +106,33 @@ pub(crate) fn status() -> Option<S3Status> {
         uploads_moving: uploads.iter().filter(|upload| upload.is_moving()).count() as u64,
         operations: operations.collect(),
     })
+}
+
+/// Returns the work of the endpoint. A node without one has none.
+pub(crate) fn work() -> S3Work {
+    let open = lock().service.upgrade().map(|service| service.uploads.all()).unwrap_or_default();
+    let uploads = open.iter().map(|upload| UploadStatus {
+        bucket: upload.bucket.clone(),
+        key: upload.key.clone(),
+        id: upload.id.clone(),
+        is_moving: upload.is_moving(),
+    });
+    let oldest_request_millis = oldest_moving().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+    S3Work { oldest_request_millis, uploads: uploads.collect() }
+}
+
+impl S3Work {
+    /// Returns whether a request moves that is long, or older than the wait for it. Clients without a balancer never
+    /// cease to send short ones.
+    pub(crate) fn has_long_request(&self, waited: Duration) -> bool {
+        self.oldest_request_millis.is_some_and(|age| Duration::from_millis(age) >= waited.min(LONG_REQUEST))
+    }
+}
+
+impl fmt::Display for UploadStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the upload of {:?} to the bucket {} ({})", self.key, self.bucket, self.id)
+    }
 }
 
 impl Counts {

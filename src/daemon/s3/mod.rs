@@ -4,8 +4,10 @@
 //! 2. `route` finds the node that answers. `relay` passes a request on to it.
 //! 3. `buckets`, `list`, `get`, `put`, `copy`, `delete`, `uploads` and `complete` have the operations.
 //! 4. `payload` reads and checks a body, and `commit` makes a change. `answer` has what all answers share.
+//! 5. `attempt` and `sender` keep an attempt that its client has given up from undoing a later write.
 
 mod answer;
+mod attempt;
 mod buckets;
 mod call;
 mod commit;
@@ -14,6 +16,7 @@ mod copy;
 mod delete;
 pub(crate) mod figures;
 mod get;
+mod in_progress;
 mod list;
 mod open_uploads;
 mod payload;
@@ -21,6 +24,7 @@ mod put;
 mod relay;
 mod route;
 mod rules;
+mod sender;
 mod server;
 mod uploads;
 mod wire;

@@ -37,6 +37,7 @@ pub(super) struct Payload {
     rest: Bytes,
     bytes: u64,
     bytes_max: u64,
+    crc: Box<crc_fast::Digest>,
     md5: Option<Md5>,
     sha256: Option<(Context, Vec<u8>)>,
     summing: Option<Summing>,
@@ -55,6 +56,9 @@ struct Given {
 /// Facts about a content that has passed its checks.
 pub(super) struct Received {
     pub(super) bytes: u64,
+    /// CRC-64, which tells the contents of two calls apart whatever the settings of their nodes are. Many engines end
+    /// a file with its CRC-32, and all such files have the same one.
+    pub(super) crc: u64,
     pub(super) md5: Option<[u8; 16]>,
     pub(super) checksum: Option<Checksum>,
 }
@@ -140,6 +144,7 @@ impl Payload {
             rest: Bytes::new(),
             bytes: 0,
             bytes_max: u64::MAX,
+            crc: Box::new(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme)),
             md5: has_md5.then(Md5::new),
             sha256: None,
             summing: algorithm.map(Algorithm::begin),
@@ -213,6 +218,7 @@ impl Payload {
             };
             self.bytes += found.len() as u64;
             self.check_size(self.bytes)?;
+            self.crc.update(&found);
             self.md5.iter_mut().for_each(|md5| md5.update(&found));
             self.sha256.iter_mut().for_each(|(sha256, _)| sha256.update(&found));
             self.summing.iter_mut().for_each(|summing| summing.update(&found));
@@ -228,7 +234,7 @@ impl Payload {
     }
 
     fn finish(self) -> Result<Received> {
-        let Self { chunks, bytes, md5, sha256, summing, given, .. } = self;
+        let Self { chunks, bytes, crc, md5, sha256, summing, given, .. } = self;
         let trailer = chunks.map(Chunks::finish).transpose()?.unwrap_or_default();
         Code::IncompleteBody
             .unless(given.bytes.is_none_or(|given| given == bytes), "the body is shorter than told")?;
@@ -245,7 +251,7 @@ impl Payload {
         checksum.iter().try_for_each(|found| {
             given.checksum.iter().chain(&late).try_for_each(|given| found.check(given))
         })?;
-        Ok(Received { bytes, md5, checksum })
+        Ok(Received { bytes, crc: crc.finalize(), md5, checksum })
     }
 }
 

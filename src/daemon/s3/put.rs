@@ -18,8 +18,9 @@ pub(super) async fn put(call: &Call, shard: &Shard, body: Body) -> Result<Answer
     let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
     let metadata = Metadata::of_request(head)?;
     let (kept, received) = Payload::of_request(call, body, None)?.keep(shard).await?;
+    let change = Change::new(call, shard, &path, &conditions, || describe(&content_of(&received), &metadata));
     let metadata = Metadata { etag: etag_of(call, &received), checksum: received.checksum, ..metadata };
-    store(&Change::new(call, shard, &path, &conditions), &kept, &metadata).await?;
+    store(&change, &kept, &metadata).await?;
     Ok(empty(StatusCode::OK).with_etag(&metadata.etag).with_checksum(metadata.checksum.as_ref()))
 }
 
@@ -29,10 +30,21 @@ pub(super) async fn store(change: &Change<'_>, kept: &Kept, metadata: &Metadata)
     change.commit(batch).await.map(drop)
 }
 
-/// Returns the tag of a content. Without MD5 it is the name of the request, in a form that no client takes for one.
+/// Returns the tag of a content. Without MD5 it is a name of the call, in a form that no client takes for one.
 pub(super) fn etag_of(call: &Call, received: &Received) -> String {
     match received.md5.filter(|_| call.rules.settings.computes_md5) {
         Some(md5) => hex(&md5),
-        None => format!("put{}", digest_of(&[&call.name, &call.head.uri.to_string()])),
+        None => format!("put{}", digest_of(&[&call.name, &call.head.uri.to_string(), &content_of(received)])),
     }
+}
+
+/// Returns a name for a content or a source, with the metadata that its request gives.
+pub(super) fn describe(content: &str, metadata: &Metadata) -> String {
+    let labels = metadata.labels();
+    let texts = labels.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+    digest_of(&Vec::from_iter(texts.chain([content])))
+}
+
+fn content_of(received: &Received) -> String {
+    format!("{}-{}", received.bytes, received.crc)
 }

@@ -27,17 +27,20 @@ use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, Body, With, body_of};
 use super::call::Call;
-use super::payload;
 use super::rules::{Key, Tls};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::metadata::Metadata;
 use super::wire::signature::{hex, is_mac};
+use super::{payload, sender};
+use crate::daemon::serving::is_stopping;
 
 /// Headers with the task, with the error of its answer, and with the labels of a content.
 const TASK: &str = "x-ringway-task";
 const ERROR: &str = "x-ringway-error";
 const LABELS: &str = "x-ringway-labels";
+/// Header with the name of the client's request. It is apart from the task, which older nodes have to understand.
+pub(super) const REQUEST: &str = "x-ringway-request";
 /// Time for a connection, and for the answer of a node that is asked whether it lives.
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const SILENCE: Nanos = Nanos::from_secs(2);
@@ -159,9 +162,9 @@ impl Peers {
         Ok(Some(node))
     }
 
-    /// Returns another node that can begin an upload in a shard, if this one is drained.
+    /// Returns another node that can begin an upload in a shard, if this one is drained or stops.
     pub(super) async fn relief(&self, shard: ShardId) -> Result<Option<NodeId>> {
-        if !self.engine.admin().is_drained().await.map_err(unavailable)? {
+        if !is_stopping() && !self.engine.admin().is_drained().await.map_err(unavailable)? {
             return Ok(None);
         }
         let (report, placed) =
@@ -174,7 +177,7 @@ impl Peers {
             able.map(|member| NodeId(member.node)).find(|node| node.0 != report.node && has_shard(*node));
         other
             .map(Some)
-            .ok_or_else(|| unavailable("this node is drained, and no other one can begin the upload"))
+            .ok_or_else(|| unavailable("this node is drained or stops, and no other can begin the upload"))
     }
 
     /// Returns the other nodes that answer and have an endpoint.
@@ -238,20 +241,31 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
         target.parse().map_err(|_| unavailable(format!("node {node} has the address {url:?}")))?;
     (*request.method_mut(), *request.headers_mut()) =
         (head.method.clone(), call.original.as_ref().unwrap_or(&head.headers).clone());
-    let task = serde_json::to_string(&(task, &call.name)).expect("a task serialises");
-    let mac = hex(hmac::sign(&mac_key(&call.key), signed(head, &task).as_bytes()).as_ref());
-    request.headers_mut().insert(TASK, HeaderValue::try_from(format!("{task} {mac}")).expect("it is ASCII"));
+    let text = serde_json::to_string(&(task, &call.name)).expect("a task serialises");
+    let mac = hex(hmac::sign(&mac_key(&call.key), signed(head, &text).as_bytes()).as_ref());
+    request.headers_mut().insert(TASK, HeaderValue::try_from(format!("{text} {mac}")).expect("it is ASCII"));
+    request.headers_mut().insert(REQUEST, HeaderValue::try_from(&call.request).map_err(|_| garbled())?);
+    // The other node learns that the client has left from the end of this connection.
+    let may_commit = call.operation.writes() && matches!(task, Relayed::Whole | Relayed::Take(_));
+    if may_commit && call.sender.has_left() {
+        return Err(sender::left());
+    }
+    let abandoned = pin!(async {
+        if may_commit { call.sender.until_left().await } else { std::future::pending().await }
+    });
+    let silent = pin!(peers.until_silent(node));
     let sent = peers.lock().client.request(request);
     let lost = |why: &dyn std::fmt::Display| {
         Code::InternalError.because(format_args!("node {node} has not answered: {why}"))
     };
-    let answer = match select(pin!(sent), pin!(peers.until_silent(node))).await {
+    let answer = match select(pin!(sent), select(silent, abandoned)).await {
         Either::Left((Ok(answer), _)) => answer.map(while_heard),
         Either::Left((Err(error), _)) if error.is_connect() => {
             return Err(unavailable(format!("node {node} at {url}: {}", causes(&error))));
         }
         Either::Left((Err(error), _)) => return Err(lost(&causes(&error))),
-        Either::Right(((), _)) => return Err(lost(&"it is silent")),
+        Either::Right((Either::Left(_), _)) => return Err(lost(&"it is silent")),
+        Either::Right((Either::Right(_), _)) => return Err(lost(&"the client has left")),
     };
     let Some(error) = answer.headers().get(ERROR) else { return Ok(answer) };
     let error = STANDARD.decode(error).ok().and_then(|error| serde_json::from_slice(&error).ok());

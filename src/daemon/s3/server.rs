@@ -16,21 +16,24 @@ use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ringway::Engine;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::JoinHandle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tracing::field::{debug, display};
 
 use super::answer::{Answer, With, empty, refusal};
 use super::call::{Call, Service};
+use super::in_progress::InProgress;
 use super::rules::Rules;
+use super::sender::{Connection, Sender};
 use super::wire::error::{Code, Result};
 use super::wire::head::Head;
 use super::wire::operation::Operation;
 use super::{figures, relay, route};
+use crate::daemon::serving;
 
 /// Path that load balancers ask. No bucket can have its name.
 const HEALTH: &str = "/-/ready";
@@ -50,9 +53,8 @@ const HEAD_TIME: Duration = Duration::from_secs(30);
 const LINGER: Duration = Duration::from_secs(2);
 /// Time for the requests in progress when the node stops.
 const STOP_TIME: Duration = Duration::from_secs(5);
-/// Interval between two looks at the uploads, and age at which the health is found out again.
+/// Interval between two looks at the uploads.
 const LOOK_INTERVAL: Duration = Duration::from_secs(60);
-const HEALTH_AGE: Duration = Duration::from_millis(500);
 
 /// Running endpoint. Dropping it ends the requests in progress, after a short wait.
 pub(crate) struct Server {
@@ -67,7 +69,6 @@ struct Shared {
     /// Places of the connections that are served.
     served: Arc<Semaphore>,
     is_stopping: watch::Sender<bool>,
-    health: Mutex<Option<(Instant, bool)>>,
 }
 
 impl Server {
@@ -91,7 +92,6 @@ impl Server {
             service: Arc::clone(&service),
             served: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             is_stopping: watch::Sender::new(false),
-            health: Mutex::default(),
         });
         runtime.spawn(async move {
             loop {
@@ -110,6 +110,12 @@ impl Server {
         self.shared.service.set_rules(rules);
     }
 
+    /// Takes no more connections or requests. Those in progress go on.
+    pub(crate) fn close(&self) {
+        self.accepting.abort();
+        self.shared.is_stopping.send_replace(true);
+    }
+
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
@@ -117,11 +123,13 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        self.accepting.abort();
-        self.shared.is_stopping.send_replace(true);
+        self.close();
         let began = Instant::now();
         while self.shared.served.available_permits() < CONNECTIONS_MAX && began.elapsed() < STOP_TIME {
             std::thread::sleep(Duration::from_millis(10));
+        }
+        if let connections @ 1.. = CONNECTIONS_MAX - self.shared.served.available_permits() {
+            tracing::warn!(connections, "the stop cuts connections of S3 off");
         }
         self.runtime.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(STOP_TIME));
     }
@@ -141,7 +149,9 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
         let place = Arc::clone(&shared.served).try_acquire_owned();
         let is_served = place.is_ok();
         if let Ok(place) = place.or_else(|_| Arc::clone(&turned_away).try_acquire_owned()) {
-            let client = Client { shared: Arc::clone(&shared), peer, is_served, _place: Arc::new(place) };
+            let (stream, sender) = Connection::new(stream);
+            let client =
+                Client { shared: Arc::clone(&shared), peer, sender, is_served, _place: Arc::new(place) };
             tokio::spawn(client.connect(stream));
         }
     }
@@ -151,15 +161,16 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
 struct Client {
     shared: Arc<Shared>,
     peer: SocketAddr,
+    sender: Sender,
     is_served: bool,
     /// Place of the connection. A request that outlasts its connection keeps it.
     _place: Arc<OwnedSemaphorePermit>,
 }
 
 impl Client {
-    async fn connect(self, stream: TcpStream) -> io::Result<()> {
-        stream.set_nodelay(true)?;
-        rustix::net::sockopt::set_tcp_user_timeout(&stream, 2000 * HEAD_TIME.as_secs() as u32)?;
+    async fn connect(self, stream: Connection) -> io::Result<()> {
+        stream.socket().set_nodelay(true)?;
+        rustix::net::sockopt::set_tcp_user_timeout(&*stream.socket(), 2000 * HEAD_TIME.as_secs() as u32)?;
         match self.shared.service.rules().tls.clone() {
             Some(tls) => {
                 self.serve(timeout(HEAD_TIME, TlsAcceptor::from(tls.server).accept(stream)).await??).await
@@ -172,7 +183,7 @@ impl Client {
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).keep_alive(self.is_served);
         builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
-        // A change goes on if its client leaves, so that an upload is not left between two steps.
+        // A request outlasts its client, so that an upload is not left between two steps. It begins no commit then.
         let answer = service_fn(|request| {
             let answering = tokio::spawn(self.clone().answer(request));
             async {
@@ -200,7 +211,7 @@ impl Client {
             && request.method().is_safe()
             && !request.headers().contains_key("x-amz-date")
         {
-            return empty(if self.shared.is_ready().await {
+            return empty(if self.shared.is_ready(self.peer).await {
                 StatusCode::OK
             } else {
                 StatusCode::SERVICE_UNAVAILABLE
@@ -225,8 +236,9 @@ impl Client {
             let (peer, operation, error) = (display(self.peer), operation.map(debug), error.map(debug));
             tracing::info!(target: REQUEST_LOG, peer, key, %method, ?path, operation, status, error, millis, id, "S3");
         }
-        // A client without a key keeps no place.
-        let answer = if operation.is_none() { answer.with("connection", "close") } else { answer };
+        // A client without a key keeps no place. That of a stopping node connects again, through its balancer.
+        let closes = operation.is_none() || serving::is_stopping();
+        let answer = if closes { answer.with("connection", "close") } else { answer };
         answer.with("x-amz-request-id", id)
     }
 
@@ -242,20 +254,19 @@ impl Client {
         let head =
             Head::new(parts.method, parts.uri, parts.headers, service.rules().settings.domain.as_deref())?;
         let (call, body) =
-            Call::admit(service, head, body.map_err(io::Error::other).boxed_unsync(), id).await?;
+            Call::admit(service, head, body.map_err(io::Error::other).boxed_unsync(), id, &self.sender)
+                .await?;
         *asked = Some((call.operation, call.key.id.clone()));
-        route::answer(&call, body).await
+        let request = InProgress::begin();
+        let answer = route::answer(&call, body).await.map_err(|error| self.sender.explain(error))?;
+        Ok(request.until_sent(answer))
     }
 }
 
 impl Shared {
-    async fn is_ready(&self) -> bool {
-        let mut health = self.health.lock().await;
-        if let Some((_, is_ready)) = health.filter(|(found, _)| found.elapsed() < HEALTH_AGE) {
-            return is_ready;
-        }
-        let is_ready = self.service.engine.status().await.is_ok_and(|status| status.ready);
-        let has_level = self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL);
-        health.insert((Instant::now(), is_ready && has_level)).1
+    async fn is_ready(&self, prober: SocketAddr) -> bool {
+        let engine = self.service.engine.clone();
+        let answer = spawn_blocking(move || serving::probe(&engine, Some(prober.ip()))).await;
+        matches!(answer, Ok(Ok(()))) && self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL)
     }
 }

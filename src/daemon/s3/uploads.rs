@@ -21,7 +21,8 @@ use super::wire::metadata::Metadata;
 use super::wire::names::path_of;
 use super::wire::operation::Operation;
 use super::wire::xml::Xml;
-use super::{buckets, put};
+use super::{buckets, put, sender};
+use crate::daemon::serving::is_stopping;
 
 const PARTS_MAX: u16 = 10_000;
 const PAGE_MAX: usize = 1000;
@@ -33,6 +34,7 @@ pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
     let head = &call.head;
     let is_drained = call.relayed.is_some() && call.service.engine.admin().is_drained().await == Ok(true);
     Code::ServiceUnavailable.unless(!is_drained, "a drained node begins no upload")?;
+    Code::ServiceUnavailable.unless(!is_stopping(), "a node that stops begins no upload")?;
     let bucket = buckets::id(shard, &head.bucket).await?;
     let (_, metadata) = (path_of(&head.bucket, &head.key)?, Metadata::of_request(head)?);
     let algorithm = head.header("x-amz-checksum-algorithm").map(Algorithm::named).transpose()?;
@@ -78,6 +80,10 @@ pub(super) async fn put_part(call: &Call, body: Body) -> Result<Answer> {
     };
     let (etag, time) = (put::etag_of(call, &received), SystemTime::now());
     let part = Part { places, bytes: received.bytes, etag, checksum: received.checksum, time };
+    // The client may have sent another content for this number since.
+    if call.sender.has_left() {
+        return Err(sender::left());
+    }
     upload.parts().insert(number, part.clone());
     if !copies {
         return Ok(empty(StatusCode::OK).with_etag(&part.etag).with_checksum(part.checksum.as_ref()));

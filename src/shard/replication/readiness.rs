@@ -7,7 +7,7 @@ use futures_util::future::join;
 
 use super::state::{Replication, ReplicationEvent};
 use super::status::ShardBehind;
-use crate::ids::Nanos;
+use crate::ids::{LogIndex, Nanos};
 use crate::limits::READY_LAG;
 use crate::uring::sleep;
 
@@ -15,6 +15,8 @@ use crate::uring::sleep;
 const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Pause before the leader is asked again.
 const RETRY: Nanos = Nanos::from_millis(50);
+/// Most late puts that count as on their way. A node that lacks more lags behind.
+const LATE_PUTS_MAX: usize = 1024;
 
 impl Replication {
     /// Returns the readiness target and the number of segments that are missing below it. Returns `None` in two cases:
@@ -23,7 +25,41 @@ impl Replication {
     #[must_use]
     pub fn overdue(&self) -> Option<ShardBehind> {
         let due = self.due.get().filter(|_| !self.is_deriving())?;
-        Some(ShardBehind { due, missing: self.installed().missing_to(due) })
+        Some(ShardBehind { due, missing: self.installed().missing_to(due) - self.puts_on_their_way(due) })
+    }
+
+    /// Returns whether the node has applied what the group had committed a while ago.
+    pub(crate) fn applies_log(&self) -> bool {
+        let due = self.due.get().filter(|_| !self.is_deriving());
+        due.is_some_and(|due| self.watermarks().applied >= due.max(self.due_by_leader.get()))
+    }
+
+    /// Returns whether the node still fetches files that were committed before its start. A stuck file may never come.
+    pub(crate) fn is_filling(&self) -> bool {
+        let installed = self.installed();
+        let stuck = self.stuck.borrow();
+        let state = self.replica.manifest();
+        let mut missed = installed.missing().take_while(|(id, _)| id.index <= self.first_due.get());
+        missed.any(|(id, _)| {
+            !stuck.reasons.contains_key(&id) && state.entry(&id).is_some_and(|one| !one.is_hidden())
+        })
+    }
+
+    /// Returns the number of missing segments up to `due` that belong to puts in transfer. A large put takes longer
+    /// than any fixed time. It is hidden until a majority has it, and may still be arriving here afterwards.
+    fn puts_on_their_way(&self, due: LogIndex) -> u64 {
+        let installed = self.installed();
+        let state = self.replica.manifest();
+        let arrives =
+            |id| self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.source_of(id).is_some()));
+        let late = installed.missing().take_while(|(id, _)| id.index <= due).take(LATE_PUTS_MAX);
+        let moving =
+            late.filter(|(id, _)| self.absence(*id).is_none()).filter_map(|(id, _)| state.entry(&id));
+        let puts = moving.filter(|entry| {
+            entry.is_hidden()
+                || (entry.is_object() && entry.id.index > self.first_due.get() && arrives(entry.id))
+        });
+        puts.count() as u64
     }
 
     /// Returns the number of growing files below the readiness target of which this node has no copy.
@@ -39,6 +75,7 @@ impl Replication {
                 Ok(index) => {
                     tracing::debug!(shard = %self.replica.id, %index, "applied what was committed without this node");
                     self.due.set(Some(index));
+                    self.first_due.set(index);
                     self.tell(ReplicationEvent::CaughtUp(index));
                     self.replica.changed.notify();
                     join(self.release_drafts(), self.keep_due()).await;
@@ -55,11 +92,13 @@ impl Replication {
     async fn keep_due(&self) {
         loop {
             let committed = self.replica.group().watermarks().committed;
+            let told = self.replica.group().leader_committed();
             Box::pin(self.tails.note_empty()).await;
             if self.replica.stops_within(READY_LAG).await {
                 return;
             }
             self.due.set(self.due.get().max(Some(committed)));
+            self.due_by_leader.set(told);
         }
     }
 

@@ -39,6 +39,10 @@ pub struct Replication {
     /// Readiness target: every segment committed up to this index must be installed. Known once a read barrier has
     /// passed since this start.
     pub(super) due: Cell<Option<LogIndex>>,
+    /// First readiness target since this start.
+    pub(super) first_due: Cell<LogIndex>,
+    /// Commit index that the leader had told `READY_LAG` ago.
+    pub(super) due_by_leader: Cell<LogIndex>,
     pub(super) deriving: Deriving,
     /// Earlier versions of a path, by the id of its newest version. Their files are removed once the newest version is
     /// installed.
@@ -176,6 +180,8 @@ impl Replication {
             stats: Rc::default(),
             installed: RefCell::default(),
             due: Cell::default(),
+            first_due: Cell::default(),
+            due_by_leader: Cell::default(),
             deriving: Deriving::new(options.derive_page),
             superseded: RefCell::default(),
             pinning: RefCell::default(),

@@ -1,0 +1,112 @@
+//! Facts of a core for the question whether clients should come to its node. The program judges them.
+
+use super::own_problems::LOST_AFTER;
+use super::status_report::{log_not_ready, outside_of_cluster};
+use crate::cluster::{LeaseId, Role};
+use crate::ids::{GroupId, NodeId, ShardId};
+use crate::node::state::core_node::CoreNode;
+use crate::problems::ProblemKind;
+use crate::raft::{Group, Machine};
+use crate::shard::Shard;
+use crate::uring::Core;
+
+/// Fact about a node's fitness for clients.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Fitness {
+    /// The node is unfit for this reason, whatever the other nodes do.
+    Unfit(String),
+    /// The node does not apply the log of a group. The other nodes may share the cause.
+    Stalled {
+        /// The group.
+        group: GroupId,
+        /// Voters of the group, or its holders if this node knows no voters.
+        voters: Vec<NodeId>,
+        /// Description for people.
+        why: String,
+    },
+    /// A start has to wait for this.
+    CatchingUp(String),
+    /// The node has no copy of a growing file of this shard.
+    LacksGrowingFile(ShardId),
+    /// A shard works together with other nodes.
+    InContact,
+    /// The node holds the writer lease of a shard.
+    Writer,
+}
+
+/// Returns the facts of the current core.
+pub(crate) fn of_core(node: &CoreNode) -> Vec<Fitness> {
+    let config = &node.parts.config;
+    let mut facts = Vec::from_iter(outside_of_cluster(node).into_iter().map(Fitness::Unfit));
+    if let Some(control) = &node.control {
+        if node.parts.problems.has(ProblemKind::DiskHangs) {
+            facts.push(Fitness::Unfit("a disk does not answer".to_owned()));
+        }
+        if control.group.machine().borrow().duties().plan(config.node).0.is_drained {
+            facts.push(Fitness::Unfit("the node is drained".to_owned()));
+        }
+        facts.extend(of_log(node, &control.group).or_else(|| of_vote(node, &control.group)));
+    }
+    // The requests for all other shards are passed on.
+    let is_here = |id: &ShardId| {
+        config.core_of(id.group()) == node.parts.index && node.parts.duties.has_copy(config.node, *id)
+    };
+    for id in (0..config.shards).map(ShardId).filter(is_here) {
+        facts.extend(node.parts.duties.held(LeaseId::writer(id)).map(|_| Fitness::Writer));
+        match node.shards.get(&id) {
+            Some(shard) => of_shard(node, &shard, &mut facts),
+            None => facts.push(stalled(node, id.group(), Vec::new(), format!("shard {id} is not open"))),
+        }
+    }
+    facts
+}
+
+fn of_shard(node: &CoreNode, shard: &Shard, facts: &mut Vec<Fitness>) {
+    let id = shard.id();
+    let group = shard.group();
+    let voters = Vec::from_iter(group.voters().into_keys());
+    facts.extend((voters.len() > 1 && group.live_leader().is_some()).then_some(Fitness::InContact));
+    facts.extend(of_log(node, group));
+    if !shard.replication.applies_log() {
+        facts.push(stalled(
+            node,
+            id.group(),
+            voters,
+            format!("shard {id} has not applied what is committed"),
+        ));
+    } else if group.live_leader().is_some() && shard.replication.full_problem(|| false).is_none() {
+        if shard.replication.is_filling() {
+            facts.push(Fitness::CatchingUp(format!("shard {id} fetches the files that it has missed")));
+        }
+        facts.extend((shard.replication.overdue_tails() > 0).then_some(Fitness::LacksGrowingFile(id)));
+        facts.extend(of_vote(node, group));
+    }
+}
+
+/// Returns why a group takes no entries here. Requests outlast an election, so only a start waits for one.
+fn of_log<M: Machine>(node: &CoreNode, group: &Group<M>) -> Option<Fitness> {
+    let id = group.id();
+    let voters = Vec::from_iter(group.voters().into_keys());
+    if let Some(why) = log_not_ready(id, group) {
+        return Some(stalled(node, id, voters, why));
+    }
+    let why = group.live_leader().is_none().then(|| format!("group {id} has no leader here"))?;
+    let since = node.leaderless.borrow().get(&id).copied();
+    let lasts =
+        voters.is_empty() || since.is_some_and(|since| Core::current().now().since(since) >= LOST_AFTER);
+    Some(if lasts { stalled(node, id, voters, why) } else { Fitness::CatchingUp(why) })
+}
+
+/// Tells that the node has yet to get its vote. Until then, the stop of the next node may end the majority.
+fn of_vote<M: Machine>(node: &CoreNode, group: &Group<M>) -> Option<Fitness> {
+    let own = node.parts.config.node;
+    let role = node.admission.placement()?.nodes.get(&own)?.role;
+    (role != Role::NonVoter && !group.voters().contains_key(&own))
+        .then(|| Fitness::CatchingUp(format!("the node does not vote in group {} yet", group.id())))
+}
+
+fn stalled(node: &CoreNode, group: GroupId, voters: Vec<NodeId>, why: String) -> Fitness {
+    let holders = || Some(node.admission.placement()?.holders(group.shard()?));
+    let voters = if voters.is_empty() { holders().unwrap_or_default() } else { voters };
+    Fitness::Stalled { group, voters, why }
+}

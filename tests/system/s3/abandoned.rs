@@ -1,0 +1,208 @@
+//! Tests attempts that their clients have given up, and calls that share the id of an SDK.
+
+use std::io::Write;
+use std::net::TcpStream;
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use super::store::{Store, upload};
+use crate::cluster::fleet::Fleet;
+use support::binary::content;
+use support::s3::Request;
+
+const DELETION: &[u8] = b"<Delete><Object><Key>k</Key></Object></Delete>";
+/// Time in which a request gets as far as it can. A slower machine only makes the test weaker.
+const UNDER_WAY: Duration = Duration::from_millis(500);
+
+type Sent<'a> = (Request<'a>, &'a [u8]);
+
+/// Makes the state that each of the `writes` changes.
+fn fill(store: &Store, node: u64) {
+    ["PUT /data", "PUT /kept", "PUT /data/source"].iter().for_each(|line| drop(store.done(node, line, b"")));
+    store.request(node, "DELETE /gone").send(b"");
+    store.done(node, "PUT /data/k", b"new");
+}
+
+fn writes(store: &Store, node: u64) -> Vec<Sent<'static>> {
+    vec![
+        (store.request(node, "PUT /data/k"), b"old"),
+        (store.request(node, "PUT /data/k"), &[7; 20_000]),
+        (store.request(node, "PUT /data/k").with("if-match", "*"), b"old"),
+        (store.request(node, "PUT /data/k").with("x-amz-copy-source", "data/source"), b""),
+        (store.request(node, "DELETE /data/k"), b""),
+        (store.request(node, "POST /data?delete="), DELETION),
+        (store.request(node, "PUT /gone"), b""),
+        (store.request(node, "DELETE /kept"), b""),
+    ]
+}
+
+#[track_caller]
+fn assert_unchanged(store: &Store, node: u64) {
+    assert_eq!(store.done(node, "GET /", b"").all("Name"), ["data", "kept"]);
+    assert!(store.done(node, "GET /data/k", b"").body == b"new");
+}
+
+/// Sends requests, and closes their connections without an answer. Returns their number.
+fn abandon(requests: Vec<Sent<'_>>) -> u64 {
+    let open = Vec::from_iter(requests.into_iter().map(|(request, body)| {
+        let mut stream = TcpStream::connect(request.address).expect("it listens");
+        stream.write_all(&[request.head(body).as_bytes(), body].concat()).expect("the socket has room");
+        stream
+    }));
+    sleep(UNDER_WAY);
+    open.len() as u64
+}
+
+/// Returns the number of clients' requests that a node has ended.
+fn ended(store: &Store, node: u64) -> u64 {
+    let status = store.fleet.wait_some("the node answers", |fleet| fleet.status(node));
+    let operations = status["s3"]["operations"].as_array().expect("a list");
+    operations.iter().filter_map(|operation| operation["requests"].as_u64()).sum()
+}
+
+fn attempt(request: Request<'_>, id: usize, number: u32) -> Request<'_> {
+    request.with("amz-sdk-invocation-id", id).with("amz-sdk-request", format!("attempt={number}; max=3"))
+}
+
+/// Returns a filled cluster, the only holder of its shard, and a node that passes requests on.
+fn relaying() -> (Store, u64, u64) {
+    let store = Store::found(3, "1\ncopies = 1");
+    let holder = store.fleet.wait_some("the shard has one node", |fleet| {
+        let holds = |node: &u64| fleet.status(*node).is_none_or(|one| !one["shards"][0].is_null());
+        let holders = Vec::from_iter(fleet.numbers().filter(holds));
+        (holders.len() == 1).then(|| holders[0])
+    });
+    let door = holder % 3 + 1;
+    fill(&store, door);
+    (store, holder, door)
+}
+
+/// A node woke from a pause, and committed the requests in its sockets. Their clients had long gone on.
+#[test]
+fn a_node_that_wakes_commits_nothing_for_clients_that_have_left() {
+    let store = Store::found(1, "1");
+    fill(&store, 1);
+    let (line, parts) = upload(&store, 1, "/data/k", &[b"part"]);
+    let part = line.replace("POST", "PUT").replace('?', "?partNumber=1&");
+    let mut all = writes(&store, 1);
+    all.extend([(store.request(1, &line), &parts[..]), (store.request(1, &part), &b"other"[..])]);
+    let mut due = ended(&store, 1);
+    store.fleet.while_frozen(1, || due += abandon(all));
+    store.fleet.wait("the requests end", |_| ended(&store, 1) >= due);
+    assert_unchanged(&store, 1);
+    store.done(1, &line, &parts);
+    assert_eq!(store.done(1, "GET /data/k", b"").text(), "part");
+}
+
+/// Writes waited for a majority or were with a leader that died. Their node then sent them to the next leader.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_new_leader_gets_no_write_whose_client_has_left() {
+    let mut store = Store::found(3, "1");
+    (1..=3).for_each(|node| fill(&store, node));
+    let leader = store.fleet.wait_leader();
+    let [node, third] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let (line, parts) = upload(&store, node, "/data/k", &[&content(1, 600_000)]);
+    let mut all = writes(&store, node);
+    all.push((store.request(node, &line), &parts));
+    let before = ended(&store, node);
+    [leader, third].iter().for_each(|other| store.fleet.signal(*other, libc::SIGSTOP));
+    sleep(UNDER_WAY / 5);
+    let due = before + abandon(all);
+    store.fleet.kill(leader);
+    store.fleet.signal(third, libc::SIGCONT);
+    store.fleet.wait("the requests end", |_| ended(&store, node) >= due);
+    store.fleet.wait("the shard reads", |_| store.request(node, "HEAD /data").send(b"").status == 200);
+    assert_unchanged(&store, node);
+}
+
+/// The holder of the shard committed what another node had passed on before its pause.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_relayed_write_ends_with_its_client() {
+    let (store, holder, door) = relaying();
+    let before = ended(&store, door);
+    store.fleet.while_frozen(holder, || {
+        let due = before + abandon(writes(&store, door));
+        store.fleet.wait("the requests end", |_| ended(&store, door) >= due);
+        sleep(UNDER_WAY);
+    });
+    store.fleet.all_ready();
+    sleep(UNDER_WAY);
+    assert_unchanged(&store, door);
+}
+
+/// A network can deliver an attempt after the next one, and before the end of its connection.
+#[test]
+#[ignore = "CI tier"]
+fn slow_no_relayed_attempt_commits_after_its_call_has_succeeded() {
+    let (store, _, door) = relaying();
+    for (id, [first, late, class]) in [[2, 1, 4], [1, 2, 2], [3, 2, 2]].into_iter().enumerate() {
+        for (one, again) in writes(&store, door).into_iter().zip(writes(&store, door)) {
+            let line = one.0.line;
+            attempt(one.0, id, first).send(one.1).succeeded();
+            fill(&store, door);
+            let status = attempt(again.0, id, late).send(again.1).status;
+            assert_unchanged(&store, door);
+            assert_eq!(u32::from(status) / 100, class, "{line}: attempt {late} after {first}");
+        }
+    }
+    // The first attempt of a forked process is a new call.
+    for _fork in 0..3 {
+        attempt(store.request(door, "PUT /data/k"), 9, 1).send(b"fork").succeeded();
+        assert_eq!(store.done(door, "GET /data/k", b"").text(), "fork");
+        fill(&store, door);
+    }
+}
+
+/// Each attempt is given up before the other node has the bytes, so none of them could commit for its own client.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_completion_goes_on_while_its_repetition_waits() {
+    let mut store = Store::prepare(Fleet::temporary(2), "1");
+    store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
+    store.fleet.found();
+    store.done(1, "PUT /data", b"");
+    let bytes = content(1, 4 << 20);
+    let (line, parts) = upload(&store, 1, "/data/a", &[&bytes]);
+    let answer = (0..200).find_map(|_| store.request(2, &line).try_send(&parts, UNDER_WAY).ok());
+    answer.expect("an attempt is answered").succeeded();
+    assert!(store.done(2, "GET /data/a", b"").body == bytes);
+}
+
+/// Forked processes send the same id. All of them were told that they had won, or got 400 for another content.
+#[test]
+fn of_forked_clients_one_wins_a_condition() {
+    let store = &Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    (0..4).for_each(|fork| drop(store.done(1, &format!("PUT /data/{fork}"), &[fork])));
+    for kind in ["equal", "large", "own", "copy"] {
+        let write = |fork: usize, number| {
+            let line = format!("PUT /data/{kind}");
+            let request = attempt(store.request(1, &line), 1, number).with("if-none-match", "*");
+            let reply = match kind {
+                "equal" => request.send(b"taken"),
+                "large" => request.send(&[7; 20_000]),
+                // Contents that end with their CRC-32 all have the same one.
+                "own" => {
+                    let text = fork.to_string().into_bytes();
+                    request.send(&[&text[..], &crc32fast::hash(&text).to_le_bytes()].concat())
+                }
+                _ => request.with("x-amz-copy-source", format!("data/{fork}")).send(b""),
+            };
+            reply.status
+        };
+        let mut answers = scope(|scope| {
+            [0, 1, 2, 3]
+                .map(|fork| scope.spawn(move || (write(fork, 1), fork)))
+                .map(|one| one.join().expect("it is answered"))
+        });
+        answers.sort_unstable();
+        assert_eq!(answers.map(|(status, _)| status), [200, 412, 412, 412], "{kind}");
+        let [(_, winner), (_, loser), ..] = answers;
+        assert_eq!([write(winner, 2), write(winner, 12), write(loser, 1)], [200, 200, 412], "{kind}");
+        if matches!(kind, "own" | "copy") {
+            assert_eq!(write(loser, 2), 412, "{kind}");
+        }
+    }
+}
