@@ -9,7 +9,7 @@ use support::s3::Request;
 
 use crate::history::{Evidence, Shared};
 use crate::network::{S3_PORT, address};
-use crate::notes::now;
+use crate::notes::{now, object_path};
 use support::http::{NoReply, Reply};
 
 pub const BUCKET: &str = "proof";
@@ -22,13 +22,15 @@ pub const DURING_FAULT: &str = "S3 calls sent or open during a fault";
 pub const UNKNOWN: &str = "S3 calls with an unknown outcome";
 
 /// Request that may go to any node.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Message {
     /// Name in the table.
     pub kind: String,
     pub line: String,
     pub headers: Vec<(&'static str, String)>,
     pub body: Vec<u8>,
+    /// Whether the bucket comes and goes, so that its state can explain a refusal.
+    pub is_bucket_temporary: bool,
 }
 
 /// Meaning of an answer, or of its absence.
@@ -38,6 +40,8 @@ pub enum Outcome {
     Refused,
     /// The key has no object.
     Absent,
+    /// The state of an upload or a bucket forbids the request, which has no effect. The text is the code of S3.
+    Declined(String),
     /// The request has no effect, now or later.
     Nothing,
     /// The request may take effect at any later time, or never.
@@ -49,6 +53,13 @@ pub struct Endpoints<'a> {
     pub history: &'a Shared,
     /// Values by the ETags that the clients have computed.
     pub values: Mutex<BTreeMap<String, u64>>,
+    /// Targets of the uploads at which clients work, by the numbers of the clients.
+    pub uploads: Mutex<BTreeMap<u64, String>>,
+    /// Addresses of the nodes, from node 1 on.
+    pub addresses: Vec<SocketAddr>,
+    /// Buckets of the registers.
+    pub buckets: Vec<String>,
+    key: (&'a str, &'a str),
 }
 
 /// Returns the address of a node's endpoint.
@@ -67,12 +78,21 @@ impl Message {
     }
 }
 
-impl Endpoints<'_> {
+impl<'a> Endpoints<'a> {
+    pub fn new(
+        history: &'a Shared,
+        addresses: Vec<SocketAddr>,
+        key: (&'a str, &'a str),
+        buckets: Vec<String>,
+    ) -> Self {
+        Self { history, values: Mutex::default(), uploads: Mutex::default(), addresses, buckets, key }
+    }
+
     /// Sends a request to a node, and counts its outcome. An answer that no fault explains is a finding.
     pub fn send(&self, node: usize, message: &Message, limit: Duration) -> Outcome {
-        let (Message { kind, line, headers, body }, began) = (message, now());
-        let (address, headers, time) = (endpoint(node), headers.clone(), SystemTime::now());
-        let sent = Request { address, line, headers, key: ACCESS_KEY, time }.try_send(body, limit);
+        let (Message { kind, line, headers, body, .. }, began) = (message, now());
+        let (address, headers, time) = (self.addresses[node - 1], headers.clone(), SystemTime::now());
+        let sent = Request { address, line, headers, key: self.key, time }.try_send(body, limit);
         let is_cut_off = |reply: &Reply| {
             reply.header("content-length").is_some_and(|bytes| bytes != reply.body.len().to_string())
         };
@@ -87,7 +107,13 @@ impl Endpoints<'_> {
                     (412, _) => Outcome::Refused,
                     (404, "NoSuchKey") => Outcome::Absent,
                     // An upload ends with the process of its node.
-                    (404, "NoSuchUpload") | (400, "RequestTimeout") | (409 | 503, _) => Outcome::Nothing,
+                    (404, code @ "NoSuchUpload") => Outcome::Declined(code.to_owned()),
+                    (404 | 409, code @ ("NoSuchBucket" | "BucketNotEmpty"))
+                        if message.is_bucket_temporary =>
+                    {
+                        Outcome::Declined(code.to_owned())
+                    }
+                    (400, "RequestTimeout") | (409 | 503, _) => Outcome::Nothing,
                     (500, _) => Outcome::Unknown,
                     _ => {
                         history.find(Evidence::History, format!("node {node}: {line}: {}", reply.text()));
@@ -103,15 +129,25 @@ impl Endpoints<'_> {
         let row = match outcome {
             Outcome::Done(_) => SUCCEEDED,
             Outcome::Refused | Outcome::Absent => "S3 calls refused by the state of their key",
-            Outcome::Nothing => "S3 calls without an effect",
+            Outcome::Nothing | Outcome::Declined(_) => "S3 calls without an effect",
             Outcome::Unknown => UNKNOWN,
         };
         history.count(row, 1);
         history.count(&format!("{row}: {detail}"), 1);
         let has_met_fault = is_sent && history.healed_at > began;
         history.count(DURING_FAULT, u64::from(has_met_fault));
-        history.calls += u64::from(!matches!(outcome, Outcome::Nothing | Outcome::Unknown));
+        history.calls += u64::from(matches!(outcome, Outcome::Done(_) | Outcome::Refused | Outcome::Absent));
         outcome
+    }
+
+    /// Returns the bucket of a key. The keys that the clients share at a time are in one bucket.
+    pub fn bucket(&self, key: u64) -> &str {
+        &self.buckets[(key / 100) as usize % self.buckets.len()]
+    }
+
+    /// Returns the path of a key in a request.
+    pub fn target(&self, key: u64) -> String {
+        format!("/{}/{}", self.bucket(key), object_path(key))
     }
 
     /// Returns the value of an ETag, if a client has sent that content.

@@ -1,7 +1,6 @@
 //! Course of a run: the faults, the upgrade and the backups between them, and the checks at the end.
 
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use std::time::Duration;
 use support::wait::SetOnDrop;
 
 use crate::cluster::Cluster;
-use crate::endpoints::Endpoints;
+use crate::endpoints::{ACCESS_KEY, BUCKET, Endpoints, endpoint};
 use crate::history::{Evidence, Shared};
 use crate::notes::{NODES, Note, Order, now};
 use crate::s3::{CLIENTS, Client};
@@ -76,9 +75,11 @@ pub fn run_s3(options: &Options, dir: &Path, history: &Shared, chance: &mut Chan
         history.lock().event("nodes upgraded", &[node]);
     }
     cluster.raise_level();
-    let (endpoints, is_stopping) = (Endpoints { history, values: Mutex::default() }, AtomicBool::new(false));
+    let endpoints =
+        Endpoints::new(history, NODES.map(endpoint).to_vec(), ACCESS_KEY, vec![BUCKET.to_owned()]);
+    let is_stopping = AtomicBool::new(false);
     let mut own = Client::new(&endpoints, CLIENTS, options.seed);
-    cluster.until("the bucket is created", || own.create_bucket());
+    cluster.until("the bucket is created", || own.create_bucket(BUCKET));
     let calls_min = options.calls / CALLS_PER_S3_CALL;
     let mut run = Run { cluster, options, dir, history, chance, calls_min, faults: 0, power_cuts: 0 };
     thread::scope(|scope| {

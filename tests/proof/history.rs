@@ -40,6 +40,8 @@ pub struct History {
     pub applied_at: BTreeMap<usize, u64>,
     /// Time of the latest heal, or `u64::MAX` while a fault is in force.
     pub healed_at: u64,
+    /// Time at which the rehearsal has last ended a node, or `u64::MAX` while one stops.
+    pub ended_at: u64,
     /// Backups and listings that the driver has not checked yet.
     pub copies: Vec<Note>,
     pub orders_done: u64,
@@ -62,6 +64,7 @@ impl Shared {
             calls: 0,
             applied_at: BTreeMap::new(),
             healed_at: 0,
+            ended_at: 0,
             copies: Vec::new(),
             orders_done: 0,
             findings: BTreeMap::new(),

@@ -13,8 +13,8 @@ use std::{env, fs};
 
 use support::binary::errors;
 
-/// Tools of the run, with their Debian packages.
-const TOOLS: [(&str, &str); 8] = [
+/// Tools of the proof, with their Debian packages.
+pub const TOOLS: [(&str, &str); 8] = [
     ("mkfs.ext4", "e2fsprogs"),
     ("e2fsck", "e2fsprogs"),
     ("mkfs.xfs", "xfsprogs"),
@@ -28,7 +28,7 @@ const TOOLS: [(&str, &str); 8] = [
 const INSIDE: &str = "RINGWAY_PROOF_INSIDE";
 
 /// Executes this program again in new namespaces, and returns there.
-pub fn isolate(args: &[String]) -> Result<(), String> {
+pub fn isolate(args: &[String], tools: &[(&str, &str)]) -> Result<(), String> {
     if env::var_os(INSIDE).is_some() && process::id() == 1 {
         // The first process of a namespace gets only the signals that it handles.
         for signal in [libc::SIGINT, libc::SIGTERM, libc::SIGHUP] {
@@ -42,7 +42,7 @@ pub fn isolate(args: &[String]) -> Result<(), String> {
         return Err("the run mounts file systems and creates namespaces; run it as root".to_owned());
     }
     let path = env::var_os("PATH").unwrap_or_default();
-    for (tool, package) in TOOLS {
+    for (tool, package) in tools {
         if !env::split_paths(&path).any(|folder| folder.join(tool).exists()) {
             return Err(format!("{tool} is missing; install {package}"));
         }

@@ -7,7 +7,10 @@
 //! Before that, `moves` cuts the power under the `movers`: pulls, imports, cuts, backups and restores.
 //!
 //! A second cluster runs the program `ringway`. The clients in `s3` call its `endpoints` from the driver.
+//!
+//! `scripts/rehearse.sh` runs the `rehearsal`. There these clients reach nodes with default settings by a `balancer`.
 
+mod balancer;
 mod clients;
 mod cluster;
 mod copies;
@@ -22,6 +25,7 @@ mod network;
 mod node;
 mod notes;
 mod objects;
+mod rehearsal;
 mod s3;
 
 use std::panic::{self, AssertUnwindSafe};
@@ -118,8 +122,11 @@ fn main() -> ExitCode {
         node::run(number.parse().expect("the number of a node"), Path::new(dir), has_journal == "true");
         return ExitCode::SUCCESS;
     }
+    if args.first().is_some_and(|role| role == "rehearse") {
+        return rehearsal::main(&args);
+    }
     let options = Options::parse(&args).map_err(|why| format!("{why}\n{USAGE}"));
-    match options.and_then(|options| host::isolate(&args).map(|()| options)) {
+    match options.and_then(|options| host::isolate(&args, &host::TOOLS).map(|()| options)) {
         Ok(options) => prove(&options),
         Err(why) => {
             eprintln!("{why}");

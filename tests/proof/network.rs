@@ -15,6 +15,18 @@ pub fn address(node: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, node as u8, 2], PORT))
 }
 
+/// Brings up the loopback of the driver's namespace, with 100 Mbit/s to each of these ports and as much from it.
+pub fn slow_down_loopback(ports: impl Iterator<Item = u16>) {
+    run(&mut tool("ip link set lo up"));
+    run(&mut tool("tc qdisc add dev lo root handle 1: htb"));
+    let links = ports.flat_map(|port| [format!("dport {port}"), format!("sport {port}")]);
+    for (class, link) in (1..).zip(links) {
+        run(&mut tool(&format!("tc class add dev lo parent 1: classid 1:{class} htb rate 100mbit")));
+        run(tool("tc filter add dev lo parent 1: protocol ip u32 match ip")
+            .args(format!("{link} 0xffff flowid 1:{class}").split(' ')));
+    }
+}
+
 /// Router between the nodes.
 pub struct Network {
     live: PathBuf,

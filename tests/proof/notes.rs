@@ -17,6 +17,11 @@ pub const SMALL_BYTES_MAX: usize = 16 << 10;
 pub const PART_BYTES: usize = 5 << 20;
 /// First value whose file is larger than such a part.
 pub const TWO_PARTS: u64 = 1 << 61;
+/// First value whose lowest bits are the size of its file, and the number of these bits.
+const SIZED: u64 = 3 << 60;
+const SIZE_BITS: u32 = 26;
+/// Value of every object without a byte.
+pub const EMPTY: u64 = SIZED;
 
 /// Request of the driver, as a line on a node's standard input.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -140,10 +145,16 @@ pub fn parse_path(path: &str) -> Option<(u64, u64)> {
     Some((key.parse().ok()?, value.parse().ok()?))
 }
 
+/// Returns the value with this id whose file has this size, below 64 MiB.
+pub fn sized(id: u64, bytes: usize) -> u64 {
+    SIZED + (id << SIZE_BITS) + bytes as u64
+}
+
 /// Returns the size of a value's file. A few files have more than one chunk.
 pub fn file_bytes(value: u64) -> usize {
     let mut chance = Chance(value);
     match chance.below(400) {
+        _ if value >= SIZED => (value % (1 << SIZE_BITS)) as usize,
         _ if value >= TWO_PARTS => PART_BYTES + 1 + chance.below(40_000),
         0 => (1 << 20) + chance.below(1 << 18),
         1..120 => SMALL_BYTES_MAX + chance.below(40_000),
@@ -169,6 +180,9 @@ pub fn spare_path(value: u64) -> String {
 
 /// Returns the content of an object, which begins with its value.
 pub fn object(value: u64) -> Vec<u8> {
+    if value == EMPTY {
+        return Vec::new();
+    }
     [&value.to_le_bytes()[..], &content(value, file_bytes(value).saturating_sub(8))].concat()
 }
 

@@ -1,20 +1,27 @@
 //! Clients of S3. They are threads of the driver, so they outlive every node and reach both sides of a partition.
 //!
 //! Each key is a register. Its value is in the content of its object, and a key without an object has the value 0.
+//!
+//! `attempts` sends and repeats the requests. `chores` has the calls that only the rehearsal makes.
+
+mod attempts;
+mod chores;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use md5::{Digest, Md5};
 use support::history::{Call, Op};
 use support::s3::hex;
 
+use crate::balancer::Balancer;
 use crate::clients::KEY_NANOS;
-use crate::endpoints::{BUCKET, DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted};
+use crate::endpoints::{DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted};
 use crate::history::{Evidence, History};
-use crate::notes::{NODES, PART_BYTES, Swap, TWO_PARTS, file_bytes, now, object, object_path, parse_object};
+use crate::notes::{PART_BYTES, Swap, TWO_PARTS, file_bytes, now, object, object_path, sized};
 use support::chance::Chance;
+
+pub use chores::{CHORES, LARGE_CALLS};
 
 /// Number of clients. Some stay at healthy nodes while the others wait for a node with a fault.
 pub const CLIENTS: u64 = 9;
@@ -24,11 +31,8 @@ const KEYS: [u64; 3] = [0, 7, 14];
 const FIRST_KEY: u64 = 4_000_000_000_000_000_000;
 /// Size above which an endpoint streams a body, and cannot repeat its request.
 const STREAMED_BYTES: usize = 512 << 10;
-/// Time limits of most calls, and of the calls that a client gives up early. The first outlasts that of an endpoint.
-const LIMIT: Duration = Duration::from_secs(30);
-const SHORT_LIMIT: Duration = Duration::from_millis(500);
 /// Kinds of call that have to succeed in each run.
-const KINDS: [&str; 10] = [
+pub const KINDS: [&str; 10] = [
     "put",
     "put with If-Match",
     "put with If-None-Match",
@@ -51,23 +55,35 @@ struct Version {
 /// Client with one call at a time.
 pub struct Client<'a> {
     endpoints: &'a Endpoints<'a>,
+    /// Balancer of the rehearsal. A client that has one acts as an SDK does.
+    balancer: Option<&'a Balancer>,
     chance: Chance,
     /// Node that gets the next call.
     node: usize,
     /// Latest value or id that this client has drawn. Its last digit is the number of the client.
     id: u64,
+    /// Times at which those attempts of the latest call began whose outcome is unknown.
+    doubts: Vec<u64>,
+    /// Whether the outcome of the latest call is `Outcome::Declined`.
+    was_declined: bool,
 }
 
 impl<'a> Client<'a> {
     /// Returns the client with a number below 10.
     pub fn new(endpoints: &'a Endpoints<'a>, number: u64, seed: u64) -> Self {
-        let node = NODES[number as usize % NODES.len()];
-        Self { endpoints, chance: Chance(seed.wrapping_mul(10).wrapping_add(number)), node, id: number }
+        let node = 1 + number as usize % endpoints.addresses.len();
+        let chance = Chance(seed.wrapping_mul(10).wrapping_add(number));
+        Self { endpoints, balancer: None, chance, node, id: number, doubts: Vec::new(), was_declined: false }
+    }
+
+    /// Returns a client that goes to ready nodes only, and repeats its calls.
+    pub fn behind(self, balancer: &'a Balancer) -> Self {
+        Self { balancer: Some(balancer), ..self }
     }
 
     /// Returns whether the bucket exists now.
-    pub fn create_bucket(&mut self) -> bool {
-        matches!(self.send(&Message::new("bucket", format!("PUT /{BUCKET}"), Vec::new())), Outcome::Done(_))
+    pub fn create_bucket(&mut self, bucket: &str) -> bool {
+        matches!(self.send(&Message::new("bucket", format!("PUT /{bucket}"), Vec::new())), Outcome::Done(_))
     }
 
     /// Makes calls until the flag is set.
@@ -84,16 +100,22 @@ impl<'a> Client<'a> {
             let expected = (self.chance.below(3) > 0).then_some(&last);
             let seen = match self.chance.below(100) {
                 0..4 => self.put_own().and_then(|source| self.copy(source, key, expected)),
-                4..8 => self.upload(key, expected),
+                4..8 => {
+                    let value =
+                        if self.chance.below(12) == 0 { self.new_id() + TWO_PARTS } else { self.new_value() };
+                    self.upload(key, expected, value)
+                }
                 8..33 => {
                     let value = self.new_value();
                     self.put(key, expected, value)
                 }
                 33..45 => {
-                    let message = Message::new("delete", format!("DELETE {}", target(key)), Vec::new());
+                    let message =
+                        Message::new("delete", format!("DELETE {}", self.endpoints.target(key)), Vec::new());
                     self.change(key, expected.filter(|last| last.value != 0), message, Version::default())
                 }
                 45..55 => self.list(key),
+                55..57 if self.balancer.is_some() => self.put_empty(key),
                 _ => self.get(key),
             };
             known[index] = (key, seen.unwrap_or(last));
@@ -112,7 +134,12 @@ impl Client<'_> {
     fn put(&mut self, key: u64, expected: Option<&Version>, value: u64) -> Option<Version> {
         let body = object(value);
         let version = self.announce(value, hex(&Md5::digest(&body)));
-        self.change(key, expected, Message::new("put", format!("PUT {}", target(key)), body), version)
+        self.change(
+            key,
+            expected,
+            Message::new("put", format!("PUT {}", self.endpoints.target(key)), body),
+            version,
+        )
     }
 
     /// Puts an object that stays, under its value as the key. Each later power cut checks its files.
@@ -128,31 +155,48 @@ impl Client<'_> {
 
     /// Copies an object that stays. It is copied once, so its value is new for the key.
     fn copy(&mut self, source: Version, key: u64, expected: Option<&Version>) -> Option<Version> {
-        let mut message = Message::new("copy", format!("PUT {}", target(key)), Vec::new());
-        message.headers.push(("x-amz-copy-source", target(source.value)));
+        let mut message = Message::new("copy", format!("PUT {}", self.endpoints.target(key)), Vec::new());
+        message.headers.push(("x-amz-copy-source", self.endpoints.target(source.value)));
         self.change(key, expected, message, source)
     }
 
-    /// Uploads one part or two. Each step goes to a node of its own choice.
-    fn upload(&mut self, key: u64, expected: Option<&Version>) -> Option<Version> {
-        let value = self.new_value() + if self.chance.below(12) == 0 { TWO_PARTS } else { 0 };
-        let begin = Message::new("upload begun", format!("POST {}?uploads=", target(key)), Vec::new());
-        let Outcome::Done(begun) = self.send(&begin) else { return None };
-        let id = begun.all("UploadId").concat();
-        let done = self.complete(key, expected, value, &id);
-        if done.is_none() {
-            let line = format!("DELETE {}?uploadId={id}", target(key));
-            self.send(&Message::new("upload aborted", line, Vec::new()));
-        }
+    /// Uploads a value in parts. Each step goes to a node of its own choice.
+    fn upload(&mut self, key: u64, expected: Option<&Version>, value: u64) -> Option<Version> {
+        let target = self.endpoints.target(key);
+        let uploads = &self.endpoints.uploads;
+        uploads.lock().expect("no client panics with the lock").insert(self.id % 10, target.clone());
+        let begin = Message::new("upload begun", format!("POST {target}?uploads="), Vec::new());
+        let done = loop {
+            let began = now();
+            let Outcome::Done(begun) = self.send(&begin) else { break None };
+            let id = begun.all("UploadId").concat();
+            let done = self.complete(key, expected, value, &id);
+            if done.is_some() {
+                break done;
+            }
+            if self.balancer.is_none() || !self.was_declined {
+                self.abort(&target, &id);
+                break None;
+            }
+            if self.endpoints.history.lock().ended_at < began {
+                break self.wrong(&begin, &format!("the upload {id} is gone, although no node has ended"));
+            }
+            self.endpoints.history.lock().count("uploads begun again after the end of a node", 1);
+        };
+        uploads.lock().expect("no client panics with the lock").remove(&(self.id % 10));
         done
+    }
+
+    fn abort(&mut self, target: &str, id: &str) {
+        self.send(&Message::new("upload aborted", format!("DELETE {target}?uploadId={id}"), Vec::new()));
     }
 
     fn complete(&mut self, key: u64, expected: Option<&Version>, value: u64, id: &str) -> Option<Version> {
         let (body, mut digests, mut listed) = (object(value), Vec::new(), String::new());
         for (part, number) in body.chunks(PART_BYTES).zip(1..) {
             self.change_node();
-            let line = format!("PUT {}?partNumber={number}&uploadId={id}", target(key));
-            let kind = if number == 1 { "first part" } else { "second part" };
+            let line = format!("PUT {}?partNumber={number}&uploadId={id}", self.endpoints.target(key));
+            let kind = if number == 1 { "first part" } else { "further part" };
             let Outcome::Done(_) = self.send(&Message::new(kind, line, part.to_vec())) else { return None };
             let digest = Md5::digest(part);
             listed += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{}</ETag></Part>", hex(&digest));
@@ -160,7 +204,8 @@ impl Client<'_> {
         }
         self.change_node();
         let tag = format!("{}-{}", hex(&Md5::digest(&digests)), body.len().div_ceil(PART_BYTES));
-        let (version, line) = (self.announce(value, tag), format!("POST {}?uploadId={id}", target(key)));
+        let (version, line) =
+            (self.announce(value, tag), format!("POST {}?uploadId={id}", self.endpoints.target(key)));
         let body = format!("<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>");
         self.change(key, expected, Message::new("completion", line, body.into()), version)
     }
@@ -182,32 +227,26 @@ impl Client<'_> {
             message.headers.push((header, text));
             message.kind += &format!(" with {name}");
         }
-        let is_named = self.chance.below(2) == 0;
-        if is_named {
-            message.headers.push(("amz-sdk-invocation-id", self.new_id().to_string()));
-        }
         let began = now();
-        let mut outcome = self.send(&message);
-        // A change with a token happens once. Only the success of its repetition tells the outcome.
-        if matches!(outcome, Outcome::Unknown) && has_token && is_named {
-            message.kind = "repetition after an unknown outcome".to_owned();
-            if let done @ Outcome::Done(_) = self.send(&message) {
-                outcome = done;
-            }
-        }
+        let outcome = self.send_change(&mut message, has_token);
         let (from, to) = (expected.map(|version| version.value), new.value);
+        // Each attempt is a write of its own, but the attempts with one token take effect once.
+        if has_token {
+            self.doubts.truncate(usize::from(!matches!(outcome, Outcome::Done(_))));
+        }
+        let doubt =
+            from.map_or(Op::Write { to, is_certain: false }, |from| Op::Swap { from, to, is_applied: None });
+        self.doubts.iter().for_each(|began| self.note(key, *began, doubt));
         let op = match (&outcome, from) {
             (Outcome::Done(_), None) => Op::Write { to, is_certain: true },
-            (Outcome::Unknown, None) => Op::Write { to, is_certain: false },
             (Outcome::Done(_), Some(from)) if to == 0 => Op::Delete { from },
             (Outcome::Done(_), Some(from)) => Op::Swap { from, to, is_applied: Some(true) },
             (Outcome::Refused, Some(from)) => Op::Swap { from, to, is_applied: Some(false) },
-            (Outcome::Unknown, Some(from)) => Op::Swap { from, to, is_applied: None },
             (Outcome::Absent, Some(1..)) => Op::Read(0),
             (Outcome::Refused | Outcome::Absent, _) => {
                 return self.wrong(&message, "no condition explains its refusal");
             }
-            (Outcome::Nothing, _) => {
+            (Outcome::Nothing | Outcome::Unknown | Outcome::Declined(_), _) => {
                 // The last reads have to cover this key too.
                 self.endpoints.history.lock().registers.entry(key).or_default();
                 return None;
@@ -225,12 +264,12 @@ impl Client<'_> {
     }
 
     fn get(&mut self, key: u64) -> Option<Version> {
-        let (message, began) = (Message::new("get", format!("GET {}", target(key)), Vec::new()), now());
+        let (message, began) =
+            (Message::new("get", format!("GET {}", self.endpoints.target(key)), Vec::new()), now());
         let version = match self.send(&message) {
             Outcome::Done(reply) => {
                 let tag = unquoted(reply.header("etag").unwrap_or_default());
-                let value =
-                    self.endpoints.value_of(&tag).filter(|value| parse_object(&reply.body) == Some(*value));
+                let value = self.endpoints.value_of(&tag).filter(|value| object(*value) == reply.body);
                 let Some(value) = value else {
                     return self.wrong(&message, "its bytes or its ETag are wrong");
                 };
@@ -240,7 +279,9 @@ impl Client<'_> {
                 Version { value, tag }
             }
             Outcome::Absent => Version::default(),
-            Outcome::Refused => return self.wrong(&message, "no condition explains its refusal"),
+            Outcome::Refused | Outcome::Declined(_) => {
+                return self.wrong(&message, "no condition explains its refusal");
+            }
             Outcome::Nothing | Outcome::Unknown => return None,
         };
         self.note(key, began, Op::Read(version.value));
@@ -249,11 +290,12 @@ impl Client<'_> {
 
     /// Lists the keys that the clients share together with this one. The list is a read of each.
     fn list(&mut self, key: u64) -> Option<Version> {
-        let line = format!("GET /{BUCKET}?list-type=2&prefix={}%2F{}", key % 7, key / 100);
+        let line =
+            format!("GET /{}?list-type=2&prefix={}%2F{}", self.endpoints.bucket(key), key % 7, key / 100);
         let (message, began) = (Message::new("list", line, Vec::new()), now());
         let reply = match self.send(&message) {
             Outcome::Done(reply) => reply,
-            Outcome::Refused | Outcome::Absent => {
+            Outcome::Refused | Outcome::Absent | Outcome::Declined(_) => {
                 return self.wrong(&message, "no condition explains its refusal");
             }
             Outcome::Nothing | Outcome::Unknown => return None,
@@ -274,20 +316,6 @@ impl Client<'_> {
         own
     }
 
-    /// Sends a request. The client goes to another node after a failure.
-    fn send(&mut self, message: &Message) -> Outcome {
-        let limit = if self.chance.below(5) == 0 { SHORT_LIMIT } else { LIMIT };
-        let outcome = self.endpoints.send(self.node, message, limit);
-        if matches!(outcome, Outcome::Nothing | Outcome::Unknown) {
-            self.node = NODES[(self.node + self.chance.below(NODES.len() - 1)) % NODES.len()];
-        }
-        outcome
-    }
-
-    fn change_node(&mut self) {
-        self.node = NODES[self.chance.below(NODES.len())];
-    }
-
     fn new_id(&mut self) -> u64 {
         self.id += 10;
         self.id
@@ -295,6 +323,11 @@ impl Client<'_> {
 
     /// Returns a new value. One in 25 has a body that an endpoint streams.
     fn new_value(&mut self) -> u64 {
+        if self.balancer.is_some() && self.chance.below(8) == 0 {
+            // These sizes, from 32 KiB to 1 MiB, fill the gap between the others.
+            let least = (32 << 10) << self.chance.below(5);
+            return sized(self.new_id(), least + self.chance.below(least));
+        }
         let is_large = self.chance.below(25) == 0;
         let mut ids = std::iter::repeat_with(|| self.new_id());
         ids.find(|id| (file_bytes(*id) > STREAMED_BYTES) == is_large).expect("the ids have no end")
@@ -333,8 +366,4 @@ pub fn check(history: &mut History) {
             history.find(Evidence::Run, format!("fewer than {least} {row}; give more --calls and --faults"));
         }
     }
-}
-
-fn target(key: u64) -> String {
-    format!("/{BUCKET}/{}", object_path(key))
 }
