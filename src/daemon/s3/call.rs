@@ -158,7 +158,8 @@ impl Call {
         let given = given.or_else(|| head.header(INVOCATION).map(|id| digest_of(&[&key.id, id])));
         let (may_be_repeated, name) = (given.is_some(), given.unwrap_or_else(|| id.to_owned()));
         let relayed = relayed.map(|(task, _)| task);
-        let request = relayed.and(head.header(REQUEST)).unwrap_or(id).to_owned();
+        // An older node does not name the request, and its repetitions must not look like forks.
+        let request = if relayed.is_some() { head.header(REQUEST).unwrap_or(&name) } else { id }.to_owned();
         let call = Self {
             service,
             rules,

@@ -44,18 +44,17 @@ impl<'a> Change<'a> {
         &self,
         make: impl Fn() -> F,
     ) -> Result<bool> {
-        let done = self.decide(&make).await;
-        if let (Err(error), Some(Token::Later { former, .. })) = (&done, &self.attempt.token)
-            && error.code == Code::PreconditionFailed
+        if let Some(Token::Later { former, .. }) = &self.attempt.token
+            && !self.conditions.are_none()
         {
-            // During an upgrade, an older node may have committed the first attempt.
+            // During an upgrade, an older node may have committed the first attempt. The condition may hold again.
             let attempt = Attempt { token: Some(Token::Unique(former.clone())), ..self.attempt.clone() };
             match Box::pin(Self { attempt, ..*self }.is_recorded(&make)).await {
                 Ok(false) | Err(ChangeError::Refused { .. }) => {}
                 recorded => return Ok(recorded?),
             }
         }
-        done
+        self.decide(&make).await
     }
 
     async fn decide<F: Future<Output = Result<Batch, ChangeError>>>(

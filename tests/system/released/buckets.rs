@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::make::content;
-use super::make_buckets::{HEADERS, KEYS, done, listings, nodes, request};
+use super::make_buckets::{HEADERS, KEYS, done, listings, lock, nodes, request};
 use super::unpacked::Unpacked;
 use support::binary::files;
 use support::wait::until;
@@ -25,6 +25,8 @@ fn buckets_open_whole_on_roots_that_keep_an_overwritten_key_and_go_on() {
         assert_eq!(request(node, "PUT /deleted/key").send(b"late").error(), "404 NoSuchBucket");
     }
 
+    lock(2);
+    assert_eq!(request(1, "GET /data/lock").send(b"").status, 404, "a conditional put is applied once");
     done("PUT /deleted", b"");
     for key in ["deleted/key", "data/overwritten"] {
         done(&format!("PUT /{key}"), &content(key, 20_000));

@@ -83,6 +83,12 @@ pub fn listings(node: u8) -> String {
     lines.map(|line| request(node, line).send(b"").succeeded().text()).join("\n")
 }
 
+/// Sends an attempt of an SDK's conditional put, whose token the shard has to remember.
+pub fn lock(attempt: u32) {
+    let put = request(1, "PUT /data/lock").with("if-none-match", "*").with("amz-sdk-invocation-id", "lock");
+    put.with("amz-sdk-request", format!("attempt={attempt}")).send(b"taken").succeeded();
+}
+
 fn fill() {
     for bucket in ["again", "deleted"] {
         done(&format!("PUT /{bucket}"), b"");
@@ -93,6 +99,8 @@ fn fill() {
     done("PUT /again", b"");
     done("PUT /again/key", &content("second bucket", 100));
     done("PUT /data", b"");
+    lock(1);
+    done("DELETE /data/lock", b"");
     done("PUT /data/empty", b"");
     done("PUT /data/folder/middle", &content("middle", 70_000));
     request(1, "PUT /data/copied").with("x-amz-copy-source", "data/folder/middle").send(b"").succeeded();

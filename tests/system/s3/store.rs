@@ -3,12 +3,14 @@
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
+use ring::hmac;
+
 use crate::cluster::fleet::Fleet;
 use crate::processes::add_config;
 use support::binary::{chmod, write};
 use support::http::Reply;
 use support::ports;
-use support::s3::Request;
+use support::s3::{Request, hex};
 
 pub const SECRET: &str = "secret of all keys";
 const KEYS: &str = "[[key]]\nid = 'all'\nsecret = 'secret of all keys'\n";
@@ -70,4 +72,12 @@ pub fn upload(store: &Store, node: u64, target: &str, parts: &[&[u8]]) -> (Strin
         format!("POST {target}?uploadId={id}"),
         format!("<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>").into(),
     )
+}
+
+/// Returns a request without parameters as a node of 5f2e76a0 passes it on.
+pub fn relayed(request: Request<'_>) -> Request<'_> {
+    let task = r#"["whole","0123"]"#;
+    let key = hmac::Key::new(hmac::HMAC_SHA256, format!("ringway-task{SECRET}").as_bytes());
+    let mac = hmac::sign(&key, format!("{task}\n{}\n", request.line.replace(' ', "\n")).as_bytes());
+    request.with("x-ringway-task", format!("{task} {}", hex(mac.as_ref())))
 }
