@@ -155,6 +155,7 @@ spec:
             timeoutSeconds: 10
           # A new pod passes when it has caught up, which a rollout waits for. A cause that all pods share fails none.
           readinessProbe:
+            # With `admin_tls`, add `scheme: HTTPS`.
             httpGet: {path: /-/ready, port: admin}
             periodSeconds: 2
             timeoutSeconds: 5

@@ -67,14 +67,14 @@ fn of_shard(node: &CoreNode, shard: &Shard, facts: &mut Vec<Fitness>) {
     let voters = Vec::from_iter(group.voters().into_keys());
     facts.extend((voters.len() > 1 && group.live_leader().is_some()).then_some(Fitness::InContact));
     facts.extend(of_log(node, group));
+    let can_catch_up = group.live_leader().is_some() && shard.replication.full_problem(|| false).is_none();
     if !shard.replication.applies_log() {
-        facts.push(stalled(
-            node,
-            id.group(),
-            voters,
-            format!("shard {id} has not applied what is committed"),
-        ));
-    } else if group.live_leader().is_some() && shard.replication.full_problem(|| false).is_none() {
+        let why = format!("shard {id} has not applied what is committed");
+        // A stall looks shared if the other nodes report late. That must not end a start, and release a rollout.
+        let takes_entries = can_catch_up && log_not_ready(group.id(), group).is_none();
+        facts.extend(takes_entries.then(|| Fitness::CatchingUp(why.clone())));
+        facts.push(stalled(node, id.group(), voters, why));
+    } else if can_catch_up {
         if shard.replication.is_filling() {
             facts.push(Fitness::CatchingUp(format!("shard {id} fetches the files that it has missed")));
         }

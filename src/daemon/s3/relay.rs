@@ -167,17 +167,29 @@ impl Peers {
         if !is_stopping() && !self.engine.admin().is_drained().await.map_err(unavailable)? {
             return Ok(None);
         }
-        let (report, placed) =
-            (self.report().await?, self.engine.admin().placement().await.map_err(unavailable)?);
-        let has_shard =
-            |node| placed.shard(shard).is_none_or(|shard| shard.holders().any(|holder| holder == node));
-        let able =
-            report.able(Capability::Ingest).filter(|one| !one.is_drained && !one.client_address.is_empty());
-        let other =
-            able.map(|member| NodeId(member.node)).find(|node| node.0 != report.node && has_shard(*node));
+        let other = self.other_for(shard, Capability::Ingest).await?;
         other
             .map(Some)
             .ok_or_else(|| unavailable("this node is drained or stops, and no other can begin the upload"))
+    }
+
+    /// Fails if this node stops, and another one can serve a download. Other nodes do not know of the stop, and their
+    /// downloads would go on until it cuts the last ones off.
+    pub(super) async fn admit_download(&self, shard: ShardId) -> Result<()> {
+        if is_stopping() && matches!(Box::pin(self.other_for(shard, Capability::Query)).await, Ok(Some(_))) {
+            return Err(unavailable("the node with the shard stops"));
+        }
+        Ok(())
+    }
+
+    /// Returns another holder of a shard that can do some work.
+    async fn other_for(&self, shard: ShardId, work: Capability) -> Result<Option<NodeId>> {
+        let report = self.report().await?;
+        let placed = self.engine.admin().placement().await.map_err(unavailable)?;
+        let has_shard =
+            |node| placed.shard(shard).is_none_or(|shard| shard.holders().any(|holder| holder == node));
+        let able = report.able(work).filter(|one| !one.is_drained && !one.client_address.is_empty());
+        Ok(able.map(|member| NodeId(member.node)).find(|node| node.0 != report.node && has_shard(*node)))
     }
 
     /// Returns the other nodes that answer and have an endpoint.

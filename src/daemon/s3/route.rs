@@ -30,6 +30,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Answer> {
     let _place = call.place_for_document(&body)?;
     if let Some(task) = call.relayed {
+        if call.operation == Operation::GetObject {
+            call.service.peers.admit_download(call.shard().await?.id()).await?;
+        }
         return perform(call, task, body).await;
     }
     let told = call.head.header("x-amz-decoded-content-length").and_then(|bytes| bytes.parse().ok());

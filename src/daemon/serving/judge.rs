@@ -11,6 +11,8 @@ use crate::daemon::cuts::requests::lacking_last_cut;
 /// Problems with which a voter takes no entries of a group.
 const NO_VOTE: [ProblemKind; 4] =
     [ProblemKind::ShardUnopened, ProblemKind::GroupStopped, ProblemKind::LogFull, ProblemKind::LogBehind];
+/// Time without a leader after which a start no longer expects one. Voters that answer may have lost their logs.
+const ELECTION_SECONDS_MAX: u64 = 20;
 
 /// Returns whether a member reports that its log of a group takes no entries. A problem without a shard concerns all.
 pub(crate) fn takes_no_entries(member: &ClusterMember, group: u32) -> bool {
@@ -70,8 +72,9 @@ fn judge_stalls(facts: &[Fitness], cluster: &ClusterReport, is_starting: bool) -
         let heard = Vec::from_iter(voters.iter().filter_map(answering));
         let able = heard.iter().filter(|member| !takes_no_entries(member, group.0)).count();
         let is_led = cluster.members.iter().any(|member| member.leads.contains(&group.0));
+        let is_electing = is_starting && !lacks_leader_for_long(cluster, *group);
         // The group commits without this node, or is about to elect the leader that a start waits for.
-        if 2 * able > voters.len() && (is_led || is_starting) {
+        if 2 * able > voters.len() && (is_led || is_electing) && !do_all_others_stall(cluster) {
             return Err(why.clone());
         }
         if *group == GroupId::CLUSTER
@@ -84,9 +87,26 @@ fn judge_stalls(facts: &[Fitness], cluster: &ClusterReport, is_starting: bool) -
     Ok(())
 }
 
+fn lacks_leader_for_long(cluster: &ClusterReport, group: GroupId) -> bool {
+    let Some(shard) = group.shard() else { return false };
+    cluster.members.iter().flat_map(|member| &member.problems).any(|one| {
+        one.kind == ProblemKind::NoLeader && one.shard == Some(shard.0) && one.seconds >= ELECTION_SECONDS_MAX
+    })
+}
+
+/// Returns whether each other node that clients could use has a stalled log too. Full disks stop another one on each.
+fn do_all_others_stall(cluster: &ClusterReport) -> bool {
+    let is_usable =
+        |one: &&ClusterMember| one.node != cluster.node && one.version.is_some() && !one.is_drained;
+    let others = Vec::from_iter(cluster.members.iter().filter(is_usable));
+    !others.is_empty()
+        && others.iter().all(|member| member.problems.iter().any(|one| NO_VOTE.contains(&one.kind)))
+}
+
 #[cfg(test)]
 mod tests {
     use ringway::engine::Problem;
+    use ringway::ids::ShardId;
 
     use super::*;
 
@@ -117,5 +137,43 @@ mod tests {
         }
         assert!(is_ready(1, &[2, 3], &[]));
         assert!(!is_ready(0, &[2, 3], &[]));
+    }
+
+    /// Returns whether node 1 ends its start while shard 1 stalls on it. Each node has one problem.
+    fn starts(leader: Option<u64>, problem: impl Fn(u32) -> Problem) -> bool {
+        let group = ShardId(1).group();
+        let mut cluster = ClusterReport::default();
+        cluster.node = 1;
+        for node in 1..=3 {
+            let mut member = ClusterMember::default();
+            member.node = u64::from(node);
+            member.version = Some(String::new());
+            member.leads.extend((leader == Some(member.node)).then_some(group.0));
+            member.problems.push(problem(node));
+            cluster.members.push(member);
+        }
+        let voters = (1..=3).map(NodeId).collect();
+        judge_stalls(&[Fitness::Stalled { group, voters, why: String::new() }], &cluster, true).is_ok()
+    }
+
+    #[test]
+    fn full_disks_that_stop_another_log_on_each_node_take_none_out() {
+        let of = |kind, node| Problem::new(kind, "", "").in_shard(ShardId(node));
+        assert!(starts(Some(2), |node| of(ProblemKind::LogFull, node)));
+        assert!(!starts(Some(2), |node| of(
+            if node < 3 { ProblemKind::LogFull } else { ProblemKind::FileLost },
+            node
+        )));
+    }
+
+    #[test]
+    fn a_start_waits_for_an_election_and_not_for_voters_without_their_logs() {
+        let leaderless = |seconds| {
+            let mut problem = Problem::new(ProblemKind::NoLeader, "", "").in_shard(ShardId(1));
+            problem.seconds = seconds;
+            problem
+        };
+        assert!(!starts(None, |_| leaderless(1)));
+        assert!(starts(None, |_| leaderless(ELECTION_SECONDS_MAX)));
     }
 }

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::readiness::{probe, until_probed};
-use super::store::{Store, upload};
+use super::store::{Store, relayed, upload};
 use support::binary::{content, errors, printed, succeeded};
 use support::wait::until;
 
@@ -65,6 +65,7 @@ fn slow_a_stop_turns_unready_hands_over_and_finishes_a_download_and_an_upload() 
     let (brake, reader) = download(&store);
     let (line, parts) = upload(&store, 1, "/data/begun", &[b"part"]);
     let [complete, begin] = [store.request(2, &line), store.request(1, "POST /data/later?uploads=")];
+    let passed_on = relayed(store.request(1, "GET /data/large"));
     let address = store.addresses[0];
     let fleet = store.fleet.asked();
     let later = thread::scope(|scope| {
@@ -75,6 +76,7 @@ fn slow_a_stop_turns_unready_hands_over_and_finishes_a_download_and_an_upload() 
             fleet.wait("another node writes", |fleet| {
                 fleet.told(2, &["cluster"])["leases"][0]["holder"].as_u64().is_some_and(|node| node != 1)
             });
+            assert_eq!(passed_on.send(b"").status, 503, "another holder serves new downloads");
             complete.send(&parts).succeeded();
             let later = begin.send(b"").succeeded().all("UploadId").concat();
             thread::sleep(Duration::from_secs(6));
