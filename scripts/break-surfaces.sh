@@ -18,7 +18,7 @@ cd "$scratch/ringway"
 asked=("$@")
 unnoticed=0
 # First check that the tests pass without a break.
-if ! { scripts/public-api.sh && cargo test --bin ringway --test sim --test system --test tidy -- \
+if ! { scripts/public-api.sh && cargo optimised --bin ringway --test sim --test system --test tidy -- \
     reference format:: levels every_code names:: --include-ignored; } >"$scratch/log" 2>&1; then
     tail -40 "$scratch/log" >&2
     exit 2
@@ -36,7 +36,7 @@ attempt() {
         echo "$surface: $file has nothing to break by $edit" >&2
         exit 2
     fi
-    if [ $# -eq 0 ]; then scripts/public-api.sh; else cargo test "$@" -- --include-ignored --exact "$test"; fi >"$scratch/log" 2>&1 || true
+    if [ $# -eq 0 ]; then scripts/public-api.sh; else cargo optimised "$@" -- --include-ignored --exact "$test"; fi >"$scratch/log" 2>&1 || true
     # A build that fails proves nothing about the test.
     if grep -qF "test $test ... FAILED" "$scratch/log"; then
         result="\`$test\`"

@@ -44,12 +44,10 @@ run_part() {
             each cargo optimised --test sim -- --include-ignored --skip nodes::
             ;;
         real)
-            local programs=(--no-fail-fast --lib --bins --test allocations --test kernel --test tidy)
-            each cargo test "${programs[@]}"
-            each cargo test "${programs[@]}" -- --ignored ::slow_
+            each cargo test --no-fail-fast --lib --bins --test allocations --test kernel --test tidy
             each cargo optimised-examples
             each cargo optimised --test system
-            each cargo optimised --test system -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
+            each cargo optimised --test kernel --test system -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
             each cargo test --doc
             each cargo test --features tokio-uring,glommio --test kernel executors::
             each cargo check --package ringway --lib --no-default-features --features backup
@@ -59,7 +57,7 @@ run_part() {
             each install_debian chromium
             each cargo optimised-examples
             each cargo optimised --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
-            each cargo test --lib --bin ringway -- --ignored ::long_
+            each cargo test --features all-tests --lib --bin ringway -- --ignored ::long_
             ;;
         proof)
             each scripts/prove.sh --only library

@@ -11,4 +11,4 @@ cd "$(dirname "$0")/.."
 
 describe_api
 RINGWAY_API=$(realpath "${CARGO_TARGET_DIR:-target}/doc/ringway.json") \
-    cargo test --test tidy -- --ignored public_api:: --skip write_lists
+    cargo optimised --test tidy -- --ignored public_api:: --skip write_lists

@@ -24,5 +24,5 @@ trap 'rm -rf "$sources"' EXIT
 git archive "$commit" | tar -x -C "$sources"
 (cd "$sources" && CARGO_TARGET_DIR=$target describe_api)
 RINGWAY_API=$target/doc/ringway.json RELEASED_SOURCES=$sources \
-    cargo test --quiet --test tidy -- --ignored --exact public_api::write_lists
+    cargo optimised --quiet --test tidy -- --ignored --exact public_api::write_lists
 git diff --stat -- tests/tidy/public_api

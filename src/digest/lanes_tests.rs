@@ -157,6 +157,7 @@ fn two_lanes_of_different_lengths_give_the_right_digests() {
     check_two_lanes(lengths());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_every_length_of_the_last_two_blocks_of_a_leaf_is_right() {

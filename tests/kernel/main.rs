@@ -2,6 +2,7 @@
 //!
 //! If the machine lacks a feature, its test is skipped, and a line names the feature: `skipped: …`.
 
+#![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
 #![expect(missing_docs, reason = "a test binary has no readers of its items")]
 
 // The simulator runs the same scenes of connections, with the same certificates.

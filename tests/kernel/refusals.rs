@@ -115,6 +115,7 @@ fn node(root: &Path) -> Builder {
     Engine::builder().cluster(ClusterId([7; 16])).node(NodeId(1), any).root(root).secret(SECRET)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_and_connections_do_the_same_without_io_uring() {

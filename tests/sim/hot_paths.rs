@@ -126,6 +126,7 @@ fn own_cost(profile: &str) -> u64 {
     sum
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_hot_paths_take_at_most_a_tenth_more_instructions_than_were_recorded() {

@@ -1,5 +1,7 @@
 //! Tests that are decided by a seed: first those of the simulator itself, then those of the product, layer by layer.
 
+#![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
+
 mod self_test;
 mod simulator;
 

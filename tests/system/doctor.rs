@@ -55,6 +55,7 @@ fn direct_io_that_is_accepted_but_ignored_is_reported() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_ext4_without_a_journal_is_reported() {

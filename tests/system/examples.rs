@@ -25,6 +25,7 @@ fn number(told: &str, prefix: &str) -> Option<u64> {
 }
 
 /// The engine compacts without a pause, and a reader on a slow replica opens every file of every view.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_reader_on_a_slow_replica_opens_every_file_of_every_view() {
@@ -35,6 +36,7 @@ fn slow_a_reader_on_a_slow_replica_opens_every_file_of_every_view() {
 }
 
 /// The primary is killed. The standby continues its series, and a reader finds every point once.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_standby_continues_the_series_of_a_killed_primary() {
@@ -47,6 +49,7 @@ fn slow_a_standby_continues_the_series_of_a_killed_primary() {
 }
 
 /// The writer of a log stops. The next one replays every record, and a third node follows both.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_example_of_a_log_goes_on_after_its_first_writer() {

@@ -5,6 +5,8 @@
 //! All tests share this process and may run beside each other on a busy machine. So they wait for conditions
 //! (`support::wait`), assert no upper bound on a time, and take their ports from `support::ports`.
 
+#![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
+
 // Small disks, clusters in this process, and clusters of processes.
 mod disk;
 mod nodes;

@@ -40,6 +40,7 @@ fn copy(select: &str, to: &Path) {
     fs::rename(new, to).expect("renamed");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {

@@ -78,6 +78,7 @@ fn command_with(mut command: Command, secret: &Path) -> Command {
     command
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_commands_of_a_cluster_print_what_the_page_says() {

@@ -29,6 +29,7 @@ fn write_out() {
     );
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_of_small_files_in_many_folders_needs_few_flushes_and_at_most_1024_descriptors() {
@@ -62,6 +63,7 @@ fn slow_a_pull_of_small_files_in_many_folders_needs_few_flushes_and_at_most_1024
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_of_small_files_in_many_folders_needs_few_flushes_and_at_most_1024_descriptors() {

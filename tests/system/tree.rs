@@ -59,6 +59,7 @@ fn same_sums(source: &Path, found: &[String]) {
     assert_eq!(expected.len(), found.len());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves() {
@@ -76,6 +77,7 @@ fn slow_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_mov
     assert_eq!((&again["bytes_fetched"], &again["bytes_reused"]), (&0.into(), &bytes.into()));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {

@@ -3,6 +3,8 @@
 //! The room table of docs/internals/architecture.md is the law for imports: whoever changes the picture changes the
 //! rule. Every rule is a function from text to findings, and has a test on text that breaks it.
 
+#![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
@@ -413,6 +415,7 @@ fn every_dependency_has_its_reason() {
 #[test]
 fn every_ignored_test_runs_in_a_tier() {
     none(tree().iter().flat_map(tiers::forgotten));
+    none(tree().iter().flat_map(tiers::compiled_in_vain));
 }
 
 #[test]

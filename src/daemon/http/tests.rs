@@ -1,5 +1,7 @@
 //! Tests of the limits on a request's head and on a connection.
 
+#![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
+
 use std::sync::Mutex;
 
 use ringway::engine::Certificates;
@@ -160,8 +162,7 @@ fn expect_continue_is_answered_and_a_large_body_gets_its_refusal() {
 }
 
 #[test]
-#[ignore = "CI tier"]
-fn slow_a_body_that_does_not_come_in_time_is_refused() {
+fn a_body_that_does_not_come_in_time_is_refused() {
     let server = serving(([127, 0, 0, 1], 0).into());
     let answer =
         asked(server.address(), &format!("{TOKEN}Content-Length: 9\r\nExpect: 100-continue\r\n\r\n"));
@@ -325,6 +326,7 @@ fn serving_much() -> Server {
 }
 
 /// Regression test: a body and an answer had five seconds each, so `fetch` never got a chunk at 1 Mbit/s.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_slow_but_steady_client_sends_its_body_and_gets_its_answer() {
@@ -344,6 +346,7 @@ fn long_a_slow_but_steady_client_sends_its_body_and_gets_its_answer() {
     assert!(stream.read_to_end(&mut Vec::new()).expect("it answers") > LARGE_BYTES);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_clients_that_do_not_read_block_neither_others_nor_a_stop() {

@@ -62,13 +62,3 @@ fn dropping_the_runtime_of_tokio_uring_stops_the_node() {
 
 #[cfg(feature = "glommio")]
 on!(glommio_host, crate::executors::runtimes::Glommio);
-
-#[cfg(not(feature = "tokio-uring"))]
-#[test]
-#[ignore = "built without the feature `tokio-uring`"]
-fn tokio_uring_host() {}
-
-#[cfg(not(feature = "glommio"))]
-#[test]
-#[ignore = "built without the feature `glommio`, whose build needs git, cc and sh"]
-fn glommio_host() {}

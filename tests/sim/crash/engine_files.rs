@@ -270,6 +270,7 @@ fn links_fifos_and_missing_files_are_not_digested() {
     assert_eq!(pins(&sim, node), 0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_registered_file_survives_a_power_cut_at_any_operation_of_its_registration() {

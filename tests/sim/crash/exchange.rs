@@ -162,12 +162,14 @@ fn at_every_operation(comers: Comers) {
     assert!(cuts > 80, "{cuts}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_exchange_interrupted_at_any_operation_is_completed_and_quarantines_no_own_file() {
     at_every_operation(Comers { before: false, after: false });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_foreign_file_written_before_an_interrupted_exchange_is_kept() {
@@ -176,6 +178,7 @@ fn slow_a_foreign_file_written_before_an_interrupted_exchange_is_kept() {
 
 /// Regression test: after an exchange the earlier file has the staged file's name. It was then taken for the staged
 /// file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_foreign_file_written_after_an_interrupted_exchange_is_kept() {
@@ -183,6 +186,7 @@ fn slow_a_foreign_file_written_after_an_interrupted_exchange_is_kept() {
 }
 
 /// Regression test: a fetch wrote over the file that the exchange had moved to staging.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_foreign_files_written_before_and_after_an_interrupted_exchange_are_both_kept() {

@@ -36,6 +36,7 @@ fn a_failed_fdatasync_at_landing_throws_the_staging_file_away() {
 
 /// Regression test: the store trusted the chunk map of an earlier attempt even if the file had changed since. So
 /// changed bytes landed.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
@@ -188,6 +189,7 @@ fn reads_after_a_kill(checkpoint_at: u32) -> u64 {
     sim.hits(node, reads)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_chunks_of_the_last_checkpoint_before_a_kill_are_not_read_again() {
@@ -229,6 +231,7 @@ fn sweep(errno: Errno, kinds: &[OpKind]) -> u64 {
     unreachable!("the work ends")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_error_at_any_operation_loses_nothing_that_was_promised() {

@@ -31,6 +31,7 @@ pub async fn reads_as(store: &Store, segment: &Segment) -> bool {
     bytes(&store.open_segment(segment.want.id).await.expect("it is held")).await == *segment.bytes
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_segments_of_every_size_land_and_read_back() {
@@ -50,6 +51,7 @@ fn slow_segments_of_every_size_land_and_read_back() {
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty(), "nothing is left behind");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_many_small_segments_land_together_with_one_fsync_for_each_folder() {
@@ -237,6 +239,7 @@ fn a_segment_has_one_landing_at_a_time_and_none_if_it_is_held_or_superseded() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_more_segments_are_staged_at_a_time_than_the_limit() {
@@ -370,6 +373,7 @@ fn a_staged_file_that_is_longer_than_its_segment_does_not_land() {
 }
 
 /// A source that has lost the list has to hash the whole segment before it can answer any request.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_chunk_list_of_a_segment_that_has_landed_survives_a_power_cut() {

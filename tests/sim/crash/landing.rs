@@ -98,6 +98,7 @@ fn run_again(seed: u64, sabotage: Sabotage, cut: Cut, again: Option<u64>) -> Run
     Run { broken, was_cut, reached }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_power_cut_before_or_after_any_step_loses_nothing_that_was_promised() {
@@ -136,6 +137,7 @@ fn sweep(seed: u64, crash: Crash) -> u64 {
     unreachable!("the work ends")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
@@ -145,6 +147,7 @@ fn slow_a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_kill_at_any_operation_loses_nothing_that_was_promised() {
@@ -152,6 +155,7 @@ fn slow_a_kill_at_any_operation_loses_nothing_that_was_promised() {
     sweep(2, Crash { how: How::Kill, after: true });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_one_seed_gives_one_run() {
@@ -172,6 +176,7 @@ fn slow_one_seed_gives_one_run() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_power_cut_during_the_recovery_from_a_power_cut_loses_nothing_either() {
@@ -200,12 +205,14 @@ fn is_noticed(sabotage: Sabotage, recorded: u64, expected: &str) {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_notice_a_bitmap_that_is_durable_before_its_data() {
     is_noticed(Sabotage::BitBeforeData, 1, "were kept and are fetched again");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_notice_a_rename_without_the_folders_fsync() {
@@ -217,6 +224,7 @@ fn the_checkers_notice_a_rename_without_the_contents_fsync() {
     is_noticed(Sabotage::RenameWithoutDataSync, 1, "no version of it");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_with_the_right_size_and_a_record_is_not_believed_when_it_has_changed() {

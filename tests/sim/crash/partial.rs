@@ -44,6 +44,7 @@ fn a_segment_is_begun_again_while_a_peer_still_reads_what_was_staged_before() {
 }
 
 /// Regression test: a reader waited as long as other chunks arrived, which for a large segment was its whole transfer.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_wait_for_a_chunk_is_bounded_although_other_chunks_arrive() {

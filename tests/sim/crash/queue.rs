@@ -134,6 +134,7 @@ fn live_twice(sim: &mut Sim, node: NodeId, told: &SharedTold, what: &str) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
@@ -168,6 +169,7 @@ fn slow_a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
     assert!(points > 60, "{points}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_error_at_any_step_is_reported_and_loses_nothing_that_was_acknowledged() {
@@ -294,6 +296,7 @@ fn the_file_is_written_anew_when_it_has_no_space_and_stays_short() {
 }
 
 /// An idle queue writes a mark after its last batch. So damage in that batch is not mistaken for a torn write.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_damage_is_refused_and_the_file_stays_as_it_is() {

@@ -86,6 +86,7 @@ fn a_foreign_file_that_takes_a_free_name_during_the_landing_is_set_aside() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_foreign_file_that_replaces_the_previous_version_during_the_landing_is_set_aside() {

@@ -72,6 +72,7 @@ fn list(done: &Reconciled) -> (String, bool) {
     (named.join(" and "), done.quarantined.contains(&id(5)))
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_combination_of_name_staged_and_record_is_settled_as_the_table_says() {
@@ -267,6 +268,7 @@ fn foreign_files_in_private_folders_are_named_and_kept() {
 }
 
 /// Replaced versions leave dead records in the inventory.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_inventory_is_written_anew_before_it_has_grown_without_bound() {

@@ -9,6 +9,7 @@ use crate::crash::held::reads_as;
 use crate::crash::rig::{PRIVATE, id, land, link, of_bytes, reopened, replica, segment, store_on};
 use crate::simulator::{DiskOptions, Fault, OpKind, Rule, SimOptions};
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_content_that_is_held_under_another_name_is_shared() {

@@ -87,6 +87,7 @@ fn every_step(sabotage: Sabotage, how: How, seed: u64) -> Vec<String> {
     unreachable!("the work ends")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_deleted_while_the_node_was_down_leaves_no_file_after_a_crash_at_any_step() {
@@ -97,6 +98,7 @@ fn slow_a_segment_deleted_while_the_node_was_down_leaves_no_file_after_a_crash_a
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_rename_without_its_intent_is_noticed() {
@@ -291,6 +293,7 @@ fn an_old_inventory_is_read_and_extended() {
 }
 
 /// Regression test: the whole segment was fetched again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_has_space() {

@@ -85,6 +85,7 @@ fn cut_at_every_step(older: Option<&Segment>, made: &Segment) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_captured_file_has_its_name_or_is_gone_after_a_power_cut_at_any_step() {
@@ -92,6 +93,7 @@ fn slow_a_captured_file_has_its_name_or_is_gone_after_a_power_cut_at_any_step() 
     cut_at_every_step(None, &segment(2, "state", 5000));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_previous_checkpoint_stays_until_the_next_is_complete_after_a_power_cut_at_any_step() {

@@ -74,6 +74,7 @@ fn kept(trash: &Trash, content: &dyn Fn(&str) -> Option<Vec<u8>>) -> BTreeMap<St
     found
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_crash_at_any_step_of_a_removal_loses_neither_a_file_nor_its_note() {
@@ -111,6 +112,7 @@ fn slow_a_crash_at_any_step_of_a_removal_loses_neither_a_file_nor_its_note() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_disk_that_refuses_any_step_ends_no_removal_and_every_file_that_is_not_kept_is_a_problem() {

@@ -153,6 +153,7 @@ fn verified(len: usize) -> VerifiedChunks {
     ChunkList::from(tree).verify(root).unwrap()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_kernel_gives_the_digests_of_the_page() {

@@ -222,6 +222,7 @@ fn verified(chance: &mut Chance) -> VerifiedChunks {
     ChunkList::from(tree).verify(root).unwrap()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_sidecar_that_is_mutated_cut_or_made_up_is_refused() {

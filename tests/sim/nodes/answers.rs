@@ -54,6 +54,7 @@ fn founded(cluster: &mut Cluster) {
 }
 
 /// If a member never answers, the founding ends after its timeout and names that member. The next attempt succeeds.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_founding_times_out_naming_the_silent_member_and_the_next_one_succeeds() {
@@ -66,6 +67,7 @@ fn slow_a_founding_times_out_naming_the_silent_member_and_the_next_one_succeeds(
 }
 
 /// If members answer and then disappear, the founding ends with an error. It continues when they are back.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_founding_fails_when_members_go_away_and_resumes_when_they_return() {

@@ -93,6 +93,7 @@ fn run(seed: u64) -> Result<(), Found> {
     sleep(cluster, "with the node that has returned")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_idle_groups_sleep_and_wake_for_changes_and_losses() {
@@ -129,6 +130,7 @@ fn a_sleeping_leader_that_was_replaced_confirms_nothing() {
 
 /// The signs of a node with a new disk counted for the quorum, so the leader tried to send the group to sleep again and
 /// again. Each waking counted as contact.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
@@ -153,6 +155,7 @@ fn slow_a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs(
 
 /// A new holder drops announcements until it knows the members, and its own ones kept the holder from repeating them.
 /// So it did not learn that it can fetch a file which its engine had replaced, and the move took over a minute.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_origin_that_returns_to_an_idle_shard_fetches_the_file_that_it_has_replaced() {

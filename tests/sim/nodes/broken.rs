@@ -68,6 +68,7 @@ fn corrupted(seed: u64) -> Result<(), Found> {
     cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_no_unverified_byte_finds_chunks_that_were_not_hashed() {
@@ -93,6 +94,7 @@ fn cut_off(seed: u64) -> Result<(), Found> {
     cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_fetched_once_finds_an_attempt_that_begins_anew() {
@@ -115,6 +117,7 @@ fn elections(seed: u64) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
@@ -137,6 +140,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
     cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
@@ -158,6 +162,7 @@ fn forgetful_follower(seed: u64) -> Result<(), Found> {
 }
 
 /// A panic in one simulated core ends its own run only. Later runs in the same process are not affected.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_core_that_panics_ends_its_run_and_no_other() {
@@ -187,6 +192,7 @@ fn burst(seed: u64) -> Result<u64, Found> {
 }
 
 /// This product starts as many fetches at a time as there are missing segments.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_bounded_finds_an_unlimited_number_of_fetches() {

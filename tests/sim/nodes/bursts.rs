@@ -65,6 +65,7 @@ pub fn burst(seed: u64) -> Result<usize, Found> {
     until_held(cluster, &paths).map(|()| entries.len())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_calls_share_entries_and_each_gets_its_own_segment() {
@@ -95,6 +96,7 @@ fn a_refused_call_does_not_fail_the_calls_in_its_entry() {
 }
 
 /// The engine deletes its files right after their answers, or while it still waits for a slow log.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_that_their_engine_deletes_stay_segments_and_get_no_name_again() {
@@ -122,6 +124,7 @@ fn slow_files_that_their_engine_deletes_stay_segments_and_get_no_name_again() {
 }
 
 /// After a power cut, an engine may read its files before its node has restored anything from the log.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_that_their_engine_has_not_flushed_are_durable_with_their_answers() {
@@ -147,6 +150,7 @@ fn slow_files_that_their_engine_has_not_flushed_are_durable_with_their_answers()
 }
 
 /// With spare descriptors, the files of a long batch are digested 256 at a time, and the larger ones take turns.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_full_replica() {
@@ -192,6 +196,7 @@ fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_fu
 }
 
 /// A long batch links its files by their descriptors, and by their names where the kernel refuses that.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_files_of_a_long_batch_outlast_their_deletion_and_a_power_cut_also_if_first_links_fail() {

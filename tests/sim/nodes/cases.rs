@@ -77,6 +77,7 @@ fn two_have_it(seed: u64, chunks: usize) -> (Cluster, usize) {
     (cluster, bytes)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_twice() {
@@ -119,6 +120,7 @@ fn a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder() 
 }
 
 /// The lag of a node is reported in missing segments, in bytes, and as the time since which segments are missing.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land() {
@@ -154,6 +156,7 @@ fn slow_the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land(
 
 /// The origin is killed when another node has applied its entry, and before any node can have fetched the file. All
 /// nodes hold the file in the end.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_has_the_file() {
@@ -180,6 +183,7 @@ fn slow_an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_ha
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_segments_are_gone_fetches_them_all_again() {
@@ -200,6 +204,7 @@ fn slow_a_node_whose_segments_are_gone_fetches_them_all_again() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_is_restarted_again_and_again_comes_to_hold_everything() {
@@ -235,6 +240,7 @@ fn away_for_a_snapshot(seed: u64) -> Cluster {
 }
 
 /// A node that was down for long gets the manifest as a snapshot, and then fetches the segments that it names.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_was_away_gets_the_manifest_by_snapshot_and_then_the_segments() {
@@ -246,6 +252,7 @@ fn slow_a_node_that_was_away_gets_the_manifest_by_snapshot_and_then_the_segments
 }
 
 /// Segments that become known through a snapshot are counted as found by a walk through the manifest.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_segments_from_a_snapshot_are_counted_as_found_by_a_walk() {

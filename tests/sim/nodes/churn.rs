@@ -186,6 +186,7 @@ fn losing_its_vote(seed: u64) -> Result<bool, Found> {
     Ok(led_without)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_that_has_lost_its_vote_hands_over() {
@@ -196,6 +197,7 @@ fn slow_a_leader_that_has_lost_its_vote_hands_over() {
 }
 
 /// This product lets a leader continue after it has lost its vote.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_vote_stays() {
@@ -204,6 +206,7 @@ fn slow_the_checkers_find_that_a_leader_without_a_vote_stays() {
 
 /// Removes the node that leads all groups while its links to the others are down. The others have to complete the
 /// removal without it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {

@@ -107,6 +107,7 @@ fn compacting(seed: u64) -> Result<u64, Found> {
 
 /// Segments that are compacted away while other nodes fetch them leave no plan and no staged file, and delay no other
 /// fetch.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothing_and_holds_nothing_up() {
@@ -120,6 +121,7 @@ fn slow_a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothi
 }
 
 /// One of these products keeps a removed segment in the fetch plan, the other keeps its staged file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_something_stays_planned_or_staged() {

@@ -182,6 +182,7 @@ impl Scene {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder() {
@@ -199,6 +200,7 @@ fn slow_the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_one() {
@@ -217,6 +219,7 @@ fn slow_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_lease_of_a_directory_follows_files_and_runners() {
@@ -242,6 +245,7 @@ fn slow_the_lease_of_a_directory_follows_files_and_runners() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_writer_that_stops_gives_way_only_to_a_standby_and_only_an_automatic_lease() {
@@ -266,6 +270,7 @@ fn slow_a_writer_that_stops_gives_way_only_to_a_standby_and_only_an_automatic_le
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart() {
@@ -296,6 +301,7 @@ fn slow_a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_resta
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
@@ -319,6 +325,7 @@ fn slow_a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
@@ -346,6 +353,7 @@ fn slow_a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
@@ -372,6 +380,7 @@ fn slow_a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() 
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
@@ -390,6 +399,7 @@ fn slow_a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_section() {
@@ -415,6 +425,7 @@ fn slow_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {

@@ -78,6 +78,7 @@ fn plan(cluster: &mut Cluster, node: u64, change: PlanChange) -> Result<Result<(
     answer(cluster, reply)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_node_knows_the_duties_and_the_health_of_all() {
@@ -180,6 +181,7 @@ fn only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_request_is_answered_here_or_by_the_node_whose_duty_it_is() {

@@ -484,12 +484,14 @@ fn campaign(part: u64) {
     eprintln!("of these: {}", told.join(", "));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_lost_logs_break_no_promise_first_half() {
     campaign(0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_lost_logs_break_no_promise_second_half() {

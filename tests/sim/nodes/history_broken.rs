@@ -39,18 +39,21 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 }
 
 /// In this product a log takes memberships that mean its predecessor for its own.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
     is_found_in(1, Broken::PredecessorTaken, 1, founder_alone);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
     is_found_from(121, Broken::LogLossForgotten, 136);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
@@ -58,6 +61,7 @@ fn slow_the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
 }
 
 /// In this product a leader does not tell a member that its log lacks entries which the member had acknowledged.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
@@ -65,6 +69,7 @@ fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
@@ -72,12 +77,14 @@ fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
     is_found(Broken::RejoinRenews, 9);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
@@ -85,6 +92,7 @@ fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
@@ -93,6 +101,7 @@ fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
 /// reached.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
@@ -100,6 +109,7 @@ fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {

@@ -142,6 +142,7 @@ fn a_member_votes_and_leads_in_its_own_name_only() {
 }
 
 /// The leader stops reading from a member that reads no answers, once too many answers wait. Other members are served.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_member_that_reads_no_answer_is_not_read_for_ever_and_the_others_are_served() {

@@ -67,6 +67,7 @@ fn dark(seed: u64, nodes: u64) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_small_files_outlive_a_power_cut_although_nobody_has_flushed_them() {
@@ -76,6 +77,7 @@ fn slow_small_files_outlive_a_power_cut_although_nobody_has_flushed_them() {
 
 /// The power fails before the file and its names are durable, but after the log is. So the origin has a torn file, or
 /// none. Its log has the content.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_small_file_that_a_power_cut_has_damaged_comes_from_the_log() {
@@ -124,6 +126,7 @@ fn a_small_file_outlives_the_disk_of_its_origin() {
 
 /// Snapshots follow each other faster than the files are flushed. The log must not give their entries up meanwhile, and
 /// has to give them up afterwards.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
@@ -158,6 +161,7 @@ fn slow_the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
 }
 
 /// The log cannot be cut before a file that is not flushed yet.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() {
@@ -186,6 +190,7 @@ fn slow_registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() 
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_overlapping_rounds_of_a_replica_outlast_a_failing_disk_and_a_power_cut() {

@@ -255,6 +255,7 @@ fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
 }
 
 /// `cluster leave` removed the node with the only copy of an acknowledged file, and cut the transfer off.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_the_only_copy_leaves_once_the_others_have_it() {
@@ -277,6 +278,7 @@ fn leave_rot(seed: u64) -> Result<(), Found> {
 }
 
 /// Bit rot counted as a good copy, so the only sound one went.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_copies_that_stay_are_verified_and_repaired_before_one_goes() {
@@ -286,6 +288,7 @@ fn slow_the_copies_that_stay_are_verified_and_repaired_before_one_goes() {
 
 /// Each question of a move began the verification anew, because the node had left the group. So a shard that takes
 /// longer to read than an answer waits never moved. Meanwhile the node was not ready, and missed a leader.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_move_verifies_the_copies_once_however_long_that_takes() {
@@ -312,6 +315,7 @@ fn slow_a_move_verifies_the_copies_once_however_long_that_takes() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_below_level_9_announcements_keep_a_node_with_the_only_copy() {
@@ -320,6 +324,7 @@ fn slow_below_level_9_announcements_keep_a_node_with_the_only_copy() {
 
 /// A removal that was repeated while its node restarted took the node for dead, and its only copy for lost. With an
 /// even seed, the first attempt already meets the silent node.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_short_silence_does_not_give_the_only_copy_up() {
@@ -346,6 +351,7 @@ fn slow_a_short_silence_does_not_give_the_only_copy_up() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_the_only_copy_is_removed_once_it_is_dead() {
@@ -365,6 +371,7 @@ fn slow_a_node_with_the_only_copy_is_removed_once_it_is_dead() {
 }
 
 /// Two of four nodes left while a third was down. Each counted the other as a voter that stays.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_two_nodes_that_leave_together_do_not_take_the_majority_away() {
@@ -407,6 +414,7 @@ fn fewer_copies(seed: u64) -> Result<(), Found> {
 }
 
 /// The leader let the good copy go because the other node had once installed the file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_move_keeps_the_good_copy_until_the_one_that_stays_is_repaired() {
@@ -467,6 +475,7 @@ fn returns(seed: u64, meanwhile: Meanwhile) -> Result<(), Found> {
 }
 
 /// A node that returned deleted the last copy of a shard, because the copy had been given up while it was away.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_returns_keeps_a_copy_that_has_become_the_last_one() {
@@ -475,6 +484,7 @@ fn slow_a_node_that_returns_keeps_a_copy_that_has_become_the_last_one() {
     found_by("last_copy", Broken::CopiesUnasked, 1, |seed| returns(seed, Meanwhile::LosesDisk));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_deletes_its_copy() {
@@ -482,12 +492,14 @@ fn slow_a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_de
 }
 
 /// A node that had stopped during a deletion completed it without a question, however much later.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_returns_to_an_interrupted_deletion_asks_again() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFileLate));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_no_node_has_blocks_no_leave_and_no_move() {
@@ -507,6 +519,7 @@ fn slow_a_file_that_no_node_has_blocks_no_leave_and_no_move() {
 
 /// The shard returned to the origin of a lost file, whose engine had put other content under the path. The origin
 /// counted as a possible copy for ever, so the shard could not leave it again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_origin() {
@@ -538,6 +551,7 @@ fn slow_other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_orig
 
 /// A node kept a deleted file for its readers, and took it for one that the holder lacks. It left the shard's group and
 /// came back for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_deleted_file_between_two_lost_ones_blocks_no_move() {
@@ -574,6 +588,7 @@ fn slow_a_deleted_file_between_two_lost_ones_blocks_no_move() {
 }
 
 /// `remove-dead` removed the second of two voters of a shard without a word. The node that is asked has no copy.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
@@ -634,6 +649,7 @@ fn removed_and_added(
 
 /// A node that was removed while it was away and then added again kept its old copy open for ever. That copy had no
 /// leader, took changes into a queue that never emptied, and did not serve the only copy of a file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
@@ -654,6 +670,7 @@ fn slow_a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_giv
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_below_level_9_a_removed_holder_that_is_added_again_keeps_its_copy() {

@@ -163,6 +163,7 @@ pub(super) fn check_epochs(cluster: &Cluster) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
@@ -182,6 +183,7 @@ fn slow_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
 }
 
 /// The new leader asked all members before it granted the lease. Its time limit did not cover the dial.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_primary_that_stays_without_power_does_not_delay_its_successor() {
@@ -196,6 +198,7 @@ fn slow_a_primary_that_stays_without_power_does_not_delay_its_successor() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_switchover_by_hand_refuses_no_write() {

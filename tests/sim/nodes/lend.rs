@@ -52,6 +52,7 @@ fn brought(seed: u64, cluster: &mut Cluster, chunks: u64) {
     assert!(!holds(cluster), "seed {seed}: it is in the middle");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_free_cores_of_a_node_fetch_their_part_and_every_chunk_comes_once() {
@@ -67,6 +68,7 @@ fn slow_free_cores_of_a_node_fetch_their_part_and_every_chunk_comes_once() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_fails_while_its_cores_help_ends_with_the_right_bytes() {
@@ -86,6 +88,7 @@ fn slow_a_node_that_fails_while_its_cores_help_ends_with_the_right_bytes() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
@@ -114,6 +117,7 @@ fn slow_a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
 }
 
 /// A core kept a connection for each core that it had helped. Eight cores used up the 64 that a peer accepted.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_core_keeps_one_connection_for_all_cores_that_it_helps() {
@@ -138,6 +142,7 @@ fn slow_a_core_keeps_one_connection_for_all_cores_that_it_helps() {
 
 /// A node accepted 64 connections of a peer, so the shards of further cores had no leader. Nine cores and eight share
 /// their groups in 72 pairs, as 72 cores on each side do.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_pair_of_cores_gets_its_connection() {

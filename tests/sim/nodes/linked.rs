@@ -53,6 +53,7 @@ fn two(seed: u64, cores: u16) -> Cluster {
     cluster
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
@@ -88,6 +89,7 @@ fn where_shards_cannot_be_linked_to_each_other_the_bytes_are_copied_on_the_node(
     sound(3, cluster.settle());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_rotten_content_of_another_shard_is_fetched() {
@@ -128,6 +130,7 @@ fn going(seed: u64, copies: bool, sabotage: Sabotage) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
@@ -138,6 +141,7 @@ fn slow_a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
 }
 
 /// With this sabotage a copied segment gets its final name before its data is durable.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_copy_that_is_named_before_it_is_durable_is_found() {

@@ -20,6 +20,7 @@ fn heard(cluster: &Cluster) -> u32 {
     loads.max().unwrap_or_default()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_serving_node_announces_its_load_and_the_end_of_it() {

@@ -104,6 +104,7 @@ fn purged(seed: u64) -> Result<(), Found> {
 }
 
 /// A pre-release of openraft kept asking the log for such entries, and sent neither them nor a snapshot.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_follower_that_needs_purged_entries_gets_a_snapshot() {

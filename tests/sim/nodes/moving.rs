@@ -157,6 +157,7 @@ fn run(seed: u64, struck: &Struck) -> Result<(), Found> {
     moving.history.cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_takes_writes_again_wherever_its_nodes_have_moved() {

@@ -62,6 +62,7 @@ fn puts_wait_for_each_other_only_behind_many_and_with_time_to_spare() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_puts_that_wait_for_each_other_outlast_power_cuts_of_the_other_nodes() {
@@ -122,6 +123,7 @@ fn empty_puts_share_entries_and_rounds_with_small_ones_and_one_refusal_fails_no_
 }
 
 /// Regression test: the bound counted only files with content in the log, so empty objects and copies had none.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_empty_puts_and_copies_are_refused_while_too_many_wait_to_land() {

@@ -60,6 +60,7 @@ fn check(seeds: Seeds, fault: Broken, scene: fn(u64) -> Result<bool, Found>) {
 }
 
 /// Regression test: a snapshot replaced the log, which had this node's only copy of an acknowledged put.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_put_that_has_not_landed_outlasts_a_snapshot_a_rename_and_a_power_cut() {
@@ -94,6 +95,7 @@ fn slow_a_put_that_has_not_landed_outlasts_a_snapshot_a_rename_and_a_power_cut()
 }
 
 /// Regression test: the holders removed a version half a second after its overwrite, and a download broke with `Gone`.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_read_that_has_begun_outlasts_an_overwrite_or_a_deletion_and_the_loss_of_a_holder() {
@@ -121,6 +123,7 @@ fn slow_a_read_that_has_begun_outlasts_an_overwrite_or_a_deletion_and_the_loss_o
 }
 
 /// Regression test: only a single read of a whole object was verified.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_range_of_an_object_or_of_its_copy_has_a_damaged_byte_and_the_file_is_repaired() {

@@ -253,6 +253,7 @@ fn run(seed: u64) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_partition_in_one_direction_ends_within_ten_seconds_in_leaders_that_take_writes() {

@@ -58,6 +58,7 @@ fn part(seed: u64, broken: Option<Broken>) -> bool {
     is_parted
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_nodes_whose_manifests_differ_name_each_other() {

@@ -280,12 +280,14 @@ fn run(seed: u64) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
     seeds::campaign(Seeds::one_of(1..=1), run);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
@@ -331,6 +333,7 @@ fn slow_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_restarts_move_nothing_and_a_lost_zone_is_replaced() {

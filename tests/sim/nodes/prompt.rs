@@ -109,6 +109,7 @@ fn resting(seed: u64) -> Result<(Cluster, NodeId), Found> {
     Ok((cluster, late))
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_sync_asks_at_once_for_a_segment_that_rests_after_failed_fetches() {

@@ -229,6 +229,7 @@ fn scene(seed: u64) -> Result<(), Found> {
     scene.cluster.go_on(Nanos::SECOND)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
@@ -236,6 +237,7 @@ fn slow_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_not
 }
 
 /// This product lets an old node join the recovered cluster although only that node has some changes.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
@@ -244,6 +246,7 @@ fn slow_the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
 }
 
 /// In this product all generations of a cluster have the same id on the wire.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_generations_are_not_told_apart() {

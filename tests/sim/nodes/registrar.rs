@@ -62,6 +62,7 @@ fn drained(seed: u64) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_after_a_drain_the_node_lists_what_it_had_queued() {
@@ -113,6 +114,7 @@ fn ends_after_its_change(
     cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_was_registered_and_deleted_while_its_node_was_down_does_not_come_back() {
@@ -120,6 +122,7 @@ fn slow_a_file_that_was_registered_and_deleted_while_its_node_was_down_does_not_
 }
 
 /// The leader retired the session of the node that had left. The node proposed its change again when it was back.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile() {
@@ -155,6 +158,7 @@ fn with_compactor(seed: u64) -> Result<(Cluster, NodeId), Found> {
 }
 
 /// The lease left the node while it was down, which ended its session. The node proposed its change again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
@@ -165,6 +169,7 @@ fn slow_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_mea
 }
 
 /// The node had no session that the fence could end. Without a writer lease it got a new one.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_compaction_that_waits_while_its_node_loses_the_lease_is_refused() {
@@ -190,6 +195,7 @@ fn the_checker_applied_once_finds_a_registrar_that_repeats_a_change_with_an_unkn
 }
 
 /// The node did not know yet that other nodes hold the shard. Only members may propose, so its queue waited for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_change_that_a_node_queues_after_the_loss_of_its_disk_is_registered_although_it_holds_no_copy() {

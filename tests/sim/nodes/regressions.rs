@@ -49,6 +49,7 @@ fn an_origin_whose_disk_refuses_the_pin_pins_again() {
 
 /// Campaign seeds 35 and 36: a node started before it had its log back. It took the segments of later entries for
 /// surplus and removed them. When all nodes started at once, every replica was lost.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_segments_of_entries_that_are_not_replayed_yet_are_not_removed() {
@@ -100,6 +101,7 @@ fn a_deleted_file_that_is_being_registered_again_keeps_its_name() {
 
 /// A disk had refused the record of a pin, and the snapshot already had the pin's entry. The next start released the
 /// pin. It was the only copy, because an engine may delete a file once its registration is acknowledged as committed.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
@@ -145,6 +147,7 @@ fn slow_a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
 
 /// Campaign seeds 1 and 20: the installed index passed segments that the node had not looked for yet. This happened
 /// after a start from a snapshot, and after a snapshot from the leader.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_installed_index_does_not_pass_unchecked_segments_of_a_snapshot() {
@@ -184,6 +187,7 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
 }
 
 /// Campaign seed 7238: a removal that the disk refused once was never tried again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
@@ -207,6 +211,7 @@ fn slow_a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
 
 /// A node had kept a deleted file for a reader. After its next start, it gave the file up before its log had come back
 /// to the deletion. So its manifest listed the segment as installed, and the file was gone.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
@@ -256,6 +261,7 @@ fn a_question_for_registered_paths_waits_for_a_new_leader() {
 
 /// An engine had replaced its file, and the update was never registered. When the shard returned to that node, the
 /// node waited for the registered content under the name for ever, although the other nodes had it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_origin_without_its_pin_fetches_the_registered_version_beside_the_next_one() {
@@ -288,6 +294,7 @@ fn a_folder_under_the_name_of_a_private_file_keeps_no_shard_from_opening() {
 
 /// The flush of an engine's growing file failed, and the node was restarted as its problem asked. The engine found its
 /// last bytes in the page cache. They were acknowledged, although no flush ever wrote them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_bytes_whose_flush_has_failed_are_written_again_before_they_count() {

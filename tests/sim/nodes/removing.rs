@@ -76,6 +76,7 @@ fn while_the_leader_is_away(seed: u64) -> Result<(), Found> {
 }
 
 /// A healthy member is removed only when the remaining members have a majority of their own that answers.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_themselves() {
@@ -84,6 +85,7 @@ fn slow_a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_thems
 }
 
 /// A removed member stays connected until no group needs its vote.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removed_member_stays_until_no_group_needs_its_vote() {
@@ -92,6 +94,7 @@ fn slow_a_removed_member_stays_until_no_group_needs_its_vote() {
 }
 
 /// A node that had missed a removal found the member in its own state, and answered that it was added.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_is_cut_off_confirms_no_change_of_the_members() {

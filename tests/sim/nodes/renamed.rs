@@ -124,6 +124,7 @@ impl Scene {
 }
 
 /// The seed chooses the step, and how many landings pass it first. A second power cut hits the next start.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_renamed_files_outlive_a_power_cut_at_each_step_of_their_landing() {
@@ -232,6 +233,7 @@ fn an_object_that_goes_while_it_waits_for_the_disk_has_its_labels_in_the_trash()
 }
 
 /// The origin counts a small file as landed before it is flushed. Only its log entry has the bytes then.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_renamed_file_comes_from_the_log_entry_of_its_source() {
@@ -260,6 +262,7 @@ fn slow_a_renamed_file_comes_from_the_log_entry_of_its_source() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_learns_of_renames_by_a_snapshot_fetches_nothing() {

@@ -135,6 +135,7 @@ fn scene(seed: u64) -> Result<(), Found> {
 }
 
 /// A compactor whose first attempt was applied got `ConditionFailed` for its repetition, as if it had lost.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_repeated_conditional_change_succeeds_in_flight_after_a_restart_and_under_a_new_leader() {

@@ -46,6 +46,7 @@ fn membership(cluster: &Cluster, knows: NodeId, of: NodeId) -> Option<(bool, Inc
 }
 
 /// A node with an emptied disk joins as a learner first and votes later. It does not found a second group.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
@@ -81,6 +82,7 @@ fn slow_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
 }
 
 /// Cuts the power of a leader while it gives a node its vote back. The next leader has to complete the change.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_promotion_that_a_lost_leader_left_half_done_is_completed_by_the_next() {
@@ -123,6 +125,7 @@ fn leader_of_half(cluster: &Cluster, lost: NodeId) -> Option<NodeId> {
 }
 
 /// A voter promises that committed segments exist on a majority, including their bytes.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {

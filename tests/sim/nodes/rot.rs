@@ -223,6 +223,7 @@ fn damaged(seed: u64) -> Result<(), Found> {
     cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
@@ -247,6 +248,7 @@ fn a_file_that_gets_the_inode_of_a_rotten_one_counts_as_sound() {
 }
 
 /// Nobody opens the file, and the node still notices that it is gone.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
@@ -263,6 +265,7 @@ fn slow_a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
 }
 
 /// The origin read the file again for ever, although the other nodes had it. No move of its shard ended.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
@@ -286,6 +289,7 @@ fn slow_an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded
 }
 
 /// The origin took a small file for one that the log had brought to the others. It then fetched it for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recovered() {
@@ -316,6 +320,7 @@ fn slow_an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_re
 }
 
 /// A start took the rotten file for sound, as its size and times were the same. Only the next scrub read it again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_repair_that_a_kill_has_ended_goes_on_and_is_reported_only_when_it_is_done() {

@@ -88,6 +88,7 @@ fn rotten(seed: u64, sums: &Sums) -> Result<(), Found> {
     history.cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_log_rots_says_so_and_comes_back() {

@@ -170,6 +170,7 @@ fn rotten(seed: u64, sums: &mut BTreeMap<String, (u64, u64)>) -> Result<(), Foun
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_private_files_rot_starts_or_names_the_way_out() {

@@ -252,6 +252,7 @@ impl Run {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
@@ -306,6 +307,7 @@ fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
 }
 
 /// One shard without a majority kept the next primary from all shards.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
@@ -321,6 +323,7 @@ fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
@@ -345,6 +348,7 @@ fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
 
 /// The queue's changes were dropped when the compactor lease left the writer, and when an engine did not stop for a
 /// hand-over.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
@@ -384,6 +388,7 @@ fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
@@ -407,6 +412,7 @@ fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_leve
 }
 
 /// The primary took the shards that it lacks for unopened ones, and passed its lease on every three seconds.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {

@@ -95,6 +95,7 @@ fn beside_catch_up(seed: u64) -> Result<(), Found> {
     Ok(())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_limits_hold_and_live_work_has_its_share_beside_a_replica_that_catches_up() {
@@ -103,6 +104,7 @@ fn slow_limits_hold_and_live_work_has_its_share_beside_a_replica_that_catches_up
 
 /// Three faults are found: chunks that pass before the limit allows it, chunks that bypass the limit, and live work
 /// that comes last.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_shares_respected_finds_early_chunks_bypassed_limits_and_starved_live_work() {

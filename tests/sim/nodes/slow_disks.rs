@@ -71,6 +71,7 @@ fn failovers(seed: u64) -> Result<(), Found> {
     leases.takes_writes(secs(60), "the power is back").map(drop)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_leaders_on_slow_disks_are_elected_stay_and_are_replaced() {
@@ -79,6 +80,7 @@ fn slow_leaders_on_slow_disks_are_elected_stay_and_are_replaced() {
 
 /// A new file of the log takes several flushes in series, on all nodes at about the same time. Heartbeats waited
 /// for them, and each one wrote the mark of the log once more.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_stays_while_slow_disks_begin_new_log_files() {
@@ -87,6 +89,7 @@ fn slow_a_leader_stays_while_slow_disks_begin_new_log_files() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_elections_that_do_not_wait_for_slow_disks_are_found() {
@@ -97,6 +100,7 @@ fn slow_elections_that_do_not_wait_for_slow_disks_are_found() {
 }
 
 /// The successor had 200 ms to flush its log, and then the former leader was elected again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_on_slow_disks_hands_its_group_over() {

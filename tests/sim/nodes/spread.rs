@@ -56,6 +56,7 @@ fn begun(cluster: &mut Cluster) -> bool {
     (2..=4).all(|node| stat(cluster, node, |stats| stats.bytes_fetched.get()) >= 3 * CHUNK_BYTES as u64)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each_replica_once() {
@@ -78,6 +79,7 @@ fn slow_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_that_is_killed_while_it_relays_costs_the_others_nothing_but_time() {
@@ -95,6 +97,7 @@ fn slow_a_replica_that_is_killed_while_it_relays_costs_the_others_nothing_but_ti
 }
 
 /// Regression test: a share was waited for as long as one of its chunks came every two seconds.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_behind_a_slow_link_costs_the_others_two_seconds_and_sends_no_more_then() {
@@ -117,6 +120,7 @@ fn slow_a_replica_behind_a_slow_link_costs_the_others_two_seconds_and_sends_no_m
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_replicas_that_do_not_reach_each_other_get_all_of_it_from_the_origin() {

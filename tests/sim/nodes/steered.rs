@@ -68,6 +68,7 @@ fn says(shard: &PlacedShard, words: &str) -> bool {
 }
 
 /// Shards without a majority held all slots, so no other shard was repaired. They were said to fetch their copies.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
@@ -99,6 +100,7 @@ fn slow_shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_is_a_problem_although_no_living_node_holds_it() {
@@ -115,6 +117,7 @@ fn slow_a_shard_is_a_problem_although_no_living_node_holds_it() {
 }
 
 /// A copy on a full disk held its slot, and its node was said to fetch it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_space() {
@@ -142,6 +145,7 @@ fn slow_a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_s
 }
 
 /// One node led six of seven groups.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_leaders_are_spread_without_a_failed_call_and_then_stay() {
@@ -173,6 +177,7 @@ fn slow_leaders_are_spread_without_a_failed_call_and_then_stay() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group() {

@@ -115,6 +115,7 @@ fn votes_again(cluster: &Cluster, was: Incarnation) -> bool {
 
 /// No installed watermark passed a lost file. So a node with an emptied disk never voted again, and the next failure
 /// stopped the shard.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
@@ -142,6 +143,7 @@ fn slow_a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_with_a_lost_file_moves() {
@@ -202,6 +204,7 @@ fn a_partial_view_passes_a_lost_file_and_names_it_and_a_complete_view_stays_comp
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_lost_file_that_is_put_back_on_one_node_returns_to_all_and_other_content_does_not() {
@@ -223,6 +226,7 @@ fn slow_a_lost_file_that_is_put_back_on_one_node_returns_to_all_and_other_conten
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
@@ -239,6 +243,7 @@ fn slow_a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
 }
 
 /// The origin denied the segment, because it had not applied the entry. So the others advised to delete a sound file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
@@ -263,6 +268,7 @@ fn slow_a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() 
 }
 
 /// An announcement ended before the 65th lost file, so no later file was known to have landed anywhere.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_more_lost_files_than_an_announcement_names_delay_no_durability_of_another_file() {
@@ -283,6 +289,7 @@ fn slow_more_lost_files_than_an_announcement_names_delay_no_durability_of_anothe
 }
 
 /// Lost files kept their places in the fetch plan, so that a full plan took no other file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_more_lost_files_than_the_fetch_plan_takes_delay_no_other_file() {
@@ -296,6 +303,7 @@ fn slow_more_lost_files_than_the_fetch_plan_takes_delay_no_other_file() {
 }
 
 /// One loop landed all small files and slept after each failure, and a file that could not land kept the whole log.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_blocked_small_files_are_named_and_delay_neither_other_files_nor_the_cut_of_the_log() {

@@ -12,6 +12,7 @@ use super::{secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_while_a_node_comes_back_and_is_synced_no_write_is_refused() {

@@ -403,18 +403,21 @@ fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
     tails.end(seed)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
     seeds::campaign(Seeds::one_of(1..=12), a_copy_is_lost);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_finds_voters_that_lack_acknowledged_records() {
     found_by("acknowledged_records", Broken::TailVotersUnasked, 1, a_copy_is_lost);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_that_does_not_answer_slows_no_append() {

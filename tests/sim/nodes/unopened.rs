@@ -124,6 +124,7 @@ fn unopened(history: &mut History, round: u64) -> Result<bool, Found> {
     Ok(is_unopened)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_runs_its_other_shards_while_one_cannot_be_opened() {
@@ -141,6 +142,7 @@ fn slow_a_node_runs_its_other_shards_while_one_cannot_be_opened() {
 }
 
 /// A leader whose log had stopped told the other nodes so, and their callers heard that their own shard had stopped.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_runs_its_other_shards_after_the_log_of_one_has_stopped() {
@@ -214,6 +216,7 @@ fn pinned(seed: u64) -> Result<(), Found> {
     check(cluster.until(secs(20), is_back)?, "the shard returns to a node that still has the pin")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pin_delays_the_deletion_of_its_own_shard_only() {

@@ -72,6 +72,7 @@ fn restarted(seed: u64) -> Result<(), Found> {
 ///   moved aside as a bad copy of the version before. The new version was held by its pin, but nothing ever existed
 ///   under its final name.
 /// - Seed 3 of this scene: a pin had its name but no record yet. The start released the pin, which was the only copy.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_proposed_file_keeps_its_name_after_a_restart() {
@@ -100,6 +101,7 @@ fn overtaken(seed: u64) -> Result<(), Found> {
 }
 
 /// A version may land under a name that already has a newer one. The newest version has to get its name back.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_newest_version_takes_its_name_back_from_one_that_landed_there_late() {

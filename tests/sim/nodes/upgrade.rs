@@ -141,6 +141,7 @@ fn scene(seed: u64) -> Result<(), Found> {
     upgrade.history.cluster.settle()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
@@ -149,6 +150,7 @@ fn slow_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
 }
 
 /// This product raises the level of the cluster although no member has promised it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_the_level_is_raised_without_promises() {

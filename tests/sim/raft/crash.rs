@@ -54,6 +54,7 @@ fn at_every_step(part: &str, steps: u64, config: GroupConfig, bytes: usize) {
     assert!(struck >= steps * 3, "the plan struck {struck} times");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_log_file_survives_a_cut_at_every_step() {
@@ -61,12 +62,14 @@ fn slow_a_new_log_file_survives_a_cut_at_every_step() {
     at_every_step("log.new", 5, GroupConfig::default(), 500_000);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_appends_survive_a_cut_at_every_write_and_flush() {
     at_every_step("log", 14, GroupConfig::default(), 9000);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_snapshot_survives_a_cut_at_every_step() {

@@ -47,6 +47,7 @@ fn storm(cluster: &mut Cluster, count: u64, rounds: u64) {
     cluster.converge(secs(60));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_three_nodes_lose_nothing_that_was_acknowledged() {
@@ -57,6 +58,7 @@ fn slow_three_nodes_lose_nothing_that_was_acknowledged() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_five_nodes_lose_nothing_that_was_acknowledged() {
@@ -67,6 +69,7 @@ fn long_five_nodes_lose_nothing_that_was_acknowledged() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_all_nodes_lose_power_at_once_and_nothing_is_lost() {
@@ -84,6 +87,7 @@ fn slow_all_nodes_lose_power_at_once_and_nothing_is_lost() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_seed_gives_the_same_run_of_three_nodes() {
@@ -111,6 +115,7 @@ fn a_new_leader_is_elected_within_a_second_of_a_kill_at_default_settings() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_a_quorum_writes_are_refused_and_resume_by_themselves() {
@@ -153,6 +158,7 @@ fn pre_vote_keeps_a_returning_node_from_deposing_the_leader() {
     cluster.converge(secs(20));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_rolling_restart_under_load_loses_nothing() {

@@ -34,6 +34,7 @@ fn leadership_is_handed_over_to_the_voter_that_is_named() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after_it_handed_over() {
@@ -76,6 +77,7 @@ fn slow_a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after_
 
 /// While a change is half done, an election needs a majority of the old voters and of the new ones. With two old voters
 /// left, both of them must agree.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_half_done_member_change_is_completed_by_the_next_leader_and_does_not_count_before() {
@@ -134,6 +136,7 @@ fn the_last_voter_stays() {
     assert_eq!(refused, Err(MembersError::LastVoter));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before() {

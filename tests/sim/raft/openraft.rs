@@ -107,6 +107,7 @@ fn late_success(seed: u64) {
     assert_eq!(found, None, "seed {seed}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_success_from_before_a_loss_of_the_log_does_not_count_after_it() {

@@ -55,6 +55,7 @@ fn what_it_counted(seed: u64, options: SimOptions, rule: Rule) -> (LogPosition, 
 
 /// An entry or a vote may be written and not flushed when the process dies. The next process reads it from the page
 /// cache, but must not count it before it is durable.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_unflushed_writes_of_a_killed_process_are_made_durable_before_they_count() {
@@ -75,6 +76,7 @@ fn slow_unflushed_writes_of_a_killed_process_are_made_durable_before_they_count(
 
 /// After a failed flush the page cache holds data that the disk lacks, and marks it clean. On a file system without
 /// direct reads, the next flush writes none of it to the disk.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_data_that_a_failed_flush_has_left_in_the_cache_is_written_again_before_it_counts() {

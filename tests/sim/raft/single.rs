@@ -18,6 +18,7 @@ fn one(seed: u64) -> Cluster {
     Cluster::bootstrapped(seed, SimOptions::default(), 1)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts() {

@@ -54,6 +54,7 @@ fn the_log_is_purged_after_a_snapshot_and_a_restart_begins_there() {
 }
 
 /// A follower needs entries that the leader's log has purged. It gets the snapshot and then the entries after it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {

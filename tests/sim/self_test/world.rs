@@ -120,6 +120,7 @@ fn swarm(seed: u64) -> u64 {
     sim.digest()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_swarm_of_faults_runs_the_same_twice() {
@@ -256,6 +257,7 @@ fn a_simulation_without_pending_events_reports_that() {
     assert_eq!(sim.try_until(|| false, Nanos::from_secs(10)), Ended::TimedOut);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 #[should_panic(expected = "never rests")]

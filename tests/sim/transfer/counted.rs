@@ -31,6 +31,7 @@ fn want(rig: &mut Rig, target: &Target, want: Want) {
 
 /// A landed segment is counted once, with its source and its duration. A segment that the target already holds is
 /// counted as held.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_that_lands_is_counted_once_with_its_source_and_its_time_and_a_held_one_as_skipped() {

@@ -96,6 +96,7 @@ fn start_target(rig: &mut Rig, failures: &Rc<RefCell<Vec<Failure>>>) -> Rc<Drive
 
 /// Regression test: each of the first three lies blocked a target's fetches forever. The target took the last one for a
 /// fault of its own disk.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_lying_source_delays_a_fetch_for_a_bounded_time_and_is_blamed() {

@@ -13,6 +13,7 @@ use support::seeds::Seeds;
 use super::{Rig, SIZES};
 use crate::simulator::{Chance, Fault, OpKind, Rule, twice};
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_segments_of_every_awkward_size_arrive_once() {
@@ -27,6 +28,7 @@ fn slow_segments_of_every_awkward_size_arrive_once() {
 
 /// Regression test: a segment that waited for its next chunk neglected its pending writes, and these kept their places
 /// at the write scheduler.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_many_large_segments_at_once_do_not_wait_for_each_other_for_ever() {
@@ -60,6 +62,7 @@ fn a_file_that_shrinks_while_it_is_sent_out_of_the_page_cache_costs_its_connecti
 }
 
 /// A simulated source has eight buffers.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_peers_that_stop_reading_leave_buffers_for_the_others() {
@@ -79,6 +82,7 @@ fn slow_peers_that_stop_reading_leave_buffers_for_the_others() {
 
 /// Regression test: each connection of a peer held as many payloads as a single connection may hold. The file is not in
 /// the page cache, so that each chunk shows as a read.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_peer_with_many_connections_and_many_such_peers_hold_bounded_payloads_of_the_source() {
@@ -108,6 +112,7 @@ fn slow_a_peer_with_many_connections_and_many_such_peers_hold_bounded_payloads_o
 }
 
 /// Regression test: nothing limited how many segments a source serves at a time.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_source_refuses_excess_requests_as_busy_but_never_the_first_of_a_peer() {
@@ -132,6 +137,7 @@ fn slow_a_source_refuses_excess_requests_as_busy_but_never_the_first_of_a_peer()
 }
 
 /// Regression test: after three busy answers the target gave the source up, as if the source did not have the segment.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_source_that_is_busy_is_asked_until_it_has_capacity_and_no_attempt_is_counted() {
@@ -151,6 +157,7 @@ fn slow_a_source_that_is_busy_is_asked_until_it_has_capacity_and_no_attempt_is_c
 }
 
 /// Regression test: every later attempt was made on the stream on which the source hung.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
@@ -164,6 +171,7 @@ fn slow_a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
     assert_eq!((target.stats.failed.get(), target.stats.chunks_reused.get()), (1, 1));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_chunk_that_arrives_damaged_is_fetched_again_alone() {
@@ -182,6 +190,7 @@ fn slow_a_chunk_that_arrives_damaged_is_fetched_again_alone() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
@@ -213,6 +222,7 @@ fn slow_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_fetch_goes_on_when_its_connection_is_cut() {
@@ -230,6 +240,7 @@ fn slow_a_fetch_goes_on_when_its_connection_is_cut() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
@@ -247,6 +258,7 @@ fn slow_a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name()
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_full_disk_pauses_the_fetches_and_space_resumes_them() {
@@ -265,6 +277,7 @@ fn slow_a_full_disk_pauses_the_fetches_and_space_resumes_them() {
 
 /// Regression test: a segment that did not fit took all free space and kept it while it waited for the rest. ext4 keeps
 /// the blocks that a failed allocation got.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
@@ -279,6 +292,7 @@ fn slow_a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
     rig.finish(&target);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_seed_moves_the_same_bytes_in_the_same_order() {
@@ -293,6 +307,7 @@ fn slow_the_same_seed_moves_the_same_bytes_in_the_same_order() {
 }
 
 /// Regression test: a segment was fetched again as a whole if a full disk refused its record.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_that_has_landed_and_has_no_space_for_its_record_is_not_fetched_again() {

@@ -66,6 +66,7 @@ fn stands(rig: &Rig) -> bool {
     rig.sim.host(rig.target).disk.file(&format!("/data/dest/{}", rig.samples[0].path)).is_some()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_free_core_fetches_a_part_of_a_large_segment_and_every_chunk_comes_once() {
@@ -93,6 +94,7 @@ fn slow_a_free_core_fetches_a_part_of_a_large_segment_and_every_chunk_comes_once
 
 /// Segments below `LEND_CHUNKS_MIN` chunks are fetched by their owner alone. A helper that is busy is asked again
 /// later.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_small_segment_is_not_shared_and_a_core_that_is_busy_is_asked_again() {
@@ -122,6 +124,7 @@ fn another_core_fetches_a_part_of_a_segment_that_is_just_large_enough() {
 }
 
 /// The segments are fetched one after the other, so that the first land soon and the other core helps with most.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_another_core_fetches_a_large_part_of_many_large_segments() {
@@ -147,6 +150,7 @@ fn slow_another_core_fetches_a_large_part_of_many_large_segments() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
@@ -164,6 +168,7 @@ fn slow_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() 
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_fetches_the_rest() {
@@ -183,6 +188,7 @@ fn slow_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_fetche
 }
 
 /// A helper that gets work of its own finishes the chunks that it has accepted, and accepts no more.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_core_that_gets_work_of_its_own_fetches_its_assigned_chunks_and_no_more() {
@@ -202,6 +208,7 @@ fn slow_a_core_that_gets_work_of_its_own_fetches_its_assigned_chunks_and_no_more
 }
 
 /// Other streams of the node occupy all of its places at the source but one.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_source_counts_a_helper_towards_the_limit_of_its_node() {
@@ -232,6 +239,7 @@ fn with_a_damaged_chunk(seed: u64, chunk: u64) -> Rc<TransferStats> {
 }
 
 /// The first piece that a helper gets is the end of the segment, and chunk 75 lies there.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
@@ -242,6 +250,7 @@ fn slow_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone()
 }
 
 /// Chunk 2 comes to the owner itself. All other chunks arrive before that attempt ends.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
@@ -249,6 +258,7 @@ fn slow_a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
     assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 1, 1));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
@@ -270,6 +280,7 @@ fn slow_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
 }
 
 /// One write takes ten seconds, either the helper's or the owner's. Nothing lands before it has ended.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_nothing_lands_while_a_helper_may_still_write() {
@@ -315,6 +326,7 @@ fn cut_in_the_middle(seed: u64, sabotage: Sabotage) -> (u64, u64) {
 }
 
 /// Chunks that a checkpoint records survive a power cut, whichever core has written them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_checkpointed_chunks_survive_a_power_cut_whichever_core_wrote_them() {
@@ -328,6 +340,7 @@ fn slow_checkpointed_chunks_survive_a_power_cut_whichever_core_wrote_them() {
 }
 
 /// With this sabotage a checkpoint records chunks before they are durable. The next process does not rely on them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_checkpoint_that_counts_chunks_that_are_not_durable_is_found() {
@@ -335,6 +348,7 @@ fn slow_a_checkpoint_that_counts_chunks_that_are_not_durable_is_found() {
     assert!(kept < lent, "{lent} chunks of the other core, {kept} kept in all");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
@@ -355,6 +369,7 @@ fn slow_a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
 }
 
 /// If a fetch is cancelled, its helper stops too. The segment can be wanted again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() {
@@ -378,6 +393,7 @@ fn slow_a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_aga
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_seed_lends_the_same_chunks() {

@@ -51,6 +51,7 @@ async fn answer(mut stream: Stream, said: Rc<Vec<Said>>) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands() {
@@ -85,6 +86,7 @@ fn slow_forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands()
 }
 
 /// Regression test: the source was blamed for the wrong bytes that the other node had sent.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_sends_a_wrong_share_is_reported_as_corrupt_and_the_rest_comes_from_the_source() {

@@ -60,6 +60,7 @@ fn staged(rig: &mut Rig) -> Vec<String> {
     rig.sim.host(rig.target).disk.paths("/data/dest/.ringway/staging")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_content_under_several_names_is_fetched_once_and_each_name_lands() {
@@ -97,6 +98,7 @@ fn content_that_is_held_lands_without_any_source() {
 }
 
 /// Bit rot changes no metadata of a file. Only its content shows the damage.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_content_that_rotted_or_was_changed_here_is_fetched() {
@@ -124,6 +126,7 @@ fn slow_content_that_rotted_or_was_changed_here_is_fetched() {
 }
 
 /// Removes the file at different times of the linking. A file that is already open by then is copied.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_content_whose_file_is_removed_during_the_link_is_still_linked_or_fetched() {
@@ -157,6 +160,7 @@ fn remove(rig: &mut Rig, target: &Target, index: usize) {
     rig.sim.block_on(&core, async move { store.remove(id).await.map(drop).expect("a sound disk") });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
@@ -178,6 +182,7 @@ fn slow_a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_fails_while_it_links_resumes_and_lands_nothing_unverified() {

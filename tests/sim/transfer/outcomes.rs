@@ -57,6 +57,7 @@ fn of(target: &Target, node: NodeId, look: impl Fn(&PeerStats) -> u64) -> u64 {
     all.into_iter().find(|(peer, _)| *peer == node).expect("it is a source").1
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_only_the_damaged_chunk_of_a_segment_comes_from_another_source() {
@@ -72,6 +73,7 @@ fn slow_only_the_damaged_chunk_of_a_segment_comes_from_another_source() {
 }
 
 /// The target keeps the chunks that arrive before a refusal, and requests only the others from another source.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_chunks_received_before_a_refusal_stay_and_the_rest_comes_from_another_source() {

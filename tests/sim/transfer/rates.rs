@@ -71,6 +71,7 @@ fn looks(rig: &mut Rig, target: &Target, end: usize) -> Vec<[u64; 2]> {
 }
 
 /// In no period do more bytes pass than the limit allows plus one burst. The limit is also used in full.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_limit_is_fully_used_and_never_exceeded_by_more_than_a_burst() {
@@ -109,6 +110,7 @@ fn slow_the_limit_is_fully_used_and_never_exceeded_by_more_than_a_burst() {
 }
 
 /// Live work gets its share while other segments catch up. When no live work is left, catch-up gets the whole limit.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_live_work_gets_its_share_and_catch_up_alone_gets_the_whole_rate() {
@@ -143,6 +145,7 @@ fn slow_live_work_gets_its_share_and_catch_up_alone_gets_the_whole_rate() {
 
 /// There are far more segments to catch up than are fetched at a time. A segment that is registered meanwhile does not
 /// wait for them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_live_work_is_not_starved_by_catch_up() {
@@ -176,6 +179,7 @@ fn slow_live_work_is_not_starved_by_catch_up() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_chunks_of_a_helping_core_pass_the_same_limit() {
@@ -195,6 +199,7 @@ fn slow_chunks_of_a_helping_core_pass_the_same_limit() {
 }
 
 /// The limit is one chunk a second, and live work has all of it. Catch-up waits longer than a source may be silent.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_delay_by_the_own_limit_does_not_count_as_silence_of_the_source() {
@@ -226,6 +231,7 @@ fn streams_that_share_a_low_limit_are_told_so_and_do_not_take_the_source_for_sil
     assert_eq!(target.stats.bytes_fetched.get(), rig.total());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_limits_of_shard_and_node_both_hold_and_can_change_during_a_fetch() {
@@ -252,6 +258,7 @@ fn slow_the_limits_of_shard_and_node_both_hold_and_can_change_during_a_fetch() {
     assert_eq!(target.stats.failed.get(), 0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_seed_paces_the_same_chunks() {

@@ -102,6 +102,7 @@ fn an_embedder_that_names_no_source_is_asked_again_with_back_off_and_nothing_fai
 }
 
 /// If the embedder's function panics, the driver chooses the source itself.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_panic_of_the_embedder_falls_back_to_the_default_choice() {

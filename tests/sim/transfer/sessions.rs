@@ -18,6 +18,7 @@ use super::{GROUP, LONG, Rig, dest_options, start_source, transport, tree};
 
 /// Regression test: the data of a cancelled segment did not count as progress. The segments after it gave the source up
 /// while it was still sending.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_late_data_of_a_cancelled_segment_counts_as_progress_for_those_after_it() {
@@ -121,6 +122,7 @@ fn requests_of_first_credit(rig: &Rig) -> usize {
 /// Regression test for a deadlock. The fetch waited for credit and did not take the first answers. The source waited
 /// for the fetch to take them before it read the next request, which would have released credit. All segments of the
 /// stream waited with them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest() {
@@ -169,6 +171,7 @@ fn slow_a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest
 
 /// Regression test: a refused share was requested again under the same request number. The last refusal was taken for
 /// the new answer, and the chunks that followed were taken for the answer to the next request.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_share_that_was_refused_is_asked_for_in_another_request_and_comes_once() {

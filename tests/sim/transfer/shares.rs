@@ -83,6 +83,7 @@ fn spreading(rig: &mut Rig, known: Vec<Peer>, told: &[NodeId]) -> Target {
 
 /// Regression test: the fetch assumed that the other nodes' shares had been requested. The segment landed without them,
 /// again and again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_whose_other_nodes_cannot_be_found_comes_from_its_source_alone() {

@@ -95,6 +95,7 @@ fn half_a_batch(seed: u64) -> (Rig, Target) {
 }
 
 /// A segment that is forgotten during its transfer does not land. The others of its batch do.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
@@ -112,6 +113,7 @@ fn slow_a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
 }
 
 /// The segment is wanted again while its first batch continues. It lands once, from the second request.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_that_is_cancelled_and_wanted_again_lands() {
@@ -128,6 +130,7 @@ fn slow_a_segment_that_is_cancelled_and_wanted_again_lands() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_received_before_the_connection_broke_is_not_fetched_again() {
@@ -148,6 +151,7 @@ fn slow_a_segment_received_before_the_connection_broke_is_not_fetched_again() {
 }
 
 /// If the disk has no space for one segment of a batch, only that segment is fetched again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_without_disk_space_is_fetched_again_when_there_is_space() {
@@ -225,6 +229,7 @@ fn batches_that_wait_for_their_turn_fail_with_the_first_time_out_of_a_silent_sou
 }
 
 /// A target with a full disk once received all of these segments, dropped them, and fetched them again later.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_full_disk_ends_the_requests_for_content_and_a_segment_that_fits_still_lands() {

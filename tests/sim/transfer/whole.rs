@@ -41,6 +41,7 @@ fn is_met(seed: u64, first_name: FirstName, fault: Fault, nth: u64) -> bool {
     is_met
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_small_files_arrive_after_a_crash_at_any_step() {
@@ -49,6 +50,7 @@ fn slow_small_files_arrive_after_a_crash_at_any_step() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_small_files_arrive_after_an_error_at_any_step() {

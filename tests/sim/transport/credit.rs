@@ -13,6 +13,7 @@ use super::scenes::{self, GROUP, call, fetch, fetch_of, is_chunk};
 use super::{Pair, place, secs};
 use crate::simulator::NetOptions;
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_slow_consumer_gets_no_more_than_its_credit_and_holds_up_no_other_stream() {
@@ -95,6 +96,7 @@ fn a_peer_that_was_granted_all_that_the_core_has_leaves_another_its_window() {
     assert!(passed > window * 9 / 10, "{passed} bytes passed");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_two_nodes_that_serve_each_other_with_few_buffers_never_wait_for_each_other() {

@@ -37,6 +37,7 @@ fn a_connection_cut_at_any_byte_ends_its_streams_and_the_next_dial_works() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_corruption_on_the_way_never_delivers_a_changed_control_frame() {
@@ -68,6 +69,7 @@ fn slow_corruption_on_the_way_never_delivers_a_changed_control_frame() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_damaged_length_ends_its_connection_although_further_bytes_come() {

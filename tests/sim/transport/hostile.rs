@@ -409,6 +409,7 @@ fn random_and_truncated_bytes_end_in_nothing_but_a_closed_connection() {
 
 /// Regression test: the bytes that a frame was charged at its begin were never released. After as many broken
 /// connections as the core may hold chunks, every frame of any peer exceeded the limit.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_connections_that_end_within_a_payload_cost_later_ones_nothing() {
@@ -434,6 +435,7 @@ fn slow_connections_that_end_within_a_payload_cost_later_ones_nothing() {
 }
 
 /// Regression test: when a peer opened and reset streams without reading, their ends waited in memory without a limit.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_peer_that_opens_and_gives_up_streams_and_reads_nothing_is_cut() {

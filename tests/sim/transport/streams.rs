@@ -13,6 +13,7 @@ use super::scenes::{self, GROUP, call, fetch};
 use super::{Pair, place, secs};
 use crate::simulator::{Chance, Fault, NetOptions, OpKind, Rule, twice};
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_many_streams_run_side_by_side_over_one_connection_of_each_class() {
@@ -66,6 +67,7 @@ fn most_of_a_payload_is_received_into_its_final_buffer() {
     assert!(moved * 10 < received, "{moved} of {received} bytes were moved");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buffer() {

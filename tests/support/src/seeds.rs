@@ -101,7 +101,8 @@ impl Seeds {
         let program = file.rsplit_once('-').map_or(&*file, |(name, _)| name);
         let target = if program == "ringway" { "--lib".to_owned() } else { format!("--test {program}") };
         // The simulator is worth the longer build. A seed gives the same run in both.
-        let cargo = if program == "sim" { "optimised" } else { "test" };
+        let is_higher_tier = self.test.contains("::slow_") || self.test.contains("::long_");
+        let cargo = if program == "sim" || is_higher_tier { "optimised" } else { "test" };
         format!("SEED={seed} cargo {cargo} {target} -- --exact {} --include-ignored --nocapture", self.test)
     }
 

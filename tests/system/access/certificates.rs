@@ -12,6 +12,7 @@ const CHECK: &str = "config check --config node.toml";
 const DAY: u64 = 24 * 3600;
 
 /// Regression test: certificates that no peer accepts passed the check, and refusals named the wrong file and no cause.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_flaw_fails_the_check_with_its_file_and_its_cause() {
@@ -129,6 +130,7 @@ fn own_certificates_pass_strict_checks_and_those_of_earlier_versions_are_renewed
 }
 
 /// Regression test: a node took a certificate of another authority, and was cut off at its next connection.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_reports_a_flawed_certificate_and_never_changes_to_one() {
@@ -152,6 +154,7 @@ fn slow_a_node_reports_a_flawed_certificate_and_never_changes_to_one() {
 }
 
 /// Regression test: `serve` kept its first certificate, so that all pulls failed after its end.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_serve_warns_of_the_expiry_of_its_certificate_and_takes_up_new_files() {

@@ -25,6 +25,7 @@ fn plain(fleet: &Fleet, node: u64) -> usize {
     fleet.told(node, &["status"])["access"]["plain"].as_array().expect("a list").len()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_running_cluster_goes_from_plain_connections_to_tls_without_a_stop() {
@@ -59,6 +60,7 @@ fn slow_a_running_cluster_goes_from_plain_connections_to_tls_without_a_stop() {
     until("node 3 has returned", || fleet.segments(3).join("without").exists());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_renewed_certificate_and_another_secret_are_taken_up_while_the_nodes_run() {
@@ -151,6 +153,7 @@ fn under_load(fleet: &Fleet, name: &str, work: impl FnOnce()) -> u64 {
 
 /// First the nodes trust both authorities, then they get other certificates, and then they forget the old authority.
 /// After each step a node connects anew to all others.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_change_of_the_authority_under_load_refuses_nothing() {
@@ -194,6 +197,7 @@ fn slow_a_change_of_the_authority_under_load_refuses_nothing() {
     until("node 1 names the cause", || fleet.log(1).contains("comes from another authority"));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_admin_address_speaks_tls_and_a_token_permits_what_it_says_until_it_ends() {
@@ -236,6 +240,7 @@ fn slow_the_admin_address_speaks_tls_and_a_token_permits_what_it_says_until_it_e
     succeeded(&ask("reload", Some(&token("changer", &["--days", "1"])), &[]));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_reload_names_what_needs_a_restart_and_changes_nothing_if_a_file_is_wrong() {

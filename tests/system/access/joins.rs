@@ -34,6 +34,7 @@ fn wait_for_voters(fleet: &Fleet, listens: &[SocketAddr]) {
 }
 
 /// Two nodes got the same number, and neither joined. Both sent the cluster's token, which never ends.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting_token() {

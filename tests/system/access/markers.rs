@@ -25,6 +25,7 @@ fn marked() -> Vec<u8> {
     bytes
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without_tls() {
@@ -49,6 +50,7 @@ fn slow_between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_is_restored_and_backed_up_over_tls() {
@@ -72,6 +74,7 @@ fn slow_a_growing_file_is_restored_and_backed_up_over_tls() {
     assert_eq!(recording.count(MARKER.as_bytes()).0, 0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_between_serve_and_pull_a_marker_can_be_read_only_without_tls() {

@@ -7,6 +7,7 @@ use support::binary::content;
 use support::wait::until;
 
 /// The leader kept leading, and the other two nodes could not register anything. All three were shown as healthy.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_all_nodes_write_over_tls_while_the_relay_of_their_leader_is_stopped() {

@@ -22,6 +22,7 @@ fn unused(report: &Value) -> Vec<Option<u64>> {
 }
 
 /// Regression test: neither the check nor the node mentioned that the certificates had no effect.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_certificates_without_a_tls_line_are_a_problem_until_all_traffic_is_encrypted() {

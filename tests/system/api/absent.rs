@@ -162,6 +162,7 @@ fn fill(nodes: &TestCluster, id: u32) {
 
 /// A dozen calls said "the node has stopped" on a node without the shard. Calls that waited when the shard was closed
 /// did so too, or never ended. A view outlived its shard, and then listed another manifest.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
@@ -202,6 +203,7 @@ fn slow_every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
 }
 
 /// The deletion of a shard waited for a pin in the only task that opened and deleted the shards of its core.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
@@ -239,6 +241,7 @@ fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
 }
 
 /// The adapter of a node whose shard had left and returned deleted the files that were not fetched again yet.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
@@ -263,6 +266,7 @@ fn slow_an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
 }
 
 /// The adapter remembered a file as registered, although the shard had been recovered without it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_adapter_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
@@ -303,6 +307,7 @@ fn open_below(folder: &Path) -> BTreeSet<PathBuf> {
 }
 
 /// One damaged shard kept the whole node from starting.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop() {
@@ -351,6 +356,7 @@ fn slow_a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a
     assert_eq!(nodes.engine(3).status().wait().expect("it runs").shards[0].bytes_fetched, 0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_until_then() {

@@ -24,6 +24,7 @@ fn listed(expected: &[(&str, u32)]) -> Vec<(String, u32)> {
     expected.iter().map(|(path, version)| ((*path).to_owned(), *version)).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_each_cut_is_one_batch_of_what_was_added_updated_and_deleted_on_every_node() {
@@ -174,6 +175,7 @@ fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
 
 /// A node removes the files that it has fetched when their shard moves away. When the shard was back, an adapter that
 /// had seen these files deleted them on every node, before they had been fetched again.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {

@@ -28,6 +28,7 @@ fn written() -> TestCluster {
     nodes
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
@@ -70,6 +71,7 @@ fn slow_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_
     until("it starts as any", || nodes.engine(4).status().wait().expect("it runs").ready);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_was() {

@@ -109,6 +109,7 @@ fn a_repetition_keeps_its_token_and_hides_no_unknown_outcome() {
 }
 
 /// Regression test: a list failed with `Busy` while other calls filled the core's mailbox.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_more_calls_than_a_node_takes_wait_for_room() {
@@ -128,6 +129,7 @@ fn slow_more_calls_than_a_node_takes_wait_for_room() {
 
 /// Regression test: each deleted key had a task and an open folder, so 1,000 keys used up the usual 1,024 descriptors.
 /// Beside a log or a registered file, the empty folders stayed, and more than 256 of them blocked their name for good.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_large_deletion_takes_few_descriptors_and_leaves_only_the_engines_folders() {

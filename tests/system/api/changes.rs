@@ -81,6 +81,7 @@ fn a_batch_is_one_entry_and_its_segments_are_reported_in_its_order() {
     assert_eq!((rest.segments[0].path.as_str(), rest.segments.len(), rest.next), ("new-2", 1, None));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_node_may_propose_and_every_node_gets_every_file() {
@@ -109,6 +110,7 @@ fn slow_every_node_may_propose_and_every_node_gets_every_file() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_many_proposals_at_once_from_every_node_happen_once_each() {

@@ -53,6 +53,7 @@ fn a_batch_can_require_that_nothing_has_changed_and_a_deletion_that_its_file_is_
     assert!(strict().is_err(), "it is gone");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_file() {

@@ -101,6 +101,7 @@ fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
     nodes.builder(1).open().expect("there is room");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_that_cannot_be_preallocated_opens_and_goes_on_with_the_ballast() {

@@ -137,6 +137,7 @@ fn an_unknown_cursor_is_a_gap_that_names_the_cursor_to_continue_from() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_consumer_that_is_far_behind_is_served_from_the_disk_and_nothing_is_left_out() {

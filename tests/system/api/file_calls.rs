@@ -48,6 +48,7 @@ fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stre
     );
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_segments_are_found_by_prefix_and_label_in_pages_of_one_version() {

@@ -32,6 +32,7 @@ fn a_founder_reaches_members_at_suggested_addresses_and_a_wrong_one_does_no_harm
 }
 
 /// Regression test: a host of the cluster before a restore was recovered, and the restored cluster joined it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_another_founding_is_neither_the_past_nor_the_successor_of_a_recovery() {

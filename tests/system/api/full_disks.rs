@@ -59,6 +59,7 @@ fn a_put_that_no_majority_can_take_fails_with_an_error_of_its_own_until_there_is
     until("the problem ends", || !is_named() && !is_critical());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_refuses_records_on_a_full_disk_and_goes_on_without_a_hole() {
@@ -83,6 +84,7 @@ fn slow_a_log_refuses_records_on_a_full_disk_and_goes_on_without_a_hole() {
     until("an append succeeds", || log.append(b"again").wait().is_ok());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_with_one_node_down_and_one_full_puts_fail_and_deletions_go_on() {
@@ -94,6 +96,7 @@ fn slow_with_one_node_down_and_one_full_puts_fail_and_deletions_go_on() {
     resumes(&shard(&cluster, 1), 16_000);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_outlasts_another_program_that_takes_the_last_block() {
@@ -118,6 +121,7 @@ fn slow_a_log_outlasts_another_program_that_takes_the_last_block() {
     cluster.stop(1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_nodes_whose_disks_have_no_block_or_no_inode_start_read_and_delete_and_the_trash_gives_way() {

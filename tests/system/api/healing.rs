@@ -34,6 +34,7 @@ fn inodes(shard: &Shard) -> BTreeMap<String, u64> {
 
 /// Damages a replica, the origin, and two holders of one segment. A scrub of each node repairs all of it, and touches
 /// nothing else.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
@@ -162,6 +163,7 @@ fn a_registered_file_that_was_changed_is_kept_and_its_content_is_fetched_beside_
 
 /// After a failover, the engine on the other node replaces a file that it has not registered itself. It may register
 /// the new one much later, so a repair must not take it away.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_the_next_engine_has_replaced_stays_until_it_is_registered() {
@@ -218,6 +220,7 @@ fn flip_thousand(shards: &[Shard; 3], files: &[(String, Vec<u8>)]) -> ([BTreeMap
 
 /// Flips 1,000 bits and puts the times back: in replicas, in origins, and in two of three holders of most segments. One
 /// scrub of each node finds all of them while an engine goes on writing.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
@@ -281,6 +284,7 @@ fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
 }
 
 /// Every node has damaged another chunk of the same segment, so no sound file is left, and still nothing is lost.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_nodes_with_different_damage_repair_each_other() {

@@ -72,6 +72,7 @@ fn a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned
     until("it goes", || !held.file.exists());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_path_that_is_written_anew_within_the_grace_time_of_its_deletion_keeps_the_new_content() {

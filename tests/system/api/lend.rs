@@ -19,6 +19,7 @@ fn content() -> Vec<u8> {
         .collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_free_cores_of_a_node_fetch_parts_of_a_large_segment_and_a_restart_trusts_the_file() {

@@ -15,6 +15,7 @@ use ringway::testing::TestCluster;
 use crate::nodes::{CLUSTER, SECRET, patient, register};
 use support::wait::{NEVER, PATIENCE, until};
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_is_opened_again_has_everything_and_fetches_nothing() {

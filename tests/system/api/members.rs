@@ -43,6 +43,7 @@ fn keep_registering(shard: Shard) -> Background<usize> {
     })
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_everything() {
@@ -65,6 +66,7 @@ fn slow_a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_ha
     assert_eq!((done.landed, done.replicas, done.reached), (4, 4, true));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_that_is_removed_hands_over_and_may_come_again() {
@@ -97,6 +99,7 @@ fn slow_a_leader_that_is_removed_hands_over_and_may_come_again() {
     until("it starts as the member that it is", || nodes.engine(leader).status().wait().expect("runs").ready);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
@@ -123,6 +126,7 @@ fn slow_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
     until("both have it", || holds(&nodes.shard(1), 2) && holds(&nodes.shard(2), 2));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_impossible_member_change_is_refused_with_its_reason() {

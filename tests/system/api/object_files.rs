@@ -73,6 +73,7 @@ fn a_recovery_keeps_content_that_is_only_in_the_log_or_under_its_old_name() {
     until("both land", || has("blocked/large", LARGE) && has("blocked/small", b"small"));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_joins_a_recovery_gives_the_dropped_objects_their_files() {
@@ -103,6 +104,7 @@ fn slow_a_node_that_joins_a_recovery_gives_the_dropped_objects_their_files() {
 }
 
 /// The file of such a put once stayed among the pins until the next start.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_put_that_the_disk_refuses_after_its_upload_leaves_no_pin() {

@@ -52,6 +52,7 @@ fn stuck_put(cluster: &TestCluster) -> Reply<Committed, ChangeError> {
     put
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_random_batches_at_changing_nodes_give_what_a_map_gives() {
@@ -101,6 +102,7 @@ fn slow_random_batches_at_changing_nodes_give_what_a_map_gives() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_one_racer_wins_also_with_equal_bytes_and_only_its_token_repeats_the_success() {
@@ -136,6 +138,7 @@ fn slow_one_racer_wins_also_with_equal_bytes_and_only_its_token_repeats_the_succ
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_small_puts_share_entries_and_a_batch_takes_more_of_them_than_an_entry_holds() {
@@ -196,6 +199,7 @@ fn a_refused_batch_names_its_cause_and_leaves_no_file() {
     assert!(matches!(refused, Err(ChangeError::NotHolder { .. })), "{refused:?}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leaves_nothing() {
@@ -219,6 +223,7 @@ fn slow_no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leave
     until("only the registered file is missing", || missing(&cluster, 2) == 1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_leader_ends_the_put_of_a_silent_node() {
@@ -237,6 +242,7 @@ fn slow_the_leader_ends_the_put_of_a_silent_node() {
     assert_eq!(read(&cluster.shard(1), "stuck"), None);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_is_renamed_although_another_one_of_its_entry_cannot_land() {
@@ -254,6 +260,7 @@ fn slow_a_file_is_renamed_although_another_one_of_its_entry_cannot_land() {
     commit(&shard, many).expect("the copies do not repeat the content");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_put_outlasts_its_time_out_while_its_bytes_move() {

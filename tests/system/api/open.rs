@@ -76,6 +76,7 @@ fn the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replicas_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_is_repaired() {
@@ -90,6 +91,7 @@ fn slow_a_replicas_file_that_somebody_has_changed_is_not_opened_as_the_segment_a
 }
 
 /// Regression test: the open waited until another process wrote to the FIFO.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_fifo_under_a_replicas_name_blocks_no_reader() {

@@ -34,6 +34,7 @@ fn stands(nodes: &TestCluster, node: usize, index: LogIndex) {
     nodes.shard(node).wait_installed(index, PATIENCE).wait().expect("it comes");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_live_transfers_and_catch_up_each_stay_within_the_limit() {

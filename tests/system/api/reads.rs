@@ -41,6 +41,7 @@ fn paths(listing: Listing) -> Vec<String> {
     listing.all().wait().expect("listed").into_iter().map(|info| info.path).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_ranges_come_from_the_file_from_a_peer_from_the_log_and_from_the_staging_file() {
@@ -148,6 +149,7 @@ fn a_listing_is_one_sorted_version_without_the_files_of_ringway() {
     assert_eq!(view.get("a/50").wait().expect("in the view").read(..).wait().expect("kept"), b"old");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_read_sees_each_acknowledged_change_while_other_readers_keep_barriers_running() {

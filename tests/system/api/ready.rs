@@ -27,6 +27,7 @@ fn a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
 
 /// Regression test: a node that had just started was ready as soon as it knew a leader. It took the entries that it had
 /// applied earlier for all committed ones.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
@@ -89,6 +90,7 @@ fn a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_alone_of_three_never_says_that_it_is_ready() {

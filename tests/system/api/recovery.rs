@@ -55,6 +55,7 @@ fn has(nodes: &TestCluster, node: usize, path: &str, bytes: &[u8]) {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_survivor_with_more_appends_joins_only_when_asked_and_keeps_them() {
@@ -81,6 +82,7 @@ fn slow_a_survivor_with_more_appends_joins_only_when_asked_and_keeps_them() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_furthest_copy_is_taken_over_from_a_root_whose_log_is_lost() {
@@ -117,6 +119,7 @@ fn a_recovery_names_the_appends_of_a_running_member_and_of_a_root_without_its_se
 }
 
 /// A root that is copied while its node runs may have a record of other bytes than its file has.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_adopted_root_fetches_its_growing_files_again() {

@@ -105,6 +105,7 @@ fn a_change_with_an_unknown_outcome_can_be_repeated_without_harm() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_all_heals_by_itself() {

@@ -70,6 +70,7 @@ fn a_queued_file_is_in_the_manifest_with_all_its_fields() {
 }
 
 /// In Arc, the registrar loses files that are applied while no node leads, and its whole queue when the process ends.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_change_queued_without_a_quorum_is_registered_when_there_is_one_again() {
@@ -179,6 +180,7 @@ fn an_invalid_change_is_refused_before_it_is_queued() {
 }
 
 /// Arc drops changes when its queue is full.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
@@ -222,6 +224,7 @@ fn slow_a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
     assert_eq!(paths(&shard).len(), queued.len());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
@@ -271,6 +274,7 @@ fn depth_after_a_stop() -> u64 {
 }
 
 /// Arc makes one commit per file, one after the other.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_queued_changes_are_proposed_in_batches() {

@@ -7,6 +7,7 @@ use crate::nodes::{SECRET, patient, seal};
 
 const NEXT: &str = "fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210";
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_secret_is_changed_node_by_node_and_every_node_lands_what_is_registered_meanwhile() {

@@ -96,6 +96,7 @@ fn a_record_that_was_put_back_from_a_backup_repeats_no_number() {
     assert_eq!(after.segment, done.segments[0].to_string());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_each_node_keeps_one_session_through_restarts_of_all_nodes() {

@@ -42,6 +42,7 @@ fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
 }
 
 /// The inventory is large enough for another thread to decode it, and the log has more bytes than a snapshot keeps.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_a_large_inventory_starts_whole_and_with_a_short_log() {

@@ -35,6 +35,7 @@ fn landed_from(nodes: &TestCluster, peer: u64) -> u64 {
     peers.iter().find(|found| found.node == peer).map_or(0, |found| found.landed)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_all_segments_come_from_the_node_that_the_engine_names() {
@@ -53,6 +54,7 @@ fn slow_all_segments_come_from_the_node_that_the_engine_names() {
     assert!(asked.load(Ordering::Relaxed) >= COUNT as u64);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_engine_whose_choice_panics_gets_its_segments_all_the_same() {

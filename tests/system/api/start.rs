@@ -35,6 +35,7 @@ fn why_not_ready(engine: &Engine) -> String {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_call_founds_a_cluster_and_finds_it_again_with_a_majority_or_an_empty_disk() {
@@ -47,6 +48,7 @@ fn slow_the_same_call_founds_a_cluster_and_finds_it_again_with_a_majority_or_an_
     assert_eq!(emptied.shard(ShardId(1)).expect("it exists").list("").all().wait().expect("listed").len(), 6);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_one_call_joins_a_cluster_that_was_recovered_meanwhile() {

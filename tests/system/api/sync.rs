@@ -28,6 +28,7 @@ fn snapshotting() -> TestCluster {
     nodes
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on() {
@@ -67,6 +68,7 @@ fn slow_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go
 
 /// In Arc, catch-up runs once per process, and installing a snapshot does not report its files. They arrived with the
 /// next directory walk, or never.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
@@ -83,6 +85,7 @@ fn slow_files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
     assert!(fs::read(nodes.shard(3).directory().join("39")).is_ok_and(|bytes| bytes == [39; 100]));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_again() {

@@ -31,6 +31,7 @@ fn a_leader_that_is_cut_off_is_replaced_learns_nothing_and_refuses_current_reads
     assert_eq!(waiting.wait().expect("current").read(..).wait().expect("read"), b"2");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_nodes_return_after_a_crash_and_with_an_empty_disk_inside_a_tokio_test() {

@@ -22,6 +22,7 @@ fn rules() -> TrashRules {
     rules
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_source_of_a_compaction() {
@@ -73,6 +74,7 @@ fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_
     assert_eq!(engine.trash_status().wait().expect("it answers").files, 0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {

@@ -34,6 +34,7 @@ fn view(shard: &Shard, index: LogIndex) -> View {
 }
 
 /// A replica had no readable file from the commit of a compaction until the merged file had come.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {

@@ -2,6 +2,7 @@
 
 use support::again::two_tiers_without_io_uring;
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_embedders_calls_do_the_same_without_io_uring() {
@@ -14,6 +15,7 @@ fn slow_an_embedders_calls_do_the_same_without_io_uring() {
     ]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_every_call_does_the_same_without_io_uring() {

@@ -33,6 +33,7 @@ fn heard(mut stream: TcpStream) -> (u16, String) {
     (code.expect("a status"), body.to_owned())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_silent_client_a_huge_length_and_a_foreign_host_name_neither_block_nor_end_a_node() {

@@ -66,6 +66,7 @@ fn a_file_that_changed_or_went_away_since_it_was_digested_arrives_as_it_is_now()
     support::binary::same(&rig.source, &rig.dest);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
@@ -83,6 +84,7 @@ fn slow_a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture(
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that_is_not_there_is_named() {

@@ -136,6 +136,7 @@ fn damages(bytes: &[u8]) -> Vec<(String, Vec<u8>)> {
     all
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_every_file_of_a_node_may_be_damaged_and_it_recovers_or_says_what_is_wrong_and_keeps_everything() {
@@ -193,6 +194,7 @@ fn kind_of(name: &str) -> String {
     kind.split('-').next().unwrap_or(kind).to_owned()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_damaged_inventory_is_rebuilt_by_hashing_without_a_fetch() {
@@ -208,6 +210,7 @@ fn slow_a_damaged_inventory_is_rebuilt_by_hashing_without_a_fetch() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
@@ -251,6 +254,7 @@ fn slow_a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
     same_on_every_node(root, 3, 1, source);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_brings_the_right_bytes_although_the_staged_data_of_a_killed_one_is_damaged() {

@@ -33,6 +33,7 @@ fn only_whole(source: &Path, dest: &Path) -> usize {
     ours.len()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_space() {
@@ -62,6 +63,7 @@ fn slow_a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_sp
     assert_eq!(pulled(address, &empty, &rig.secret), Err(PullError::DiskFull));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_that_waits_for_space_says_so_and_ends_when_there_is_space() {
@@ -86,6 +88,7 @@ fn synced(cluster: &mut Logged) {
     assert_eq!(report["synced"], true, "{report}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_space() {
@@ -148,6 +151,7 @@ fn large_entry(root: &Path, number: usize) -> std::process::Output {
 /// Number of entries that fill a file of a log and the ballast.
 const LARGE_ENTRIES: usize = 20;
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_that_has_used_up_the_ballast_says_so_at_once_and_goes_on_when_there_is_space() {
@@ -181,6 +185,7 @@ fn slow_a_log_that_has_used_up_the_ballast_says_so_at_once_and_goes_on_when_ther
     same_on_every_node(root, 3, 1, source);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_alone_with_a_full_disk_keeps_callers_waiting_and_answers_when_there_is_space() {

@@ -11,6 +11,7 @@ use crate::disk::Disk;
 use support::ports;
 use support::wait::PATIENCE;
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_with_the_reason() {

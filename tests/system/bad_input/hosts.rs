@@ -66,6 +66,7 @@ fn works(command: &mut Command, dir: &Path) -> String {
     errors(&done)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_io_uring_a_pull_works_and_says_once_what_to_allow() {
@@ -92,6 +93,7 @@ fn slow_without_io_uring_a_pull_works_and_says_once_what_to_allow() {
 }
 
 /// The root moves from a host without io_uring to one with it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_io_uring_a_cluster_works_and_its_log_and_status_say_so() {
@@ -111,6 +113,7 @@ fn slow_without_io_uring_a_cluster_works_and_its_log_and_status_say_so() {
     unhindered.stop();
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_with_little_memory_to_lock_a_pull_works_and_says_once_what_to_raise() {
@@ -132,6 +135,7 @@ fn slow_with_little_memory_to_lock_a_pull_works_and_says_once_what_to_raise() {
     assert!(check["change"].as_str().is_some_and(|change| change.contains("RLIMIT_MEMLOCK")), "{check}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_with_too_little_memory_to_lock_for_a_ring_a_pull_works_and_says_how_much_there_is_and_what_to_raise()
@@ -190,6 +194,7 @@ fn told(root: &Path, number: u64) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_it_goes_without() {
@@ -225,6 +230,7 @@ fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_
     unhindered.stop();
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_congestion_control_that_the_system_does_not_give_is_warned_of_and_status_reports_the_one_in_force()

@@ -57,6 +57,7 @@ fn a_pull_that_is_interrupted_in_the_middle_keeps_what_came_and_the_next_one_goe
     same(&rig.source, &rig.dest);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_and_the_next_start_goes_on() {

@@ -29,6 +29,7 @@ fn kill(config: &Path) {
     until("it is gone", || pids_of(config).is_empty());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outside() {
@@ -75,6 +76,7 @@ fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_ou
     same_on_every_node(root, 3, 1, source);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_root_in_use_and_a_copy_of_it_are_refused_while_its_node_runs_and_the_node_goes_on() {

@@ -71,6 +71,7 @@ fn is_back(root: &Path, number: u64, incarnation: &str) -> bool {
         && other.to_string().contains(incarnation)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing() {

@@ -57,6 +57,7 @@ fn status(pid: u32, key: &str) -> u64 {
     line.trim_start_matches(':').trim().trim_end_matches(" kB").parse().expect("a number")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_thousand_silent_connections_neither_stop_a_pull_nor_exceed_their_limit() {
@@ -87,6 +88,7 @@ fn slow_a_thousand_silent_connections_neither_stop_a_pull_nor_exceed_their_limit
     until("all are gone", || descriptors(server.id()) < 40);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_cluster_from_its_work() {

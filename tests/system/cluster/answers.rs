@@ -115,6 +115,7 @@ fn a_failure_has_the_exit_code_of_the_manual_and_names_its_path() {
 }
 
 /// A repeated `join` failed with "two members have the address", and left a file that failed every later attempt.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_came_by_join_returns_under_its_number_after_a_lost_disk() {
@@ -149,6 +150,7 @@ fn slow_a_node_that_came_by_join_returns_under_its_number_after_a_lost_disk() {
 }
 
 /// After a restore the writer lease was off, and nothing said so. A repeated restore claimed to restore every file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_names_the_leases_and_pins_that_differ_with_commands_that_restore_them() {

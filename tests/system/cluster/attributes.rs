@@ -83,6 +83,7 @@ pub(super) fn fill(directory: &Path) {
     symlink("../nowhere", directory.join("data/dangling")).expect("made");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_modes_times_links_and_empty_folders_reach_replicas_and_backups_and_go_again() {
@@ -122,6 +123,7 @@ fn slow_modes_times_links_and_empty_folders_reach_replicas_and_backups_and_go_ag
     assert!(!steer(root, &["trash", "list"]).to_string().contains("outline"));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_links_outlast_a_mass_deletion_an_obstacle_and_the_loss_of_the_cluster() {
@@ -165,6 +167,7 @@ fn long_links_outlast_a_mass_deletion_an_obstacle_and_the_loss_of_the_cluster() 
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_configured_owner_reads_its_replica_and_a_node_that_cannot_give_files_away_does_not_start() {

@@ -38,6 +38,7 @@ fn kept(dir: &Path) -> Vec<PathBuf> {
     files(&dir.join("files")).into_keys().map(|name| dir.join("files").join(name)).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_backups_are_incremental_and_restore_a_new_cluster() {

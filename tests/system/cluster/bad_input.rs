@@ -77,6 +77,7 @@ fn identities(root: &Path) {
     fs::write(&identity, &good).expect("written in place: its inode is in it");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_up_refuses_arguments_that_are_invalid_or_do_not_fit_the_root() {

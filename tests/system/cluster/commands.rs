@@ -36,6 +36,7 @@ impl Endpoints {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
@@ -163,6 +164,7 @@ fn check_refusals(root: &Path, nodes: &Endpoints, dir: &Path) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_status_reports_each_connection_and_the_bytes_sent_on_each_path() {
@@ -196,6 +198,7 @@ fn slow_status_reports_each_connection_and_the_bytes_sent_on_each_path() {
     assert_eq!(cluster.stop().code(), Some(0));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_leadership_goes_to_the_member_that_was_asked_for() {

@@ -28,6 +28,7 @@ fn refetched(fleet: &Asked) -> u64 {
     fleet.numbers().map(|number| of(number).expect("a number")).sum()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
@@ -58,6 +59,7 @@ fn slow_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
 }
 
 /// A node that lacks a segment for longer than its transfer takes is not ready, whatever else it does.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
@@ -95,6 +97,7 @@ fn a_frame_whose_header_was_changed_ends_its_connection_which_is_dialled_anew() 
     ended_by_the_tag(Part::Header);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_frame_whose_body_was_changed_ends_its_connection_which_is_dialled_anew() {

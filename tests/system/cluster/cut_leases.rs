@@ -73,6 +73,7 @@ fn finish_hand_over(fleet: &Fleet) {
 }
 
 /// Each lapse began the cut anew, so a large cut never ended on an overloaded host.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_cut_on_its_way_outlasts_a_lapse_of_the_lease() {
@@ -93,6 +94,7 @@ fn long_a_cut_on_its_way_outlasts_a_lapse_of_the_lease() {
 }
 
 /// The withdrawal started the engine again. The second hand-over then took the cut of the first one for the last cut.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_hand_over_that_is_withdrawn_and_asked_again_during_its_last_cut_loses_no_commit() {
@@ -118,6 +120,7 @@ fn slow_a_hand_over_that_is_withdrawn_and_asked_again_during_its_last_cut_loses_
 }
 
 /// A hand-over waited for an unreadable file, but went ahead without the files of an unreadable folder.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_unreadable_files_and_folders_are_named_and_a_hand_over_waits_for_them() {

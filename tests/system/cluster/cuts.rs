@@ -189,6 +189,7 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
 }
 
 /// The cut has more batches than are on their way at a time, and more folders than share a flush.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cut_of_many_files_lands_whole_while_the_engine_appends_to_some() {
@@ -214,6 +215,7 @@ fn slow_a_cut_of_many_files_lands_whole_while_the_engine_appends_to_some() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
@@ -236,6 +238,7 @@ fn slow_a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
     until_same(&fleet, 1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_then_sets_them_aside() {
@@ -261,6 +264,7 @@ fn slow_a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_
     fleet.wait("the node says so", |_| problems_of(root, 1, "files_set_aside").len() == 1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_removed_and_rotten_files_come_back_and_a_lost_disk_or_an_empty_marker_gives_no_cut() {
@@ -300,6 +304,7 @@ fn slow_removed_and_rotten_files_come_back_and_a_lost_disk_or_an_empty_marker_gi
 }
 
 /// A power cut had brought a removed piece back, and nothing looked for it after the recovery.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside() {
@@ -329,6 +334,7 @@ fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside
 }
 
 /// The store of a replica removed the names of the plain segments after the first cut had taken them over.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_plain_section_gets_markers_and_no_node_loses_a_name() {

@@ -35,6 +35,7 @@ fn a_node_is_not_drained_if_its_stop_would_end_a_majority() {
 }
 
 /// `drain` said "still leads groups [] or holds a lease", and not that the node stayed drained.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_names_the_engine_that_it_waits_for() {
@@ -55,6 +56,7 @@ fn slow_a_drain_names_the_engine_that_it_waits_for() {
     fleet.retry("the node is drained", 1, &["drain"]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_fails_while_a_closed_file_is_not_registered() {

@@ -24,6 +24,7 @@ fn has_problem(fleet: &Asked, node: u64, kind: &str) -> bool {
 }
 
 /// A supervisor restarted a failing engine each second. The lease stayed, and the verdict was `healthy`.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_engine_that_fails_again_and_again_is_critical_and_gives_way_to_a_standby() {
@@ -48,6 +49,7 @@ fn slow_an_engine_that_fails_again_and_again_is_critical_and_gives_way_to_a_stan
 }
 
 /// The engine ran nowhere, and the verdict was `healthy`.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_node_misses_an_engine_that_was_lost_until_an_operator_ends_it() {
@@ -79,6 +81,7 @@ fn slow_every_node_misses_an_engine_that_was_lost_until_an_operator_ends_it() {
 }
 
 /// SIGTERM gave the last cut 5 s. The node exited with 0, and the next engine began without a finished commit.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_stops_when_a_majority_has_its_last_cut_and_otherwise_fails() {
@@ -107,6 +110,7 @@ fn slow_a_node_stops_when_a_majority_has_its_last_cut_and_otherwise_fails() {
 }
 
 /// The stop waited for the slower engine first. The other shard's standby had written by then, which refused the wait.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_stops_hands_each_engine_over_as_soon_as_it_has_ended() {
@@ -131,6 +135,7 @@ fn slow_a_node_that_stops_hands_each_engine_over_as_soon_as_it_has_ended() {
 }
 
 /// A restart of the node beside PostgreSQL gave the lease to an idle node, and every `archive_command` failed.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_wait_at_the_maker_of_the_last_cut_brings_the_lease_back() {
@@ -148,6 +153,7 @@ fn slow_a_wait_at_the_maker_of_the_last_cut_brings_the_lease_back() {
 }
 
 /// A drain took the cluster's lease from a watcher for good.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_rolling_restart_loses_no_commit_and_ends_with_the_engine_and_the_watcher_at_work() {

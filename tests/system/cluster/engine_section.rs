@@ -48,6 +48,7 @@ fn a_section_is_checked_an_engine_is_suggested_and_a_reload_asks_for_a_restart()
     assert_eq!(json(&fleet.run(1, &["reload", "-o", "json"]))["needs_restart"][0], "register.0.engine");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_status_and_metrics_show_the_cuts_and_a_wait_fails_without_a_majority() {
@@ -74,6 +75,7 @@ fn slow_status_and_metrics_show_the_cuts_and_a_wait_fails_without_a_majority() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_kept_cuts_of_a_single_node_are_listed_discarded_and_confirmed() {
@@ -99,6 +101,7 @@ fn slow_kept_cuts_of_a_single_node_are_listed_discarded_and_confirmed() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_up_replicates_a_live_directory_from_its_place() {

@@ -178,6 +178,7 @@ fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_primary_killed_under_load_is_followed_by_another() {
@@ -186,6 +187,7 @@ fn slow_a_primary_killed_under_load_is_followed_by_another() {
 }
 
 /// When the frozen primary continues, it takes itself for the primary still, and requests wait in its sockets.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_frozen_primary_that_wakes_up_is_refused() {
@@ -198,6 +200,7 @@ fn slow_a_frozen_primary_that_wakes_up_is_refused() {
     fail_over(fleet, 3, |fleet, node| fleet.signal(node, libc::SIGSTOP), wake);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_primary_that_is_cut_off_is_followed_and_refused() {
@@ -206,6 +209,7 @@ fn slow_a_primary_that_is_cut_off_is_followed_and_refused() {
     fail_over(fleet, 3, |_, node| net.cut(node), |_, node| net.heal(node));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {

@@ -7,6 +7,7 @@ use support::binary::{errors, json, pull, ringway, run, secret, succeeded, utf8}
 use support::ports;
 use support::wait::until;
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_port_in_use_leaves_nothing_behind_that_the_next_start_would_take_for_a_cluster() {
@@ -24,6 +25,7 @@ fn slow_a_port_in_use_leaves_nothing_behind_that_the_next_start_would_take_for_a
 }
 
 /// The node once advised to recover the cluster, although a majority was running.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {

@@ -37,6 +37,7 @@ fn kept(fleet: &Fleet, node: u64) -> Vec<Value> {
     cuts.unwrap_or_default().iter().map(|cut| cut["paths"][0].clone()).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_replicas_follow_a_large_loss_and_the_next_writer_brings_the_kept_cut_back() {
@@ -69,6 +70,7 @@ fn slow_replicas_follow_a_large_loss_and_the_next_writer_brings_the_kept_cut_bac
     assert_eq!(hidden(&fleet, "old%2F1~").len(), 1, "the file is not sent again");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_markers_do_not_return_beside_later_ones_and_a_confirmation_frees_the_space() {
@@ -99,6 +101,7 @@ fn slow_markers_do_not_return_beside_later_ones_and_a_confirmation_frees_the_spa
     assert_eq!(hidden(&fleet, "old%2F3~").len(), 1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_three_largest_losses_are_kept_and_so_is_the_beginning_of_a_slow_removal() {
@@ -126,6 +129,7 @@ fn slow_the_three_largest_losses_are_kept_and_so_is_the_beginning_of_a_slow_remo
     fleet.wait("no cut is kept", |_| kept(&fleet, 1).is_empty());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_deletion_frees_a_disk_without_a_free_block_and_the_kept_cut_gives_way() {

@@ -51,6 +51,7 @@ fn has_file(fleet: &Fleet, node: u64) -> bool {
 }
 
 /// `drain` said "can be stopped" while the node had the only copy of an acknowledged file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_drain_waits_until_every_file_has_a_copy_elsewhere() {
@@ -66,6 +67,7 @@ fn slow_drain_waits_until_every_file_has_a_copy_elsewhere() {
 }
 
 /// `members remove` cut the transfer of the only copy off, and exited with 0.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancelled() {
@@ -97,6 +99,7 @@ fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
     assert!(has_file(&fleet, 3), "its disk is left as it is");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_remove_dead_names_the_files_that_only_the_dead_node_had() {

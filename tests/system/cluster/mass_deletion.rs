@@ -64,6 +64,7 @@ fn has_old_files(root: &Path, node: u64) -> bool {
 }
 
 /// After `rm -r`, one new file made every node delete all files.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removed_directory_is_held_through_writes_and_a_restart_and_one_command_brings_it_back() {
@@ -87,6 +88,7 @@ fn slow_a_removed_directory_is_held_through_writes_and_a_restart_and_one_command
     assert!(has_old_files(root, 1));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
@@ -108,6 +110,7 @@ fn slow_a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
 }
 
 /// A large log that was never quiet once let any removal pass as a compaction.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_old_file_that_is_never_sealed_is_no_result_of_a_compaction() {
@@ -123,6 +126,7 @@ fn slow_an_old_file_that_is_never_sealed_is_no_result_of_a_compaction() {
     until("the deletions are held", || held(root) == 6);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_compaction_of_all_files_is_not_held_even_if_its_result_is_registered_first() {
@@ -148,6 +152,7 @@ fn without_the_hold_only_an_empty_directory_waits() {
 }
 
 /// Links and refused names were left out in silence, and a file that became a folder stopped all registrations.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_is_left_out_is_named_and_delays_no_other_file() {
@@ -165,6 +170,7 @@ fn slow_a_file_that_is_left_out_is_named_and_delays_no_other_file() {
 }
 
 /// The watcher's thread ended when its shard moved away, and a node without the lease said nothing in its status.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards() {

@@ -22,6 +22,7 @@ fn fourth(root: &Path) -> String {
     listen
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {

@@ -168,6 +168,7 @@ fn unanswered(answer: &Answer, text: &str) -> Vec<String> {
     found
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_dashboard_and_alerts_query_only_metrics_that_nodes_serve() {

@@ -97,6 +97,7 @@ fn an_imported_tree_is_on_every_node_and_a_second_start_moves_nothing() {
     assert_eq!((&json(&clean)["nodes"], &json(&clean)["segments"]), (&3.into(), &(3 * 211).into()));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
@@ -120,6 +121,7 @@ fn slow_without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
 
 /// Bit rot changes neither the size nor the mtime of a file. `verify` tells it on a stopped node, and a scrub repairs
 /// it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_segment_that_rots_is_reported_by_verify_and_repaired_by_a_scrub() {
@@ -153,6 +155,7 @@ fn slow_a_segment_that_rots_is_reported_by_verify_and_repaired_by_a_scrub() {
     rotten.iter().for_each(|(path, sound)| assert!(fs::read(path).expect("there") == *sound));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_changes_in_the_source_reach_every_node() {
@@ -169,6 +172,7 @@ fn slow_changes_in_the_source_reach_every_node() {
     same_on_every_node(root, 3, 2, source);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
@@ -191,6 +195,7 @@ fn slow_a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
     same_on_every_node(root, 3, 2, source);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_nodes_end_with_the_process_that_started_them_however_it_ends() {

@@ -17,6 +17,7 @@ fn third_address(root: &Path, asked: u64) -> Option<String> {
     Some(members["members"][2]["address"].as_str()?.to_owned())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_member_with_another_address_is_found_and_a_lost_one_is_named() {
@@ -46,6 +47,7 @@ fn slow_a_member_with_another_address_is_found_and_a_lost_one_is_named() {
     succeeded(&run(&["status", "--endpoint", &admin(root, 1)]));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_sealed_root_is_moved_and_its_node_keeps_its_votes_and_its_segments() {
@@ -86,6 +88,7 @@ fn start_with_hosts(root: &Path, node: u64, hosts: &Path) -> Running {
 }
 
 /// The member's own configuration lists its former address, so the member does not tell its peers the new one.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_name_of_a_member_that_does_not_answer_is_looked_up_again() {

@@ -26,18 +26,21 @@ fn restart_one_by_one(nodes: u8) {
     writers.end();
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_three_nodes_restarted_one_by_one_under_load_lose_no_registration() {
     restart_one_by_one(3);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_five_nodes_restarted_one_by_one_under_load_lose_no_registration() {
     restart_one_by_one(5);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged_is_lost() {
@@ -75,6 +78,7 @@ fn a_leader_frozen_for_three_seconds_is_followed_by_another_and_steps_down() {
 /// Time for which the test's registrations may wait for a leader.
 const SHORT: Duration = Duration::from_secs(1);
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_one_returns() {

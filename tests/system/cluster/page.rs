@@ -50,6 +50,7 @@ fn shows(address: &str, texts: &[(&str, usize)]) {
 }
 
 /// The page once counted all five nodes for each shard, called them behind, and left out the shards of other nodes.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_five_nodes_with_three_copies_are_shown_at_rest_with_one_down_and_during_a_move() {
@@ -78,6 +79,7 @@ fn long_five_nodes_with_three_copies_are_shown_at_rest_with_one_down_and_during_
     shows(&at, &[healthy, whole, (">copying ", 1), (&note, 1), ("<td>1 file, 64.0 MiB", 1)]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_behind_a_proxy_the_page_shows_a_thousand_shards_names_refusals_and_keeps_markup_as_text() {

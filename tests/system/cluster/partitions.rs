@@ -17,6 +17,7 @@ pub fn in_namespaces() -> Option<(Net, Fleet)> {
     Some((net, Fleet::known_as(&at, &at, spaces)))
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when_it_is_back() {
@@ -42,6 +43,7 @@ fn slow_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_wh
     writers.end();
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another() {
@@ -62,6 +64,7 @@ fn slow_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_anoth
 
 /// Without protection this node would be a candidate forever, and each of its terms would cost the others their leader.
 /// The third node reaches both, and takes the lead once.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_follower_that_hears_nothing_of_its_leader_gets_one_that_it_hears() {

@@ -21,6 +21,7 @@ fn pin(node: u64, by: &str) -> Value {
 }
 
 /// Placement moved a shard away from the node that registered its files, and later files were replicated nowhere.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_registering_node_keeps_its_shard_and_withdraws_only_its_own_pin() {

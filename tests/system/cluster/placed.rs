@@ -95,6 +95,7 @@ fn settled(fleet: &Asked, asked: u64, without: Option<u64>) -> BTreeMap<u64, BTr
     found
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
@@ -195,6 +196,7 @@ pub fn filled() -> (Fleet, BTreeMap<u64, BTreeSet<u64>>) {
     (fleet, placed)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
@@ -253,6 +255,7 @@ fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
 }
 
 /// A node that left under held moves waited without an end. Afterwards it advised to recover the healthy cluster.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
@@ -276,6 +279,7 @@ fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_remove
 }
 
 /// A backup waited without a word for a shard without a majority, and backed up none of the others.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
@@ -302,6 +306,7 @@ fn slow_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
     assert_eq!(report["spared"][0]["backup"], complete["backup"]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
@@ -324,6 +329,7 @@ fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_nod
 }
 
 /// A backup of one shard with `--keep 1` removed the only backups of all other shards.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
@@ -347,6 +353,7 @@ fn slow_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
     assert_eq!(create(&[]).1, [full, later]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {

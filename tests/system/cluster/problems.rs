@@ -23,6 +23,7 @@ fn text(fleet: &Fleet, args: &[&str]) -> String {
     String::from_utf8(fleet.run(1, args).stdout).expect("text")
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
@@ -93,6 +94,7 @@ fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
 }
 
 /// A node that was removed while it was down took the others for lost, and advised a recovery of the cluster.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_was_removed_while_it_was_down_says_so() {

@@ -39,6 +39,7 @@ fn takes_write(fleet: &Fleet, node: u64, shard: u64, path: &str) {
 }
 
 /// No shard is placed. Two of three nodes lose the log of the shard, and keep the cluster group.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
@@ -69,6 +70,7 @@ fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
 }
 
 /// The recovered node holds some shards only. A shard with a survivor goes on from it, and one without goes on empty.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {

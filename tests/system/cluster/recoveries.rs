@@ -63,6 +63,7 @@ fn names_what_is_lost(root: &Path) {
     first.end(libc::SIGTERM);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
@@ -122,6 +123,7 @@ fn slow_a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority(
 }
 
 /// This includes nodes that have lost their disks and no longer know any voters.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_node_names_the_command_that_helps() {
@@ -146,6 +148,7 @@ fn slow_every_node_names_the_command_that_helps() {
 }
 
 /// For each group, the longest log counts, wherever it is.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_has_less_takes_over_the_log_of_a_copied_root() {

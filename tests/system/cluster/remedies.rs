@@ -65,6 +65,7 @@ fn the_remedy_for_a_refused_configuration_works() {
     ends_healthy(&fleet);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedy_lowers_the_number_of_copies_to_that_of_the_nodes() {
@@ -75,6 +76,7 @@ fn slow_the_remedy_lowers_the_number_of_copies_to_that_of_the_nodes() {
 }
 
 /// The remedy lacked `--to`, and passed the lease between the other nodes.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedy_hands_the_lease_to_the_node_that_watches() {
@@ -92,6 +94,7 @@ fn slow_the_remedy_hands_the_lease_to_the_node_that_watches() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedies_for_another_node_ask_that_node_and_quote_their_paths() {
@@ -124,6 +127,7 @@ fn slow_the_remedies_for_another_node_ask_that_node_and_quote_their_paths() {
     ends_healthy(&fleet);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_remedy_removes_a_member_that_is_gone() {

@@ -9,6 +9,7 @@ use crate::processes::{Cluster, Place, setting, up};
 use support::binary::{chmod, content, errors, program, succeeded, write};
 
 /// Regression test: an import took an equal size and time for equal content.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_repeated_import_notices_new_content_under_an_equal_size_and_time() {

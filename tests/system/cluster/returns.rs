@@ -105,24 +105,28 @@ fn comes_back(disk: Disk) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_removed_node_comes_back_with_its_disk() {
     comes_back(Disk::Kept);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removed_node_comes_back_with_a_rotten_segment() {
     comes_back(Disk::Rotten);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removed_node_comes_back_with_an_empty_disk() {
     comes_back(Disk::Lost);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_removed_node_comes_back_with_an_older_copy_of_its_disk() {

@@ -68,6 +68,7 @@ fn children(root: &Path) -> usize {
     text(root, "children").lines().filter(lives).count()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_hand_over_and_a_clean_stop_of_the_node_lose_no_commit() {
@@ -124,6 +125,7 @@ fn a_node_has_one_engine_which_dies_with_its_runner_and_with_the_node() {
     until("the engine of a killed runner ends", || children(root) == 0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_runner_exits_with_the_code_of_its_engine_whichever_user_it_has() {

@@ -206,6 +206,7 @@ fn check_transfers(fleet: &Asked, sampler: &Sampler) {
     assert!(ratio <= 1.1, "copies are transferred once");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_three_nodes_become_seven_and_lose_a_zone() {

@@ -181,6 +181,7 @@ fn problems_without_severities_are_judged_and_grouped_by_their_fields() {
 }
 
 /// One event filled six boxes, and the first two suggested to remove the members.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_two_of_five_nodes_that_are_down_are_one_cause_whose_remedy_is_to_start_them() {
@@ -207,6 +208,7 @@ fn slow_two_of_five_nodes_that_are_down_are_one_cause_whose_remedy_is_to_start_t
 
 /// The shards of a writer with a full disk took no write, and the node and its copies were green. A node noticed a disk
 /// that another program had filled only at its next put or fetch.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_full_disk_is_one_cause_and_critical_while_its_node_is_the_writer() {

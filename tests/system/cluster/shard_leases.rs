@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::cluster::fleet::Fleet;
 use support::binary::{errors, json, write};
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_lease_of_one_shard_is_switched_on_handed_over_shown_and_switched_off() {

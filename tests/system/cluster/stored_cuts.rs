@@ -22,6 +22,7 @@ fn commit(root: &Path, record: &[u8]) {
     until_like(&tree(&ours), &segments(root, 2));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_backup_of_a_cut_gives_the_engines_tree_and_a_cluster_that_goes_on() {
@@ -62,6 +63,7 @@ fn slow_a_backup_of_a_cut_gives_the_engines_tree_and_a_cluster_that_goes_on() {
     assert_eq!(tree(&part.join("shard-0000")), expected);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_the_trash_has_the_deleted_files_of_cuts_under_their_paths_and_nothing_else() {

@@ -109,6 +109,7 @@ fn the_engine_has_the_terminal_and_gives_it_back() {
 }
 
 /// After a change of the secret, each runner ended at the next restart of its node, and nothing had warned.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_runner_warns_of_a_refused_token_and_takes_a_new_one() {

@@ -103,6 +103,7 @@ fn removed_and_written(fleet: &Asked) -> Tree {
 }
 
 /// Regression test: one `rm -r` in a watched directory and one more write removed every file from every node for good.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_deletion_is_held() {
@@ -115,6 +116,7 @@ fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_de
     fleet.wait("nothing is held", |fleet| problem(fleet, 1, "deletions_held").is_none());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_that_every_node_has_deleted() {
@@ -145,6 +147,7 @@ fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_that_eve
 
 /// A trash that lacked space dropped the outline of a folder before its file. The folder returned with a wider mode,
 /// without a word.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_names_a_folder_whose_mode_the_trash_has_lost() {
@@ -174,6 +177,7 @@ fn slow_a_restore_names_a_folder_whose_mode_the_trash_has_lost() {
     assert!(has_segment(&fleet.root, 1, "private/file", &rows));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
@@ -223,6 +227,7 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
     fleet.wait("the replaced version is kept", |fleet| trashed(fleet, 1) == ["newer"]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder_has_lost() {
@@ -277,6 +282,7 @@ fn above_its_limit_the_trash_drops_replaced_versions_first_and_a_restore_names_t
     );
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
@@ -298,6 +304,7 @@ fn slow_a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_the_segments() {
@@ -332,6 +339,7 @@ fn slow_the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_t
     assert_eq!(trashed(&fleet, 1), paths);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_by_time_or_folder_is_incomplete_while_a_trash_is_not_read() {

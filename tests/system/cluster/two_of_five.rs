@@ -147,6 +147,7 @@ fn median_and_maximum(mut times: Vec<Duration>) -> String {
     format!("{} shards, median {:.2?}, maximum {last:.2?}", times.len(), times[times.len() / 2])
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_takes_writes() {

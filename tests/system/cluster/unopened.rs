@@ -18,6 +18,7 @@ fn has_problem(fleet: &Asked, kind: &str, words: &str) -> bool {
 }
 
 /// One damaged shard kept the whole node from starting.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard_is_back() {
@@ -66,6 +67,7 @@ fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard
 }
 
 /// The watcher remembered its files as registered, although the shard had been recovered without them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_watcher_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {

@@ -86,6 +86,7 @@ fn said(output: Output) -> (Option<i32>, String) {
 }
 
 /// The table once called a drained node `leaving`, and had no warning while a shard had no leader.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_any_node_judges_shards_that_it_does_not_hold() {
@@ -124,6 +125,7 @@ fn slow_any_node_judges_shards_that_it_does_not_hold() {
     assert_eq!(fleet.run(nodes[1], &["cluster", "--check"]).status.code(), Some(6));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() {

@@ -9,6 +9,7 @@ use crate::processes::{
 use support::binary::{Running, content, write};
 use support::wait::until;
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_sealed_files_of_a_watched_directory_are_replicated_and_removed_ones_are_deleted() {
@@ -47,6 +48,7 @@ fn slow_sealed_files_of_a_watched_directory_are_replicated_and_removed_ones_are_
 }
 
 /// Regression test: each scan read the whole manifest as long as there was a file of another node.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_of_other_nodes_are_looked_up_once() {

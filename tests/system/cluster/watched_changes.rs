@@ -37,6 +37,7 @@ fn two_watchers(root: &Path) -> Vec<Running> {
     nodes
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_new_content_under_the_old_size_and_time_is_replicated() {
@@ -67,6 +68,7 @@ fn a_file_from_before_1970_is_replicated() {
 }
 
 /// Every node deleted the files of a folder whose disk was unmounted, and took those below the disk for new content.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_folder_that_loses_its_disk_or_is_covered_by_one_changes_nothing_on_other_nodes() {
@@ -106,6 +108,7 @@ fn slow_a_folder_that_loses_its_disk_or_is_covered_by_one_changes_nothing_on_oth
     until("the problem ends", || named(root).is_empty());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_record_of_the_mount_points_that_cannot_be_written_is_a_problem_until_it_is() {
@@ -120,6 +123,7 @@ fn slow_a_record_of_the_mount_points_that_cannot_be_written_is_a_problem_until_i
 }
 
 /// An engine that went on at another node replaced and removed the first writer's files in silence.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_each_change_of_a_file_of_another_node_is_a_problem_until_it_is_undone() {
@@ -157,6 +161,7 @@ fn slow_each_change_of_a_file_of_another_node_is_a_problem_until_it_is_undone() 
     until("the update is replicated", || has_segment(root, 2, "updated", b"other"));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_idle_directory_is_seldom_read_and_a_change_without_a_notification_still_comes() {

@@ -13,6 +13,7 @@ use support::wait::until;
 
 const PLAIN: &str = "[register.0]\nquiet_seconds = 1\n";
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_rot_is_repaired_and_not_registered_after_a_new_mode_or_a_new_inode() {
@@ -43,6 +44,7 @@ fn slow_rot_is_repaired_and_not_registered_after_a_new_mode_or_a_new_inode() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_leaves_registers_its_closed_files_and_the_next_watcher_owns_them() {
@@ -68,6 +70,7 @@ fn slow_a_node_that_leaves_registers_its_closed_files_and_the_next_watcher_owns_
     assert!(!theirs.join("data/small").exists() && has_segment(root, 3, "last", b"changed"));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_folder_returns_from_the_trash_with_its_links_and_modes() {
@@ -99,6 +102,7 @@ fn slow_a_folder_returns_from_the_trash_with_its_links_and_modes() {
     until_like(&whole, &segments(root, 2));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_former_watcher_follows_the_deletions_of_the_next_one() {

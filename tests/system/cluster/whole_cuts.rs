@@ -33,6 +33,7 @@ fn pairs<const N: usize>(all: [(&str, &str); N]) -> [(String, String); N] {
     all.map(|(path, text)| (path.to_owned(), text.to_owned()))
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_wait_has_open_files_and_unreported_writes_and_names_what_no_cut_has() {
@@ -67,6 +68,7 @@ fn slow_a_wait_has_open_files_and_unreported_writes_and_names_what_no_cut_has() 
     wait_fails(&fleet, &[], "\"cold\"");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
@@ -118,6 +120,7 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
     fleet.wait("node 3 has it", |_| has_segment(root, 3, "late", &content(2, 50_000)));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_rests_without_the_markers_of_a_former_table_and_without_a_gap_in_its_logs() {
@@ -159,6 +162,7 @@ fn slow_a_replica_rests_without_the_markers_of_a_former_table_and_without_a_gap_
     assert_eq!(landed(&fleet, 3), expected);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_survivor_that_lacks_the_data_of_the_last_cut_goes_on_from_its_own() {

@@ -58,42 +58,49 @@ fn the_first_put_of_readme_needs_one_build() {
     assert_eq!(steps(&page)[0].command, "ringway up --s3");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_readme_is_true() {
     follow("README.md", &["curl"]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_s3_is_true() {
     follow("docs/s3.md", &["curl", "restic"]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_engines_is_true() {
     follow("docs/engines.md", &["git"]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_copies_is_true() {
     follow("docs/copies.md", &[]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_deployment_is_true() {
     follow("docs/deployment.md", &[]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_operation_is_true() {
     follow("docs/operation.md", &[]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_failures_is_true() {

@@ -35,6 +35,7 @@ fn follow(shard: &Shard, all: &[(LogPosition, Vec<u8>)]) {
     assert!(read(&mut shard.follow_log(NAME, START), all.len()) == *all);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_reader_a_new_writer_and_a_seal_repair_their_copies() {
@@ -81,6 +82,7 @@ fn a_writer_repairs_its_backlog_before_a_replica_gets_it() {
     assert!(find(&nodes.shard(3), 10).is_some() && find(&nodes.shard(1), 10).is_some());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_error_and_a_problem_name_the_place_that_is_damaged_in_every_copy() {

@@ -70,6 +70,7 @@ fn sealed(shard: &Shard) -> usize {
     shard.find(SegmentFilter::prefix("wal/ringlog-"), None).wait().expect("it runs").segments.len()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_records_of_many_threads_are_read_on_every_node_across_files_until_they_are_trimmed() {
@@ -158,6 +159,7 @@ fn logs_of_one_shard_stay_apart_and_bad_input_is_refused() {
     assert!(adapter.cut().expect("no file changes").changes.is_empty());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trimmed_one() {
@@ -182,6 +184,7 @@ fn slow_an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a
     assert!(replay(&open(&nodes.shard(1), options()), end) == all);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_are_rotated_and_sealed_although_every_reply_and_the_log_are_dropped() {
@@ -208,6 +211,7 @@ fn leave(shard: &Shard, number: u64, bytes: &[u8]) {
     tail.wait_majority(PATIENCE).wait().expect("a majority runs");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
@@ -241,6 +245,7 @@ fn slow_a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
     assert_eq!(shard.open_log(NAME, options()).wait().err(), Some(damaged));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are_durable() {
@@ -261,6 +266,7 @@ fn slow_appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are
     assert!(found.into_iter().map(|(_, bytes)| bytes).eq((0..count).map(record)));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_log_follows_the_writer_lease_over_tls() {
@@ -333,6 +339,7 @@ fn no_record_is_acknowledged_after_a_refusal_that_its_caller_has_not_seen() {
 }
 
 /// Regression test: the appends beyond a limit were left out, and smaller ones after them were acknowledged.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_flood_of_appends_is_acknowledged_up_to_its_first_refusal_and_no_further() {

@@ -88,6 +88,7 @@ fn find(dir: &Path, fields: &str) -> BTreeSet<String> {
     sh(dir, &format!("{FIND} -printf '%P {fields}|'")).split('|').map(str::to_owned).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_tree_arrives_whole_and_new_modes_and_times_move_no_content() {
@@ -156,6 +157,7 @@ fn links_that_may_leave_the_tree_are_named_and_keep_earlier_copies() {
     assert_eq!(sh(scene.rig.dir.path(), "ls disk; stat -c %a disk"), "in\n710");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_later_pull_follows_a_link_of_the_source() {
@@ -202,6 +204,7 @@ fn foreign_entries_in_the_way_are_kept_and_stop_no_others() {
     assert_eq!(sh(&scene.rig.dest, script), "1\nx\nx\n3");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_killed_pull_exposes_nothing_and_the_next_one_completes_it() {
@@ -254,6 +257,7 @@ fn change(dir: &Path, depth: usize, chance: &mut Chance) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_copy_follows_random_changes_of_kinds_in_read_only_folders() {

@@ -41,6 +41,7 @@ fn a_pull_takes_what_is_included_leaves_the_rest_alone_and_says_before_what_it_w
     assert_eq!((bad.status.code(), errors(&bad).contains("\"a[\"")), (Some(2), true), "{}", errors(&bad));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_keeps_to_its_limit() {

@@ -20,6 +20,7 @@ fn with_large(large: u64) -> Rig {
     rig
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_other_cores_of_a_pull_fetch_parts_of_large_files() {
@@ -38,6 +39,7 @@ fn slow_other_cores_of_a_pull_fetch_parts_of_large_files() {
     assert_eq!((&again["bytes_fetched"], &again["bytes_lent"]), (&0.into(), &0.into()), "it is believed");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_with_one_core_or_little_data_uses_no_other_core() {
@@ -62,6 +64,7 @@ fn slow_a_pull_with_one_core_or_little_data_uses_no_other_core() {
 }
 
 /// An interrupted pull has complete chunks on disk, written by any of its cores. The next pull finds them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_of_several_cores_that_was_interrupted_ends_and_goes_on() {

@@ -33,6 +33,7 @@ fn pulled_once(names: &[&str]) -> Rig {
 
 /// Regression test: `serve` silently left each of these files out of its list, and the pull deleted the copy. The
 /// source still had the file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
@@ -76,6 +77,7 @@ fn slow_a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_na
 
 /// Regression test: the source's disk was not mounted, `serve` offered the empty mount point, and the pull emptied the
 /// replica.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_source_without_any_file_empties_no_replica_unless_told_to() {

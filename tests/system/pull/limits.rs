@@ -21,6 +21,7 @@ fn many_small_files_arrive_and_are_updated_with_few_descriptors() {
 }
 
 /// Regression test: the kernel refused every rename from `.ringway` into a folder of another project.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_files_count_for_the_project_quota_of_their_folder() {

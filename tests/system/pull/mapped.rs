@@ -25,6 +25,7 @@ fn a_second_write_arrives(rig: &Rig) {
 }
 
 /// Regression test: the flush did not reach the pages, and the pull succeeded with the old content.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_write_through_a_mapping_arrives_from_an_overlayfs() {
@@ -39,6 +40,7 @@ fn slow_a_write_through_a_mapping_arrives_from_an_overlayfs() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_write_through_a_mapping_arrives_from_an_overlayfs_in_memory() {

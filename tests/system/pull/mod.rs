@@ -54,6 +54,7 @@ fn kill_in_the_middle(address: SocketAddr, dest: &Path, secret: &Path) {
     running.kill();
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothing() {
@@ -74,6 +75,7 @@ fn slow_a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothin
     assert!(names.iter().any(|name| name == ".ringway"), "its state is in one place: {names:?}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_changes_are_copied_and_removed_files_are_deleted_only_on_request() {
@@ -100,6 +102,7 @@ fn slow_changes_are_copied_and_removed_files_are_deleted_only_on_request() {
 
 /// Regression test: the old file or folder was removed only after everything had arrived. So each of the two kept the
 /// other from being replaced, in every pull.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_became_a_folder_and_a_folder_that_became_a_file_are_taken_over_with_delete() {
@@ -143,6 +146,7 @@ fn an_old_version_that_a_kill_left_in_staging_does_not_count_for_another_file() 
 }
 
 /// Regression test: if more files could not be fetched than a plan holds, a pull requested them forever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_of_the_others_away() {
@@ -158,6 +162,7 @@ fn slow_more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_o
     assert_eq!(fs::read(rig.dest.join("sound")).expect("it came"), b"behind them all");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
@@ -174,6 +179,7 @@ fn slow_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
 
 /// Regression test: a staged file kept its id and its place. When the old content returned to the source, it could not
 /// replace the newer content. The same happened in every later pull.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_leftovers_of_an_interrupted_pull_do_not_block_content_that_returns() {

@@ -65,6 +65,7 @@ fn modes_follow_the_umask_and_an_update_keeps_them() {
 
 /// Regression test: a sparse file of 64 MiB with one page of data took 64 MiB. It filled a disk that had enough space
 /// for the data.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_sparse_file_stays_sparse() {
@@ -83,6 +84,7 @@ fn slow_a_sparse_file_stays_sparse() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_holes_of_a_file_of_the_largest_size_are_not_fetched() {
@@ -151,6 +153,7 @@ fn a_folder_that_is_a_mount_point_is_filled_and_served_on() {
 }
 
 /// Regression test: a pull to a copied replica fetched every file again and moved the old files to quarantine.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_that_was_copied_is_recognised_by_its_content() {
@@ -184,6 +187,7 @@ fn slow_a_replica_that_was_copied_is_recognised_by_its_content() {
 
 /// Regression test: the new version was fetched although the replica had it. The equal file was also kept in
 /// quarantine.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_version_that_came_by_another_way_is_neither_fetched_nor_kept_twice() {

@@ -7,6 +7,7 @@ fn a_copy_is_the_same_without_io_uring() {
     without_io_uring(&["pull::fresh::", "pull::kept::", "pull::plain::"], &[]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_every_copy_is_the_same_without_io_uring() {

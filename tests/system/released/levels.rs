@@ -135,6 +135,7 @@ fn ready(engine: &Engine) {
     until("the node is ready", || engine.status().wait().expect("it runs").ready);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_snapshots_pins_and_events_opens_whole() {
@@ -180,6 +181,7 @@ fn opens_whole(packed: &[u8], released: u32) {
     [0, 1].iter().for_each(|number| whole(&shard(&engine, *number)));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_three_nodes_end_a_landing_and_register_what_was_queued() {
@@ -225,6 +227,7 @@ fn lose_unflushed(shard: &Path) {
     copy.set_len(19 * APPEND_BYTES as u64).expect("cut");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_small_files_come_from_the_log_and_last_appends_from_their_records() {
@@ -260,6 +263,7 @@ fn adopt(engines: &[Engine]) {
     assert_eq!(first.growing_files(PATIENCE).wait(), Ok(vec![GROWING.to_owned()]));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
@@ -273,6 +277,7 @@ fn slow_a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
     engines.into_iter().for_each(Engine::shut_down);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
@@ -314,6 +319,7 @@ fn a_log_is_refused_without_a_wait_until_the_level_is_raised() {
         .expect("it runs");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root() {
@@ -340,6 +346,7 @@ fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root()
     engine.shut_down();
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed() {
@@ -361,6 +368,7 @@ fn is_completed(packed: &[u8]) {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_root_with_another_inode_is_refused_as_a_copy() {
@@ -376,6 +384,7 @@ fn is_refused_as_copy(packed: &[u8]) {
 
 /// Shows that the first test relies on the records of the released build. A node that read the file again would find
 /// the changed byte.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_root_with_present_inodes_is_believed_without_reading_its_segments() {

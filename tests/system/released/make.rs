@@ -305,6 +305,7 @@ pub fn pull_to(address: SocketAddr, dest: PathBuf, stop: &AtomicBool) -> Result<
     pull(options, SECRET, stop, |_| ()).map(|report| report.bytes_fetched)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "a part of make_all: the process ends with it"]
 fn make_one() {
@@ -315,6 +316,7 @@ fn make_one() {
     std::process::exit(0);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "writes the data of a release; run by scripts/released-roots.sh"]
 fn make_all() {

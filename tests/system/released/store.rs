@@ -64,6 +64,7 @@ fn objects_tokens_and_the_log_are_whole_on_every_node_and_go_on() {
     objects_go_on(&scene());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_those_of_level_14_go_on_too_and_their_shard_can_get_buckets() {
@@ -120,6 +121,7 @@ fn the_backup_gives_the_engines_directory_and_a_cluster_with_the_objects_and_the
     has_records(&scene, &nodes.shard(2), RECORDS);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_deletions_that_level_13_holds_become_a_kept_cut_that_only_an_operator_ends() {

@@ -95,6 +95,7 @@ fn a_node_that_wakes_commits_nothing_for_clients_that_have_left() {
 }
 
 /// Writes waited for a majority or were with a leader that died. Their node then sent them to the next leader.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_leader_gets_no_write_whose_client_has_left() {
@@ -117,6 +118,7 @@ fn slow_a_new_leader_gets_no_write_whose_client_has_left() {
 }
 
 /// The holder of the shard committed what another node had passed on before its pause.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_relayed_write_ends_with_its_client() {
@@ -133,6 +135,7 @@ fn slow_a_relayed_write_ends_with_its_client() {
 }
 
 /// A network can deliver an attempt after the next one, and before the end of its connection.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_relayed_attempt_commits_after_its_call_has_succeeded() {
@@ -156,6 +159,7 @@ fn slow_no_relayed_attempt_commits_after_its_call_has_succeeded() {
 }
 
 /// Each attempt is given up before the other node has the bytes, so none of them could commit for its own client.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_completion_goes_on_while_its_repetition_waits() {

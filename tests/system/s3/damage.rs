@@ -50,6 +50,7 @@ fn a_put_fails_if_its_first_bytes_change_while_the_last_ones_arrive() {
     assert_eq!(store.request(1, "GET /data/a").send(b"").error(), "404 NoSuchKey");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_upload_ends_if_a_part_has_changed_and_was_not_sent_again() {
@@ -74,6 +75,7 @@ fn slow_an_upload_ends_if_a_part_has_changed_and_was_not_sent_again() {
     assert_eq!(store.done(1, "GET /data/a", b"").body, bytes[..9]);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_next_writer_gets_no_changed_part() {

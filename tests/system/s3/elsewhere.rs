@@ -6,6 +6,7 @@ use support::binary::{content, errors, run};
 
 const BUCKETS: [&str; 6] = ["one", "two", "three", "four", "five", "six"];
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
@@ -33,6 +34,7 @@ fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
@@ -56,6 +58,7 @@ fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
     store.fleet.wait("node 2 writes", |_| store.request(1, "PUT /data/c").send(b"c").status == 200);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restore_brings_buckets_back_only_into_the_same_shards() {

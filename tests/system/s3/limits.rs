@@ -48,6 +48,7 @@ fn bodies_that_wait_in_memory_have_a_limit_and_other_requests_go_on() {
     assert_eq!(long.expect("it is answered").status, 431);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_connections_beyond_the_limit_are_told_so_and_silent_ones_end() {
@@ -72,6 +73,7 @@ fn slow_connections_beyond_the_limit_are_told_so_and_silent_ones_end() {
 }
 
 /// A stop cut off the answers that were on their way.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_stops_finishes_its_answers() {

@@ -51,6 +51,7 @@ fn beside_a_client(store: &mut Store, work: impl FnOnce(&mut Store, &dyn Fn())) 
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_rolling_restart_of_the_writers_loses_no_put() {
@@ -68,6 +69,7 @@ fn slow_a_rolling_restart_of_the_writers_loses_no_put() {
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_bucket_and_its_upload_go_on_while_the_shard_moves() {
@@ -126,6 +128,7 @@ fn a_bucket_adopts_a_folder_only_by_its_setting_and_then_owns_its_files() {
 
 /// A writer refused what its shard could take, because the cluster's own group had no majority. A put without any
 /// majority was not answered for 90 s.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_takes_puts_while_it_has_a_majority_and_refuses_them_without() {
@@ -147,6 +150,7 @@ fn slow_a_shard_takes_puts_while_it_has_a_majority_and_refuses_them_without() {
     assert!([500, 503].contains(&put.expect("it is answered").status));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_full_disks_refuse_puts_and_take_them_again_after_a_deletion() {
@@ -171,6 +175,7 @@ fn slow_full_disks_refuse_puts_and_take_them_again_after_a_deletion() {
     drop(disks);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_buckets_and_watched_directories_keep_to_their_shards_through_a_recovery() {

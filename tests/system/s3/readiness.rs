@@ -53,6 +53,7 @@ fn a_drained_node_is_not_ready_for_clients_on_either_port() {
 }
 
 /// A put that took ten seconds counted as a missing file, and two of them left a balancer no node.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_puts_on_their_way_leave_every_node_ready() {
@@ -79,6 +80,7 @@ fn slow_puts_on_their_way_leave_every_node_ready() {
 }
 
 /// One lost object took every node out, until somebody deleted it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_start_waits_for_no_lost_object_and_a_node_that_is_cut_off_is_not_ready() {
@@ -103,6 +105,7 @@ fn slow_a_start_waits_for_no_lost_object_and_a_node_that_is_cut_off_is_not_ready
     until_probed(&store, &[1, 2], 200);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_that_fails_takes_its_node_out_only_while_the_others_commit() {
@@ -128,6 +131,7 @@ fn slow_a_shard_that_fails_takes_its_node_out_only_while_the_others_commit() {
 }
 
 /// `drain` agreed while a shard had two voters, and the verdict then said that the shard had a leader.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_refills_its_disk_holds_up_a_drain_and_a_rollout() {
@@ -183,6 +187,7 @@ impl Drop for Frozen {
 }
 
 /// A leader whose disk hung stayed ready and kept its lease, and the verdict was `healthy`.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_disk_hangs_loses_its_clients_its_leads_and_its_lease() {
@@ -218,6 +223,7 @@ fn slow_a_node_whose_disk_hangs_loses_its_clients_its_leads_and_its_lease() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_full_disks_take_no_node_out_and_hold_up_no_start() {

@@ -52,6 +52,7 @@ fn a_repeated_conditional_copy_tells_its_own_result() {
 }
 
 /// An upload at another node outlived its bucket, and was completed into the next one of that name.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_upload_ends_with_its_bucket_also_at_a_node_that_misses_the_deletion() {

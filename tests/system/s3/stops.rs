@@ -30,6 +30,7 @@ fn download(store: &Store) -> (Sender<()>, JoinHandle<bool>) {
 }
 
 /// `drain` said "can be stopped" during a download, and nothing of an upload that rested.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
@@ -54,6 +55,7 @@ fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
 }
 
 /// SIGTERM closed the port before a balancer knew, and cut downloads off after five seconds.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_stop_turns_unready_hands_over_and_finishes_a_download_and_an_upload() {

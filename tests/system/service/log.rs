@@ -33,6 +33,7 @@ fn is_stalled(pair: &Fleet) -> bool {
 }
 
 /// Regression test: the node hung at its first line after the pipe was full, and its cluster with it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_later() {
@@ -53,6 +54,7 @@ fn slow_a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_lat
     assert!(text.contains("node 1 listens on") && text.contains("the cluster is founded"), "{}", text.trim());
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_output_is_never_read_stops() {
@@ -64,6 +66,7 @@ fn slow_a_node_whose_output_is_never_read_stops() {
 }
 
 /// Regression test: a full disk under the log ended the node at its first line, and `ulimit -f` killed it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_whose_log_has_no_space_works() {

@@ -47,6 +47,7 @@ fn replicated(count: u64) -> Option<Fleet> {
 
 /// Regression test: the node held the file open for direct I/O, and read it as a buffered one. The read of its end
 /// failed, so no replica got it. A backup failed if the engine had removed the file's name.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_of_another_user_is_replicated_scrubbed_and_backed_up_also_without_its_name() {

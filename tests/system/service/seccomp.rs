@@ -36,6 +36,7 @@ fn the_profile_allows_none_of_the_calls_that_containers_are_refused() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_nodes_replicate_with_io_uring_under_the_profile() {

@@ -125,6 +125,7 @@ fn start_managed(pair: &mut Fleet) -> Receiver<String> {
 }
 
 /// Regression test: a node that was left behind sent STOPPING=1 and went on, so systemd killed it 90 seconds later.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_a_node_that_opens_again_feeds_the_watchdog_and_reports_one_start_and_one_stop() {
@@ -184,6 +185,7 @@ fn a_command_whose_standard_error_is_full_ends_cleanly_at_a_signal() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
@@ -212,6 +214,7 @@ fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
 
 /// The workers of an import kept 512 files open for their shared flushes. Its batches were too long for the node, which
 /// then got the files one by one.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_import_of_small_files_needs_no_more_open_files_than_its_node() {
@@ -227,6 +230,7 @@ fn slow_an_import_of_small_files_needs_no_more_open_files_than_its_node() {
 }
 
 /// Eight batches of a cut kept 2,048 files open. The cut also has files at the top, and folders that land as a whole.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_first_cut_of_many_files_needs_at_most_1024_open_files() {

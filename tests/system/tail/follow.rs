@@ -34,6 +34,7 @@ fn found() -> (Fleet, Engine) {
     (fleet, engine)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_follow_goes_on_where_it_was_however_often_it_is_killed() {
@@ -90,6 +91,7 @@ fn an_operator_sees_an_abandoned_file_and_removes_it() {
     refused(&ask(&["cluster", "remove-growing", PATH]), 2, "has no growing file");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_watched_directory_leaves_the_path_of_a_growing_file_alone() {
@@ -120,6 +122,7 @@ fn slow_a_watched_directory_leaves_the_path_of_a_growing_file_alone() {
     until("the problem ends", || !has("not_registered", PATH));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {

@@ -30,6 +30,7 @@ fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
     nodes.shard(node).tails().wait().expect("it runs").tails.iter().map(|tail| tail.durable).sum()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_leader_replaces_the_copies_of_lost_folders() {
@@ -43,6 +44,7 @@ fn slow_the_leader_replaces_the_copies_of_lost_folders() {
     assert!(fs::read(nodes.shard(2).directory().join(log.tail.path())).expect("there") == records(0..20));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
@@ -59,6 +61,7 @@ fn slow_a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted()
     until("the problem ends", || !(1..=3).any(is_named));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorter_copy() {

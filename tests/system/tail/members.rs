@@ -29,6 +29,7 @@ fn voting(nodes: &TestCluster) -> Vec<u64> {
     members.into_iter().filter(|_| all_vote).map(|member| member.node).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
@@ -106,6 +107,7 @@ fn a_growing_file_is_copied_over_tls() {
     assert!(content == records(0..3100));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_takes_its_part_of_a_limit() {
@@ -141,6 +143,7 @@ fn slow_a_growing_file_takes_its_part_of_a_limit() {
 }
 
 /// A replica that lacked a long part of a file began it anew after every broken connection.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_that_catches_up_goes_on_after_a_broken_connection() {

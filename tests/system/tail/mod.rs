@@ -74,6 +74,7 @@ fn records(numbers: std::ops::Range<u32>) -> Vec<u8> {
     numbers.flat_map(record).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
@@ -106,6 +107,7 @@ fn slow_a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
     read_to(&mut reader, &mut content, log.len);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_record() {

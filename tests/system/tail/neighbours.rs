@@ -138,6 +138,7 @@ fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
     nodes.shard(node).tails().wait().expect("it runs").tails[0].durable
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
@@ -147,6 +148,7 @@ fn slow_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
     assert_eq!(durable_on(&nodes, 3), len);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
@@ -166,6 +168,7 @@ fn slow_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
 }
 
 /// The node once fetched the whole shard again, only to learn that the file had ended.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
@@ -203,6 +206,7 @@ fn the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
     assert!(report.at_risk.iter().any(|file| file.growing && file.good_copies == 0), "{report}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
@@ -227,6 +231,7 @@ fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
 }
 
 /// The stale file once stayed. An adapter registered it, and the next file of that name began with its bytes.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removal_takes_the_file_of_a_former_writer_out_of_its_directory() {

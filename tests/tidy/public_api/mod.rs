@@ -53,6 +53,7 @@ static TODAY: LazyLock<Document> = LazyLock::new(|| {
 });
 static LISTING: LazyLock<Listing> = LazyLock::new(|| Listing::new(&TODAY));
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn a_program_of_the_last_release_still_compiles() {
@@ -63,6 +64,7 @@ fn a_program_of_the_last_release_still_compiles() {
     assert!(broken.is_empty(), "released, and gone or changed since:\n{}", broken.join("\n"));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn the_whole_api_is_listed_as_released() {
@@ -80,6 +82,7 @@ fn are_listed(today: &BTreeSet<String>, released: &BTreeSet<String>) {
     );
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn the_module_engine_gets_no_new_name() {
@@ -96,6 +99,7 @@ fn name_in_engine(fact: &str) -> Option<&str> {
     fact.split(' ').find_map(|word| word.strip_prefix("engine::")).map(crate::name_at)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn the_documented_api_is_small_and_has_no_gaps() {
@@ -107,6 +111,7 @@ fn the_documented_api_is_small_and_has_no_gaps() {
     assert!(methods.contains("commit") && methods.len() <= SHARD_METHODS_MAX, "{methods:?}");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn examples_and_manuals_use_the_documented_way_only() {
@@ -210,6 +215,7 @@ fn compatible_changes_pass() {
     assert_eq!(lost("pub struct Ask { pub time: u64 }", renamed), nothing);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "writes the names of a commit to the lists: scripts/released-names.sh"]
 fn write_lists() {

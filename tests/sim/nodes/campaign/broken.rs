@@ -48,6 +48,7 @@ fn finds(checker: &str, broken: Broken, recorded: u64, items: &[Item]) {
 /// Declares a test for each fault: its checker, the seed that has found it, and the items that it needs.
 macro_rules! faults {
     ($($test:ident: $checker:literal, $broken:ident, $seed:literal, $items:expr;)*) => {$(
+        #[cfg(feature = "all-tests")]
         #[test]
         #[ignore = "CI tier"]
         fn $test() {
@@ -120,6 +121,7 @@ faults! {
     slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 1, [Buckets, Kill];
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_seed_that_fails_is_reduced_to_the_items_that_it_needs() {

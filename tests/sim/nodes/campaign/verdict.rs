@@ -99,6 +99,7 @@ fn every_promise_holds_whatever_the_seed_draws_first_half() {
     campaign(Seeds::two_of(1..=SEEDS).part(0, 2), &Mutex::new(Table::new()));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_promise_holds_whatever_the_seed_draws_second_half() {
@@ -106,6 +107,7 @@ fn slow_every_promise_holds_whatever_the_seed_draws_second_half() {
 }
 
 /// The seeds of the quick tier draw no objects.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_objects_keep_their_promises_through_kills() {
@@ -114,6 +116,7 @@ fn slow_objects_keep_their_promises_through_kills() {
     assert_eq!(play(11, plan).1, Ok(()));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_every_pair_of_features_faults_and_commands_overlaps() {
@@ -139,6 +142,7 @@ fn long_every_pair_of_features_faults_and_commands_overlaps() {
     assert!(is_passed, "some seeds fail");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_same_seed_gives_the_same_run() {

@@ -84,6 +84,7 @@ impl Driver for Scene {
 }
 
 /// In seed 48, two markers have one size and time. The second one was taken for rot.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() {
@@ -105,6 +106,7 @@ fn slow_replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirm
 }
 
 /// A former writer removed its captured pieces once. A power cut brought them back, and they stayed for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_starts_removes_the_pieces_of_unfinished_cuts() {

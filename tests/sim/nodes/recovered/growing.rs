@@ -140,18 +140,21 @@ fn scene(seed: u64, has_copy: bool) -> Result<(), Found> {
     ours.iter().try_for_each(|(path, bytes)| scene.open(old[1], path, bytes).map(drop))
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_recovery_takes_the_furthest_appends_over() {
     seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| scene(seed, true));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_recovery_cuts_no_appends_that_it_lacks() {
     seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| scene(seed, false));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_joins_although_appends_are_lost_by_it() {

@@ -428,6 +428,7 @@ fn scene_with_lost_update(seed: u64) -> Result<(), Found> {
 }
 
 /// Two survivors had equal logs, and one had lost its growing files. It was chosen, and the file went on empty.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
@@ -445,6 +446,7 @@ fn slow_a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
 }
 
 /// A recovery of the cluster took over the log of a node that had given the shard up, and so dropped all later entries.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given_up() {
@@ -491,24 +493,28 @@ fn slow_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_origin_whose_update_was_lost_becomes_a_holder_again() {
     seeds::campaign(Seeds::one_of(1..=2), scene_with_lost_update);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_one_shard_goes_on_from_its_survivor_and_the_old_holders_keep_what_only_they_have() {
     seeds::campaign(Seeds::one_of(1..=16), scene);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_without_a_survivor_goes_on_empty() {
     seeds::campaign(Seeds::one_of(1..=4), scene_without_survivor);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_old_holders_keep_their_logs_while_no_holder_of_the_recovered_shard_answers() {
@@ -516,6 +522,7 @@ fn slow_old_holders_keep_their_logs_while_no_holder_of_the_recovered_shard_answe
 }
 
 /// In this product the old holders of a recovered shard form its old group again when they return together.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_old_holders_take_writes_when_they_return() {

@@ -84,12 +84,14 @@ fn all_lose_their_power(seed: u64) -> Result<(), Found> {
     tails.opened(one, tail)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_acknowledged_records_that_only_the_records_of_replicas_have_outlive_a_power_cut() {
     seeds::campaign(Seeds::two_of(1..=8), all_lose_their_power);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_finds_a_start_that_forgets_the_bytes_of_a_record() {
@@ -117,6 +119,7 @@ fn a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
 
 /// A node that took a file over wrote the later writer's bytes over its own, and changed its record afterwards. After a
 /// crash in between, its readers got these bytes at the places of the earlier writer.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch() {
@@ -155,6 +158,7 @@ fn slow_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_ep
 }
 
 /// A node without a copy fetched the bytes into the engine's file. Their source failed, and the engine got the part.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {

@@ -55,6 +55,7 @@ impl Tails {
 
 /// A former writer kept its copy for ever if the file was sealed and deleted while it was away. It delayed every change
 /// of the voters, and an opening of the same name brought the deleted bytes back.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
@@ -81,6 +82,7 @@ fn slow_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
 }
 
 /// A snapshot tells no deletions, so a replica that caught up by one kept its copy.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
@@ -127,6 +129,7 @@ fn an_opening_right_after_a_deletion_begins_an_empty_file() {
 }
 
 /// A start applied the seal of an earlier file again, and took the copy of the present file for that segment.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {

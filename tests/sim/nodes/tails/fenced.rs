@@ -70,6 +70,7 @@ fn a_seal_with_a_node_down_takes_no_longer_than_with_all() {
 }
 
 /// The leader completes the file of a writer that seems gone. That must not end an engine that was only paused.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_paused_writer_goes_on_after_the_leader_has_completed_its_file() {
@@ -125,6 +126,7 @@ fn partition_shifts(seed: u64) -> Result<(), Found> {
 }
 
 /// A writer counted the voters that it knew, and a replica did not check them.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_writer_that_knows_former_voters_gets_no_acknowledgement_after_a_later_opening() {

@@ -13,12 +13,14 @@ use super::{PATH, Tails, file, file_at, tails_folder};
 
 /// A replica that had missed the opening created its copy before the record. Its next start took that for a loss. The
 /// node then counted for no file that it lacked, so one lost disk of another node stopped such a file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_kill_at_any_step_of_a_copy_is_no_loss() {
     each_step(Some(How::Kill));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_power_cut_at_any_step_of_a_copy_is_no_loss() {
@@ -26,6 +28,7 @@ fn slow_a_power_cut_at_any_step_of_a_copy_is_no_loss() {
 }
 
 /// The unfinished record stayed for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_full_disk_at_any_step_of_a_copy_leaves_no_file() {
@@ -34,6 +37,7 @@ fn slow_a_full_disk_at_any_step_of_a_copy_leaves_no_file() {
 
 /// The node applied the seal again while the file waited to be hashed. The segment then counted as missing for ever,
 /// without a problem, and the copy stayed.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_touched_segment_that_proves_sound_is_installed_and_ends_its_copy() {

@@ -17,6 +17,7 @@ fn failing(kind: OpKind, path: &str) -> Rule {
 }
 
 /// A start moved the engine's file to the quarantine, because the other voters had never got it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
@@ -44,6 +45,7 @@ fn slow_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
 }
 
 /// A node that could not read its record answered that it lacks the file. The other copy then went to the quarantine.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {

@@ -59,6 +59,7 @@ impl Tails {
 }
 
 /// Only a writer copied a file. After two moves and one kill, an opening gave an empty file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_without_a_writer_moves_with_its_shard() {
@@ -84,6 +85,7 @@ fn slow_a_file_without_a_writer_moves_with_its_shard() {
 
 /// A node kept its vote when it had lost the folder, the record of its engine's file, or both a copy and its record.
 /// With a node that lagged, it elected a writer without the acknowledged appends.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening() {
@@ -115,6 +117,7 @@ fn slow_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening
 }
 
 /// Earlier builds gave the record of a replica no marker, and nothing flushes the copy of a file that rests.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_start_gives_a_record_without_a_marker_one() {
@@ -134,6 +137,7 @@ fn slow_a_start_gives_a_record_without_a_marker_one() {
 }
 
 /// The record that a node writes after the loss of its folder had no marker. Its loss gave the node its vote back.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_opening() {
@@ -158,6 +162,7 @@ fn slow_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_a
 
 /// Two of four voters had every acknowledged append, and an opening waited for a third one. That was the end of the
 /// file if the voter had lost its disk, because its replacement waits for the file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_half_of_an_even_number_of_voters_suffice_for_an_opening() {
@@ -181,6 +186,7 @@ fn slow_half_of_an_even_number_of_voters_suffice_for_an_opening() {
 
 /// A former writer left its engine's file at the path. A start took that for the private copy when this was missing,
 /// and the next file of that name began with it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
@@ -220,6 +226,7 @@ fn a_removed_file_is_no_part_of_the_next_one_while_a_deleted_segment_of_its_path
 }
 
 /// The deleted segment and the removed file had the same inode, so the file stayed at the path.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_deleted_segment_for_it() {
@@ -251,6 +258,7 @@ fn slow_a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_de
 }
 
 /// A copy that had lost its end was still the furthest one. The next writer began with it, inside of a record.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
@@ -284,6 +292,7 @@ fn slow_an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
 }
 
 /// An opening gave an empty file, without an error, when no node had a copy any more.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
@@ -305,6 +314,7 @@ fn slow_a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
 }
 
 /// A node that was away while a file was sealed and deleted kept its copy, and gave it to the next file of that name.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_copy_ends_without_a_problem_on_a_node_that_missed_the_end_of_its_file() {

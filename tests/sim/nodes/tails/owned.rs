@@ -318,12 +318,14 @@ fn redo_logs_are_emptied(seed: u64) -> Result<(), Found> {
     owned.all_is_read(secs(10))
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_acknowledged_appends_to_an_owned_file_outlive_power_cuts() {
     seeds::campaign(Seeds::two_of(1..=48), scene);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_finds_a_redo_log_that_is_emptied_before_its_file_is_flushed() {
@@ -331,12 +333,14 @@ fn slow_the_checker_finds_a_redo_log_that_is_emptied_before_its_file_is_flushed(
     found_by("acknowledged_records", Broken::TailRedoLogDropped, 1, redo_logs_are_emptied);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_finds_a_durable_reader_that_gets_bytes_without_a_majority() {
     found_by("taken_back", Broken::TailMajorityAssumed, 2, scene);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it() {
@@ -373,6 +377,7 @@ fn slow_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_
     });
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_appends_go_on_while_the_disk_has_no_space_for_a_redo_log() {
@@ -409,6 +414,7 @@ fn an_append_whose_time_is_over_stays_in_the_file() {
 }
 
 /// The writer lost its power before it had a record of the file that it had sealed. A trim left that file for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
@@ -447,6 +453,7 @@ fn slow_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
 }
 
 /// A writer had named its file for a seal, and then gave the shard up. The file stayed in its directory for ever.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_was_named_for_a_seal_goes_with_its_shard() {

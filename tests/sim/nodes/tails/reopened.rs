@@ -70,12 +70,14 @@ fn a_seal_does_not_end_a_later_writer_on_its_node() {
 }
 
 /// A sealing writer took its file back from another node that had not asked for its promises yet.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_seal_does_not_end_a_later_writer_on_another_node() {
     seeds::campaign(steps(), |seed| open_amid_rotation(seed, 3, millis(200), millis(50)));
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_slow_opening_begins_anew_if_the_earlier_writer_has_gone_on() {

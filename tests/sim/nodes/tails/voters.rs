@@ -40,6 +40,7 @@ impl Tails {
 
 /// The leader gave an emptied node its vote after 30 seconds although no writer had copied the file to it. Three disks
 /// that were replaced one after the other left an empty file.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_given_up() {
@@ -81,6 +82,7 @@ fn slow_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_
 }
 
 /// Two moves of the shard left a file without a writer on one of three holders.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_move_waits_for_a_file_without_a_writer() {
@@ -125,6 +127,7 @@ fn slow_a_move_waits_for_a_file_without_a_writer() {
 }
 
 /// Bytes that only the writer had, and that no majority can have acknowledged, delayed every change of the voters.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledged() {

@@ -62,6 +62,7 @@ fn an_append_after_a_cut_is_acknowledged_only_when_the_replicas_have_it() {
 
 /// A writer that was cut off, or still hashed its file, registered it after another node had taken it over. The
 /// replicas then dropped the appends of that node.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_seal_of_a_superseded_writer_fails() {
@@ -91,6 +92,7 @@ fn slow_the_seal_of_a_superseded_writer_fails() {
 
 /// A registration that is on its way cannot be called back. The replicas dropped what a later writer had appended
 /// meanwhile, and said nothing.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_appends_that_a_registered_file_lacks_are_kept_and_reported() {
@@ -132,6 +134,7 @@ fn slow_appends_that_a_registered_file_lacks_are_kept_and_reported() {
 }
 
 /// The second half of a seal ran only where its reply was polled. A repeated seal failed once the first had succeeded.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_seal_goes_on_without_its_reply_and_its_tail_and_may_be_repeated() {
@@ -172,6 +175,7 @@ fn an_opening_whose_reply_is_dropped_leaves_no_writer() {
 
 /// An opening gave its copy the engine's name, and began anew because the voters had changed. The next attempt moved
 /// that file to the quarantine, and every opening failed until a restart.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_opening_succeeds_although_the_voters_change_meanwhile() {
@@ -198,6 +202,7 @@ fn slow_an_opening_succeeds_although_the_voters_change_meanwhile() {
 }
 
 /// A writer lost the folder of its growing files, and drew its own epoch again. The process ended with "terms grow".
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_writer_that_has_lost_its_record_opens_in_a_later_epoch() {

@@ -67,6 +67,7 @@ fn meddled(
     contents(dir.path())
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_without_a_writer() {
@@ -97,6 +98,7 @@ fn a_file_that_grows_or_is_sealed_while_it_is_read_is_in_the_backup() {
 }
 
 /// The engine moves the records into a segment that the first version of the backup lacks.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
@@ -137,6 +139,7 @@ fn a_file_that_is_cut_at_every_attempt_is_named_and_makes_the_backup_incomplete(
     assert_eq!(all_stored(dir.path()).len(), 2, "the content of the other attempts is gone");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {

@@ -24,6 +24,7 @@ fn numbers(log: &Log) -> Vec<u64> {
     records.map(|record| u64::from_le_bytes(record.bytes.try_into().expect("a number"))).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restored_log_has_no_hole_and_every_record_from_before_the_backup() {

@@ -16,6 +16,7 @@ fn founding(nodes: &TestCluster, node: usize) -> ClusterId {
 }
 
 /// A node without a leader gave a backup that lacked acknowledged files, and the complete one was removed for it.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {

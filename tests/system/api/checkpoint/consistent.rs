@@ -163,6 +163,7 @@ fn sizes(dir: &Path) -> Vec<u64> {
     entries.map(|entry| entry.expect("readable").metadata().expect("there").len()).collect()
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {

@@ -46,6 +46,7 @@ fn expires_in_the_copy(lease: Duration) -> Option<()> {
 }
 
 /// The disk of the shard accepts no writes any more. So the thread that copies hangs and cannot check the lease.
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_disk_that_hangs_does_not_keep_the_engine_frozen() {

@@ -51,6 +51,7 @@ fn a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
     assert_eq!(fs::read(shard.directory().join("db/sealed")).expect("it stays"), b"nobody writes");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_is_gone() {

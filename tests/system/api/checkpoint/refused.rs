@@ -139,6 +139,7 @@ fn there_is_one_checkpoint_of_a_shard_at_a_time() {
     first.until("thawed", |calls| calls.thawed == 1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_no_engine() {

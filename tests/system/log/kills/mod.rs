@@ -190,12 +190,14 @@ fn fail_writers(kills: u32, freezes: u32) {
     fs::remove_dir_all(&cluster.dir).expect("it is there");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_every_holder_has_every_acknowledged_record_although_writers_are_killed_and_frozen() {
     fail_writers(3, 1);
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]
 fn long_fifty_kills_with_wiped_disks_and_moves_lose_no_acknowledged_record() {

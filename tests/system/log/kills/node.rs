@@ -56,6 +56,7 @@ fn record(number: u64) -> Vec<u8> {
     number.to_le_bytes().repeat(1 + (number % 13) as usize)
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "a part of the kills of a log's writer"]
 fn one_node() {
