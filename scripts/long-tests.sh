@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the long tier: every test with all of its seeds, in parts that take at most 20 minutes on two cores.
+# Runs the long tier: every test with all of its seeds, in parts that take about 20 minutes on two cores.
 #
 #   scripts/long-tests.sh [PART...]    all parts unless told
 #   scripts/long-tests.sh --list
@@ -20,6 +20,7 @@ real              unit tests, the kernel, executors, the public API, and the qui
 large             large clusters of real processes, and the status page in a browser
 proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
 proof-of-s3       the same for clients of S3
+rehearsal         five nodes with eight cores and slow links serve S3 through maintenance and failures; needs root
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB
 object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
@@ -65,6 +66,7 @@ run_part() {
             each scripts/prove.sh --broken barrier --pulls 0 --calls 5000 --faults 5 --power-cuts 1
             ;;
         proof-of-s3) each scripts/prove.sh --only s3 ;;
+        rehearsal) each scripts/rehearse.sh --long ;;
         without-io-uring)
             each cargo optimised-examples
             each cargo optimised --test system -- --ignored --nocapture without_io_uring::long_
