@@ -257,9 +257,9 @@ fn shorten(event: Event, problems: &mut Vec<Located>) {
     });
     for (_, problem) in problems {
         let helps = LAST_RESORTS.contains(&problem.kind) || REFUSALS.contains(&problem.kind);
-        if !matches!(problem.kind, Kind::EngineMissing | Kind::DiskHangs)
-            && !(event == Event::Silence && helps)
-        {
+        let keeps_remedy = matches!(problem.kind, Kind::EngineMissing | Kind::DiskHangs)
+            || (event == Event::Silence && helps);
+        if !keeps_remedy {
             problem.remedy.clear();
         }
     }
