@@ -58,7 +58,7 @@ macro_rules! faults {
 }
 
 faults! {
-    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 256, [Leave, LostFiles];
+    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 238, [Leave, LostFiles];
     slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 11548, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
@@ -66,7 +66,7 @@ faults! {
         "takes_writes", AllFencesAwaited, 47, [Copies, WriterLease, Outage];
     slow_a_leader_that_cannot_be_dialled_is_found: "lands", CallBacksUnasked, 8, [Wall];
     slow_a_shard_that_stops_its_node_is_found: "starts", ShardStopsNode, 19, [Unopened];
-    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 24, [SmallFiles, Blocked];
+    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
     slow_a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 1737, [Copies, Outage];
     slow_a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
     slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 541, [LostDisk, LostFiles];
@@ -75,7 +75,7 @@ faults! {
     slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
     slow_a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     slow_a_compactor_that_writes_through_the_queue_is_found:
-        "one_writer", QueueUnleased, 137, [WriterLease, CompactorLease, Queue];
+        "one_writer", QueueUnleased, 121, [WriterLease, CompactorLease, Queue];
     slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
@@ -90,7 +90,7 @@ faults! {
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
-        "voters", TailLearnerDropped, 301612, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
+        "voters", TailLearnerDropped, 2649, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
@@ -99,7 +99,7 @@ faults! {
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
-    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 718, [Markers, SlowLink];
+    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 178, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
@@ -108,7 +108,7 @@ faults! {
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
-        "named_bytes", ObjectSourceDropped, 16, [Objects];
+        "named_bytes", ObjectSourceDropped, 11, [Objects];
     slow_a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, Kill];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
     slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 62, [Objects, Kill];
@@ -117,8 +117,8 @@ faults! {
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
-    slow_a_task_before_the_start_is_found: "a panic", TasksBeforeStart, 1, [Buckets, Kill];
-    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 1, [Buckets, Kill];
+    slow_a_task_before_the_start_is_found: "a panic", TasksBeforeStart, 81, [Buckets, Kill];
+    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 128, [Buckets, Kill];
 }
 
 #[cfg(feature = "all-tests")]
