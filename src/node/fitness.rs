@@ -1,5 +1,7 @@
 //! Facts of a core for the question whether clients should come to its node. The program judges them.
 
+use std::collections::BTreeSet;
+
 use super::own_problems::LOST_AFTER;
 use super::status_report::{log_not_ready, outside_of_cluster};
 use crate::cluster::{LeaseId, Role};
@@ -45,7 +47,12 @@ pub(crate) fn of_core(node: &CoreNode) -> Vec<Fitness> {
         if control.group.machine().borrow().duties().plan(config.node).0.is_drained {
             facts.push(Fitness::Unfit("the node is drained".to_owned()));
         }
-        facts.extend(of_log(node, &control.group).or_else(|| of_vote(node, &control.group)));
+        // With placement, only some nodes vote in the cluster group.
+        let voting = control.group.voters().into_keys().collect();
+        let chosen = control.group.state().cluster_voters(&voting, &BTreeSet::new());
+        let is_chosen = chosen.is_none_or(|chosen| chosen.contains(&config.node));
+        let vote = || of_vote(node, &control.group).filter(|_| is_chosen);
+        facts.extend(of_log(node, &control.group).or_else(vote));
     }
     // The requests for all other shards are passed on.
     let is_here = |id: &ShardId| {
@@ -100,8 +107,10 @@ fn of_log<M: Machine>(node: &CoreNode, group: &Group<M>) -> Option<Fitness> {
 /// Tells that the node has yet to get its vote. Until then, the stop of the next node may end the majority.
 fn of_vote<M: Machine>(node: &CoreNode, group: &Group<M>) -> Option<Fitness> {
     let own = node.parts.config.node;
-    let role = node.admission.placement()?.nodes.get(&own)?.role;
-    (role != Role::NonVoter && !group.voters().contains_key(&own))
+    let placement = node.admission.placement()?;
+    let role = placement.nodes.get(&own)?.role;
+    let leaves = group.id().shard().is_some_and(|shard| placement.moves_away(own, shard));
+    (role != Role::NonVoter && !leaves && !group.voters().contains_key(&own))
         .then(|| Fitness::CatchingUp(format!("the node does not vote in group {} yet", group.id())))
 }
 

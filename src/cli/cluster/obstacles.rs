@@ -91,6 +91,10 @@ pub(super) fn moving_clients(report: &StatusReport, waited: Duration) -> Vec<Str
 
 /// Returns the members that are to vote in a group, and do not yet. One that refills its disk has lost its vote.
 fn coming_voters(status: &NodeStatus, cluster: &ClusterReport, group: &GroupStatus) -> Vec<u64> {
+    // With placement, the further members stay learners of the cluster's group.
+    if group.group == 0 && group.voters.len() >= VOTERS_MIN {
+        return Vec::new();
+    }
     let learns = |node: u64| {
         let mut seats = status.members.iter().filter(|one| one.node == node).flat_map(|one| &one.seats);
         seats.any(|seat| seat.group == group.group)

@@ -244,3 +244,17 @@ fn slow_full_disks_take_no_node_out_and_hold_up_no_start() {
     until_probed(&store, &[1, 2, 3], 200);
     assert!(!store.fleet.segments(3).join("data/a").exists());
 }
+
+/// Three of four nodes vote in the cluster group. The start of the fourth waited for its vote for ever.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_to_which_placement_gives_no_vote_becomes_ready() {
+    let mut store = Store::found(4, "1\ncopies = 3");
+    let learner = store.fleet.wait_some("a node does not vote", |fleet| {
+        let voters = fleet.status(1)?["groups"][0]["voters"].as_array()?.clone();
+        fleet.numbers().find(|node| !voters.contains(&(*node).into()))
+    });
+    restart(&mut store, learner);
+    until_probed(&store, &[1, 2, 3, 4], 200);
+}
