@@ -4,8 +4,9 @@
 //! client has seen. So a swap without an answer has taken effect only if a read has seen its value, or a swap expects
 //! that value. Other such swaps are left out, which keeps the search short. A history has to end with a read.
 //!
-//! A write without a condition breaks this chain, and so does a deletion, which writes 0. Such a history keeps all
-//! changes without an answer. Each of them takes effect in its place, or after the end of the history.
+//! A write without a condition breaks this chain, and so do a deletion, which writes 0, and a second swap to the same
+//! value. Such a history keeps all changes without an answer. Each of them takes effect in its place, or after the end
+//! of the history.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -90,7 +91,7 @@ pub fn check(calls: &[Call]) -> Result<(), String> {
         Op::Write { .. } => None,
     };
     let seen: BTreeSet<u64> = calls.iter().filter_map(seen).collect();
-    let is_chain = calls.iter().all(|call| matches!(call.op, Op::Read(_) | Op::Swap { to: 1.., .. }));
+    let is_chain = is_chain(calls);
     let effective = |call: &Call| match call.op {
         Op::Swap { to, is_applied: None, .. } => {
             (!is_chain || seen.contains(&to)).then_some(Call { ended: u64::MAX, ..*call })
@@ -127,6 +128,16 @@ pub fn check(calls: &[Call]) -> Result<(), String> {
     let near: Vec<String> =
         before.iter().enumerate().filter(is_near).map(|(_, call)| format!("{call:?}")).collect();
     Err(format!("no order explains the answer at {time}:\n  {}", near.join("\n  ")))
+}
+
+/// Returns whether each change is a swap to a value of its own.
+fn is_chain(calls: &[Call]) -> bool {
+    let mut values = BTreeSet::from([0]);
+    calls.iter().all(|call| match call.op {
+        Op::Read(_) => true,
+        Op::Swap { to, .. } => values.insert(to),
+        Op::Write { .. } | Op::Delete { .. } => false,
+    })
 }
 
 /// Returns the calls that were answered by this time, the changes that may have taken effect by then, and the end.
@@ -188,6 +199,14 @@ mod tests {
         let unknown = swap(1, 2, 0, 1, None);
         assert_eq!(check(&[unknown, read(3, 4, 0), read(5, 6, 1)]), Ok(()));
         assert_eq!(check(&[unknown, read(3, 4, 0)]), Ok(()));
+    }
+
+    /// An upload ended with its node, and began again. The checker took the read for a proof of both completions.
+    #[test]
+    fn a_value_may_come_from_the_second_of_two_swaps() {
+        let again = swap(5, 6, 0, 1, Some(true));
+        assert_eq!(check(&[swap(1, 2, 0, 1, None), again, read(7, 8, 1)]), Ok(()));
+        assert!(check(&[swap(1, 2, 0, 1, None), read(3, 4, 1), again, read(7, 8, 1)]).is_err());
     }
 
     #[test]
