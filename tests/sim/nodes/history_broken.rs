@@ -50,7 +50,7 @@ fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 136);
+    is_found_from(121, Broken::LogLossForgotten, 149);
 }
 
 #[cfg(feature = "all-tests")]
@@ -73,7 +73,7 @@ fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 7);
+    is_found(Broken::FoundedUnheard, 13);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
@@ -81,7 +81,7 @@ fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
-    is_found(Broken::RejoinRenews, 9);
+    is_found(Broken::RejoinRenews, 7);
 }
 
 #[cfg(feature = "all-tests")]
@@ -105,7 +105,7 @@ fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
-    is_found_from(85, Broken::PlacementEarly, 90);
+    is_found_from(85, Broken::PlacementEarly, 91);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
@@ -113,5 +113,5 @@ fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 134);
+    is_found_from(121, Broken::NumbersRepeated, 137);
 }

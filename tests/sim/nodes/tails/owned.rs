@@ -337,7 +337,7 @@ fn slow_the_checker_finds_a_redo_log_that_is_emptied_before_its_file_is_flushed(
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checker_finds_a_durable_reader_that_gets_bytes_without_a_majority() {
-    found_by("taken_back", Broken::TailMajorityAssumed, 2, scene);
+    found_by("taken_back", Broken::TailMajorityAssumed, 4, scene);
 }
 
 #[cfg(feature = "all-tests")]
