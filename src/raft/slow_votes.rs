@@ -46,7 +46,8 @@ mod tests {
     #[test]
     fn a_quick_vote_delays_nothing_and_a_slow_one_for_a_bounded_time() {
         for (took, wait) in [(1, 0), (100, 0), (500, 1500), (60_000, 5000)] {
-            let (votes, now) = (SlowVotes::default(), Nanos::from_millis(took));
+            let votes = SlowVotes::default();
+            let now = Nanos::from_millis(took);
             votes.note(Nanos::from_millis(took), now);
             votes.note(Nanos(0), now);
             let end = (0..).find(|later| !votes.is_settling(Nanos::from_millis(took + later)));
