@@ -1,6 +1,7 @@
 //! Endpoint for S3, on top of the library's objects. HTTP is hyper's, on a small runtime beside the cores.
 //!
-//! 1. `server` accepts connections, and `call` checks who asks for what. `wire` has the protocol, and `rules` the keys.
+//! 1. `server` accepts connections, `exchange` takes each request, and `record` counts and logs it. `call` checks who
+//!    asks for what. `wire` has the protocol, and `rules` the keys.
 //! 2. `route` finds the node that answers. `relay` passes a request on to it.
 //! 3. `buckets`, `list`, `get`, `put`, `copy`, `delete`, `uploads` and `complete` have the operations.
 //! 4. `payload` reads and checks a body, and `commit` makes a change. `answer` has what all answers share.
@@ -14,6 +15,7 @@ mod commit;
 mod complete;
 mod copy;
 mod delete;
+mod exchange;
 pub(crate) mod figures;
 mod get;
 mod in_progress;
@@ -21,6 +23,7 @@ mod list;
 mod open_uploads;
 mod payload;
 mod put;
+mod record;
 mod relay;
 mod route;
 mod rules;
@@ -29,5 +32,6 @@ mod server;
 mod uploads;
 mod wire;
 
+pub(crate) use record::REQUEST_LOG;
 pub(crate) use rules::{Key, Keys, Rules, Settings, Tls};
-pub(crate) use server::{REQUEST_LOG, Server};
+pub(crate) use server::Server;

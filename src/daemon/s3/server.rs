@@ -8,42 +8,29 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::StatusCode;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use ringway::Engine;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
-use tracing::field::{debug, display};
 
-use super::answer::{Answer, With, empty, refusal};
-use super::call::{Call, Service};
-use super::in_progress::InProgress;
+use super::answer::empty;
+use super::call::Service;
+use super::exchange::Exchange;
+use super::figures;
 use super::rules::Rules;
 use super::sender::{Connection, Sender};
-use super::wire::error::{Code, Result};
-use super::wire::head::Head;
-use super::wire::operation::Operation;
-use super::{figures, relay, route};
-use crate::daemon::serving;
 
-/// Path that load balancers ask. No bucket can have its name.
-const HEALTH: &str = "/-/ready";
-/// Target of the lines for requests. The log takes them at any level, because a setting of their own asks for them.
-pub(crate) const REQUEST_LOG: &str = "ringway::s3_requests";
-/// Level of the cluster that buckets need.
-const LEVEL: u32 = 15;
 const THREADS_MAX: usize = 8;
 /// Most connections that are served, and most further ones that are told so.
-const CONNECTIONS_MAX: usize = 2048;
+pub(super) const CONNECTIONS_MAX: usize = 2048;
 const TURNED_AWAY_MAX: usize = 256;
 const HEAD_BYTES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
@@ -185,7 +172,7 @@ impl Client {
         builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
         // A request outlasts its client, so that an upload is not left between two steps. It begins no commit then.
         let answer = service_fn(|request| {
-            let answering = tokio::spawn(self.clone().answer(request));
+            let answering = tokio::spawn(self.exchange().answer(request));
             async {
                 Ok::<_, Infallible>(
                     answering.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR)),
@@ -206,67 +193,8 @@ impl Client {
         timeout(LINGER, linger).await?.map(drop)
     }
 
-    async fn answer(self, request: Request<Incoming>) -> Answer {
-        if request.uri().path() == HEALTH
-            && request.method().is_safe()
-            && !request.headers().contains_key("x-amz-date")
-        {
-            return empty(if self.shared.is_ready(self.peer).await {
-                StatusCode::OK
-            } else {
-                StatusCode::SERVICE_UNAVAILABLE
-            });
-        }
-        let (began, id) = (Instant::now(), ringway::admin::new_cluster_id().to_string());
-        let (method, uri, is_relayed) =
-            (request.method().clone(), request.uri().clone(), relay::is_relayed(request.headers()));
-        let mut asked = None;
-        let done = Box::pin(self.perform(request, &id, &mut asked)).await;
-        let ((operation, key), error) = (asked.unzip(), done.as_ref().err().map(|error| error.code));
-        let answer = done.unwrap_or_else(|error| match is_relayed {
-            true => relay::with_error(refusal(&error, &id), &error),
-            false => refusal(&error, &id),
-        });
-        if !is_relayed || operation.is_none() {
-            figures::note(operation, error, began.elapsed());
-        }
-        if self.shared.service.rules().settings.logs_requests {
-            // The query is left out, because that of a presigned URL is a credential.
-            let (path, status, millis) = (uri.path(), answer.status().as_u16(), began.elapsed().as_millis());
-            let (peer, operation, error) = (display(self.peer), operation.map(debug), error.map(debug));
-            tracing::info!(target: REQUEST_LOG, peer, key, %method, ?path, operation, status, error, millis, id, "S3");
-        }
-        // A client without a key keeps no place. That of a stopping node connects again, through its balancer.
-        let closes = operation.is_none() || serving::is_stopping();
-        let answer = if closes { answer.with("connection", "close") } else { answer };
-        answer.with("x-amz-request-id", id)
-    }
-
-    async fn perform(
-        &self,
-        request: Request<Incoming>,
-        id: &str,
-        asked: &mut Option<(Operation, String)>,
-    ) -> Result<Answer> {
-        Code::SlowDown
-            .unless(self.is_served, format_args!("a node serves at most {CONNECTIONS_MAX} connections"))?;
-        let ((parts, body), service) = (request.into_parts(), Arc::clone(&self.shared.service));
-        let head =
-            Head::new(parts.method, parts.uri, parts.headers, service.rules().settings.domain.as_deref())?;
-        let (call, body) =
-            Call::admit(service, head, body.map_err(io::Error::other).boxed_unsync(), id, &self.sender)
-                .await?;
-        *asked = Some((call.operation, call.key.id.clone()));
-        let request = InProgress::begin();
-        let answer = route::answer(&call, body).await.map_err(|error| self.sender.explain(error))?;
-        Ok(request.until_sent(answer))
-    }
-}
-
-impl Shared {
-    async fn is_ready(&self, prober: SocketAddr) -> bool {
-        let engine = self.service.engine.clone();
-        let answer = spawn_blocking(move || serving::probe(&engine, Some(prober.ip()))).await;
-        matches!(answer, Ok(Ok(()))) && self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL)
+    fn exchange(&self) -> Exchange {
+        let Self { shared, peer, sender, is_served, _place } = self.clone();
+        Exchange { service: Arc::clone(&shared.service), peer, sender, is_served, _place }
     }
 }
