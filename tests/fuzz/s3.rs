@@ -47,7 +47,12 @@ fn check_head(mut head: Head) {
             claim.check(&head, "no request has this secret", claim.payload(&head).unwrap_or_default());
         assert!(checked.is_err(), "a signature passes without its secret");
     }
-    let _either = (head.lift_parameters(), Operation::of(&head));
+    let _either = wire::signature::named_key(&head);
+    head.drop_empty_checksum();
+    let _either = head.lift_parameters();
+    if let Ok(operation) = Operation::of(&head) {
+        let _either = (operation.check(&head), wire::headers::check(operation, &head));
+    }
     let _either = Checksum::among(head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())));
     if let Ok(conditions) = Conditions::of(&head, "") {
         let _either = (conditions.is_wanted("tag", NOW), conditions.check_write(None));

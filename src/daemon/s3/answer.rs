@@ -13,6 +13,7 @@ use ringway::{ChangeError, LocateError, SegmentInfo};
 
 use super::wire::checksum::Checksum;
 use super::wire::error::{Code, Error};
+use super::wire::headers::OWNER;
 use super::wire::xml::Xml;
 
 pub(super) type Body = UnsyncBoxBody<Bytes, io::Error>;
@@ -61,10 +62,14 @@ pub(super) fn document(xml: Xml) -> Answer {
 pub(super) fn refusal(error: &Error, request: &str) -> Answer {
     let mut xml = Xml::new("Error");
     error.write(&mut xml);
+    error.details.iter().for_each(|(name, text)| _ = xml.leaf(name, text));
     xml.leaf("RequestId", request);
     let mut answer = document(xml);
     *answer.status_mut() = error.code.status();
-    answer
+    match error.detail("ActualObjectSize") {
+        Some(bytes) => answer.with("content-range", format_args!("bytes */{bytes}")),
+        None => answer,
+    }
 }
 
 pub(super) fn quoted(etag: &str) -> String {
@@ -73,7 +78,7 @@ pub(super) fn quoted(etag: &str) -> String {
 
 /// Writes the owner of everything.
 pub(super) fn owner(xml: &mut Xml) {
-    xml.leaf("ID", "ringway").leaf("DisplayName", "ringway");
+    xml.leaf("ID", OWNER).leaf("DisplayName", OWNER);
 }
 
 pub(super) fn time_of(info: &SegmentInfo) -> SystemTime {

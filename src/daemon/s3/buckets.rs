@@ -75,7 +75,10 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
     if !asked.is_empty() {
         let wishes = Element::parse(&asked, "CreateBucketConfiguration")?.children;
         let is_plain = |wish: &Element| wish.name == "LocationConstraint" || wish.children.is_empty();
-        Code::NotImplemented.unless(wishes.iter().all(is_plain), "a bucket has no settings")?;
+        Code::NotImplemented.unless(
+            wishes.iter().all(is_plain),
+            "CreateBucket takes only a region: a bucket has no tags, zone or type",
+        )?;
     }
     let (record, folder) =
         (record_of(bucket), format!("the shard has other files under the name {bucket:?}"));
@@ -151,12 +154,6 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
             Ok(empty(StatusCode::NO_CONTENT))
         }
     }
-}
-
-/// Answers a question about a bucket's settings, of which there are none.
-pub(super) async fn describe(call: &Call, shard: &Shard, root: Option<&'static str>) -> Result<Answer> {
-    check(shard, &call.head.bucket).await?;
-    Ok(root.map_or_else(|| empty(StatusCode::OK), |root| document(Xml::new(root))))
 }
 
 pub(super) async fn list(call: &Call) -> Result<Answer> {

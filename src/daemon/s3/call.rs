@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
 use super::attempt::INVOCATION;
+use super::novelties::note_ignored;
 use super::open_uploads::OpenUploads;
 use super::payload;
 use super::relay::{Peers, REQUEST, Relayed};
@@ -18,6 +19,7 @@ use super::rules::{Key, Rules};
 use super::sender::{Audiences, Sender};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
+use super::wire::headers;
 use super::wire::names::{check_bucket, place_of};
 use super::wire::operation::Operation;
 use super::wire::signature::{Chain, Claim, UNSIGNED, hex};
@@ -152,8 +154,9 @@ impl Call {
         let payload = told.map_or(signed, str::to_owned);
         let relayed = Relayed::of(&head, &key)?;
         let original = (!head.query.is_empty()).then(|| head.headers.clone());
+        head.drop_empty_checksum();
         head.lift_parameters()?;
-        let operation = Operation::of(&head)?;
+        let operation = operation_of(&head, &key)?;
         let given = relayed.as_ref().map(|(_, name)| name.clone());
         let given = given.or_else(|| head.header(INVOCATION).map(|id| digest_of(&[&key.id, id])));
         let (may_be_repeated, name) = (given.is_some(), given.unwrap_or_else(|| id.to_owned()));
@@ -193,7 +196,10 @@ impl Call {
     pub(super) fn place_for_document(&self, body: &Body) -> Result<Option<SemaphorePermit<'_>>> {
         let has_document = matches!(
             self.operation,
-            Operation::CompleteMultipartUpload | Operation::DeleteObjects | Operation::CreateBucket
+            Operation::CompleteMultipartUpload
+                | Operation::DeleteObjects
+                | Operation::CreateBucket
+                | Operation::Lacking(_)
         );
         let is_large =
             has_document && body.size_hint().upper().is_none_or(|bytes| bytes > LARGE_DOCUMENT_BYTES);
@@ -210,6 +216,17 @@ impl Call {
 /// Returns a name for some texts together.
 pub(super) fn digest_of(texts: &[&str]) -> String {
     hex(&digest(&SHA256, texts.join("\0").as_bytes()).as_ref()[..16])
+}
+
+/// Returns the operation of a signed request, unless its success would be a false promise.
+fn operation_of(head: &Head, key: &Key) -> Result<Operation> {
+    let operation = Operation::of(head)?;
+    operation.check(head)?;
+    for name in headers::check(operation, head)? {
+        note_ignored("header", name, operation, &key.id);
+    }
+    operation.unknown_parameters(head).for_each(|name| note_ignored("parameter", name, operation, &key.id));
+    Ok(operation)
 }
 
 fn explain_untold(error: Error) -> Error {

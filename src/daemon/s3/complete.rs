@@ -20,7 +20,7 @@ use super::open_uploads::{OpenUpload, Part, is_in_bucket, unknown, upload_id};
 use super::payload::{self, DOCUMENT_BYTES_MAX, Kept, Payload};
 use super::relay::{self, Content, Relayed};
 use super::sender::{self, Audience};
-use super::wire::checksum::{Algorithm, Checksum};
+use super::wire::checksum::Checksum;
 use super::wire::conditions::{Conditions, has_tag};
 use super::wire::error::{Code, Result};
 use super::wire::head::number;
@@ -201,14 +201,14 @@ fn chosen(upload: &OpenUpload, listed: &Element) -> Result<Vec<Part>> {
         Code::InvalidPartOrder
             .unless(std::mem::replace(&mut last, number) < number, "the parts' numbers must ascend")?;
         let has_sums = |part: &Part| {
-            let is_own = |algorithm, value: &str| {
-                part.checksum == Some(Checksum { algorithm, value: value.trim().to_owned() })
+            let is_own = |given: &Element| {
+                let own = part.checksum.as_ref();
+                own.is_some_and(|own| own.algorithm.element() == given.name && own.value == given.text.trim())
             };
-            let given =
-                |algorithm: Algorithm| one.value(&algorithm.element()).filter(|value| !value.is_empty());
-            Algorithm::ALL
-                .into_iter()
-                .all(|algorithm| given(algorithm).is_none_or(|value| is_own(algorithm, value)))
+            one.children
+                .iter()
+                .filter(|given| given.name.starts_with("Checksum") && !given.text.is_empty())
+                .all(is_own)
         };
         let part = all.get(&number).filter(|part| tag != "*" && has_tag(tag, &part.etag) && has_sums(part));
         let wrong = || {

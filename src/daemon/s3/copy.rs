@@ -10,11 +10,12 @@ use super::call::Call;
 use super::commit::{Change, RACES_MAX, conflict, find, labelled};
 use super::payload::{BYTES_MAX, Payload};
 use super::relay::{self, Content, Relayed};
-use super::wire::conditions::{self, Conditions, source_range};
+use super::wire::checksum::{Algorithm, Checksum};
+use super::wire::conditions::{Conditions, source_range};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::decode;
-use super::wire::metadata::{Metadata, etag_of};
-use super::wire::names::path_of;
+use super::wire::metadata::Metadata;
+use super::wire::names::{key_of, path_of};
 use super::wire::xml::Xml;
 use super::{buckets, get, put};
 
@@ -30,13 +31,14 @@ pub(super) struct Source<'a> {
 pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
     let (head, source) = (&call.head, Source::of(call).await?);
     let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
-    let own = match head.header("x-amz-metadata-directive") {
+    let own = match head.option("x-amz-metadata-directive") {
         Some("REPLACE") => Some(Metadata::of_request(head)?.headers),
         None | Some("COPY") => None,
         Some(_) => return Err(Code::InvalidArgument.because("`x-amz-metadata-directive` is COPY or REPLACE")),
     };
+    let algorithm = head.option("x-amz-checksum-algorithm").map(Algorithm::named).transpose()?;
     let is_same_shard = source.shard.id() == shard.id();
-    let changes = !is_same_shard || source.path != path || own.is_some();
+    let changes = !is_same_shard || source.path != path || own.is_some() || algorithm.is_some();
     Code::InvalidRequest.unless(changes, "a copy onto itself has to replace the metadata")?;
     let described = |old: Metadata| Metadata { headers: own.clone().unwrap_or(old.headers), ..old };
     let change = Change::new(call, shard, &path, &conditions, || {
@@ -45,23 +47,29 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
     if let Some(index) = change.earlier().await? {
         // The source may have changed since. The tag is known only while the copy is the key's version.
         let own = find(shard, &path).await.ok().flatten().filter(|found| found.id.index == index);
-        return Ok(copied(own.as_ref().map(etag_of).as_deref()));
+        return Ok(copied(own.as_ref().map(Metadata::of_object).as_ref()));
     }
     let metadata = if is_same_shard {
         let change = Change { has_own_condition: true, ..change };
-        buckets::within(shard, &source.bucket, source.link(&change, described)).await?
+        let linked = buckets::within(shard, &source.bucket, source.link(&change, algorithm, described)).await;
+        linked.map_err(|error| if error.code == Code::NoSuchBucket { source.blame(error) } else { error })?
     } else {
         let Content { metadata, bytes, body } = source.open().await?;
-        let (kept, _) = Payload::of_node(body, Some(bytes), false, None).keep(shard).await.map_err(unread)?;
-        let metadata = described(metadata);
+        let (kept, received) =
+            Payload::of_node(body, Some(bytes), false, algorithm).keep(shard).await.map_err(unread)?;
+        let metadata = described(Metadata { checksum: received.checksum.or(metadata.checksum), ..metadata });
         put::store(&change, &kept, &metadata).await.map(|()| metadata)?
     };
-    Ok(copied(Some(&metadata.etag)))
+    Ok(copied(Some(&metadata)))
 }
 
-fn copied(etag: Option<&str>) -> Answer {
+fn copied(metadata: Option<&Metadata>) -> Answer {
     let mut xml = Xml::new("CopyObjectResult");
-    xml.maybe("ETag", etag.map(quoted)).leaf("LastModified", time_text(SystemTime::now()));
+    xml.maybe("ETag", metadata.map(|known| quoted(&known.etag)))
+        .leaf("LastModified", time_text(SystemTime::now()));
+    if let Some(sum) = metadata.and_then(|known| known.checksum.as_ref()) {
+        xml.leaf(&sum.algorithm.element(), &sum.value).leaf("ChecksumType", sum.kind());
+    }
     document(xml)
 }
 
@@ -81,8 +89,9 @@ impl<'a> Source<'a> {
         let (given, wrong) =
             (decode(given)?, || Code::InvalidArgument.because("a source has the form BUCKET/KEY"));
         let (bucket, key) = given.strip_prefix('/').unwrap_or(&given).split_once('/').ok_or_else(wrong)?;
-        call.check_bucket(bucket)?;
-        let path = path_of(bucket, key).map_err(|_| Error::from(LocateError::NotFound))?;
+        let blame = |error: Error| error.with("BucketName", bucket).with("Key", key);
+        call.check_bucket(bucket).map_err(blame)?;
+        let path = path_of(bucket, key).map_err(|_| blame(LocateError::NotFound.into()))?;
         let (shard, conditions) =
             (call.service.shard_of(bucket, false).await?, Conditions::of(&call.head, "x-amz-copy-source-")?);
         Ok(Self { call, shard, bucket: bucket.to_owned(), path, conditions })
@@ -104,16 +113,29 @@ impl<'a> Source<'a> {
             Ok(((Metadata::of_object(info), range.end - range.start), range))
         };
         let read = get::read(&self.shard, &self.path, choose);
-        let ((metadata, bytes), body): (_, Body) = buckets::within(&self.shard, &self.bucket, read).await?;
+        let ((metadata, bytes), body): (_, Body) =
+            buckets::within(&self.shard, &self.bucket, read).await.map_err(|error| self.blame(error))?;
         Ok(Content { metadata, bytes, body })
     }
 
     /// Gives the source's content a further path in its shard.
-    async fn link(&self, change: &Change<'_>, described: impl Fn(Metadata) -> Metadata) -> Result<Metadata> {
+    async fn link(
+        &self,
+        change: &Change<'_>,
+        algorithm: Option<Algorithm>,
+        described: impl Fn(Metadata) -> Metadata,
+    ) -> Result<Metadata> {
         for _ in 0..RACES_MAX {
-            let info = find(&self.shard, &self.path).await?.ok_or(LocateError::NotFound)?;
+            let info = find(&self.shard, &self.path)
+                .await?
+                .ok_or_else(|| self.blame(LocateError::NotFound.into()))?;
             self.check(&info)?;
-            let metadata = described(Metadata::of_object(&info));
+            let mut metadata = described(Metadata::of_object(&info));
+            let whole = metadata.checksum.as_ref().filter(|sum| sum.kind() == "FULL_OBJECT");
+            if algorithm.is_some() && algorithm != whole.map(|sum| sum.algorithm) {
+                // If this reads a later version, the commit's condition fails.
+                metadata.checksum = Box::pin(self.checksum(algorithm)).await?;
+            }
             let (labels, unchanged) = (metadata.labels(), Condition::segment(&self.path, info.id));
             let copy = || labelled(Batch::new().copy_content(&self.path, change.path), &labels);
             if change.commit(|| async { Ok(copy().require(unchanged.clone())) }).await? {
@@ -123,11 +145,19 @@ impl<'a> Source<'a> {
         Err(conflict())
     }
 
+    async fn checksum(&self, algorithm: Option<Algorithm>) -> Result<Option<Checksum>> {
+        let Content { bytes, body, .. } = self.open_here().await?;
+        Payload::of_node(body, Some(bytes), false, algorithm).checksum().await.map_err(unread)
+    }
+
+    /// Lets an error name the source, and not the target.
+    fn blame(&self, error: Error) -> Error {
+        error.with("BucketName", &self.bucket).with("Key", key_of(&self.bucket, &self.path))
+    }
+
     /// Checks the conditions on the source. Returns the bytes to copy.
     fn check(&self, info: &SegmentInfo) -> Result<Range<u64>> {
-        conditions::check(
-            self.conditions.is_wanted(&Metadata::of_object(info).etag, seconds(time_of(info)))?,
-        )?;
+        self.conditions.check_source(&Metadata::of_object(info).etag, seconds(time_of(info)))?;
         let range = self.call.head.header("x-amz-copy-source-range");
         range.map_or(Ok(0..info.bytes), |text| source_range(text, info.bytes))
     }

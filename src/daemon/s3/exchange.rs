@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::{Request, StatusCode};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
@@ -16,6 +16,7 @@ use super::in_progress::InProgress;
 use super::record::Record;
 use super::sender::Sender;
 use super::server::CONNECTIONS_MAX;
+use super::spelling::spelled;
 use super::wire::error::{Code, Result};
 use super::wire::head::Head;
 use super::{relay, route};
@@ -50,16 +51,20 @@ impl Exchange {
             });
         }
         let mut record = Record::begin(&request, self.peer, self.service.rules().settings.logs_requests);
+        // hyper sends no `100 Continue` for an empty body. Older botocore then takes this answer's status for that of
+        // its next put on the connection.
+        let lacks_continue =
+            request.headers().contains_key("expect") && request.body().is_end_stream() && !record.is_relayed;
         let done = Box::pin(self.perform(request, &mut record)).await;
         record.end(&done);
         let answer = done.unwrap_or_else(|error| match record.is_relayed {
             true => relay::with_error(refusal(&error, &record.id), &error),
-            false => refusal(&error, &record.id),
+            false => refusal(&record.locate(error), &record.id),
         });
         // A client without a key keeps no place. That of a stopping node connects again, through its balancer.
-        let closes = record.key.is_none() || serving::is_stopping();
+        let closes = record.admitted.is_none() || serving::is_stopping() || lacks_continue;
         let answer = if closes { answer.with("connection", "close") } else { answer };
-        answer.with("x-amz-request-id", record.id)
+        spelled(answer.with("x-amz-request-id", record.id))
     }
 
     async fn perform(&self, request: Request<Incoming>, record: &mut Record) -> Result<Answer> {
@@ -70,8 +75,8 @@ impl Exchange {
         let service = Arc::clone(&self.service);
         let head =
             Head::new(parts.method, parts.uri, parts.headers, service.rules().settings.domain.as_deref())?;
+        record.read(&head, &service.rules().keys);
         let (call, body) = Call::admit(service, head, body, &record.id, &self.sender).await?;
-        record.key = Some(call.key.id.clone());
         record.admitted = Some(call.operation);
         let request = InProgress::begin();
         let answer = route::answer(&call, body).await.map_err(|error| self.sender.explain(error))?;

@@ -141,7 +141,7 @@ impl Counts {
         let errors =
             self.errors.iter().map(|(code, count)| ErrorCount { code: format!("{code:?}"), count: *count });
         OperationStatus {
-            operation: operation.map_or("Refused".to_owned(), |one| format!("{one:?}")),
+            operation: operation.map_or("Refused".to_owned(), |one| one.to_string()),
             requests: self.times.iter().sum(),
             failed: self.errors.iter().filter(|(code, _)| is_ours(**code)).map(|(_, count)| count).sum(),
             errors: errors.collect(),

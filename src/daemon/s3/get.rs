@@ -7,11 +7,12 @@ use futures_util::TryStreamExt;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::StatusCode;
 use hyper::body::Frame;
+use hyper::header::{CACHE_CONTROL, ETAG, EXPIRES, LAST_MODIFIED};
 use ringway::{LocateError, SegmentInfo, Shard, repeat};
 
 use super::answer::{Answer, Body, With, empty, seconds, time_of};
 use super::call::Call;
-use super::wire::conditions::{Conditions, has_tag, range};
+use super::wire::conditions::{Conditions, fits_empty, has_tag, range};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::metadata::{KEPT, Metadata};
@@ -55,10 +56,7 @@ pub(super) async fn read<T>(
 fn describe(head: &Head, conditions: &Conditions, info: &SegmentInfo) -> Result<(Answer, Range<u64>)> {
     let (metadata, modified) = (Metadata::of_object(info), httpdate::fmt_http_date(time_of(info)));
     let mut answer = empty(StatusCode::OK).with_etag(&metadata.etag).with("last-modified", &modified);
-    if !conditions.is_wanted(&metadata.etag, seconds(time_of(info)))? {
-        *answer.status_mut() = StatusCode::NOT_MODIFIED;
-        return Ok((answer, 0..0));
-    }
+    let is_wanted = conditions.is_wanted(&metadata.etag, seconds(time_of(info)))?;
     answer = answer.with("accept-ranges", "bytes").with("content-type", "binary/octet-stream");
     for (name, value) in metadata.answer_headers() {
         answer.headers_mut().insert(name, value);
@@ -70,12 +68,16 @@ fn describe(head: &Head, conditions: &Conditions, info: &SegmentInfo) -> Result<
             .unless(!value.contains(char::is_control), "a header has no control characters")?;
         answer = answer.with(name, value);
     }
+    if !is_wanted {
+        return Ok((not_modified(&answer), 0..0));
+    }
     let is_same =
         head.header("if-range").is_none_or(|known| known == modified || has_tag(known, &metadata.etag));
-    let part = match (head.header("range").filter(|_| is_same), head.number("partNumber")?) {
+    let part = match (head.option("range").filter(|_| is_same), head.number("partNumber")?) {
         (Some(_), Some(_)) => {
             return Err(Code::InvalidRequest.because("a request has a range or a part, not both"));
         }
+        (Some(text), None) if info.bytes == 0 && fits_empty(text) => None,
         (Some(text), None) => Some(range(text, info.bytes)?),
         (None, Some(number)) => {
             if metadata.upload.is_some() {
@@ -94,4 +96,13 @@ fn describe(head: &Head, conditions: &Conditions, info: &SegmentInfo) -> Result<
     }
     let range = part.unwrap_or(0..info.bytes);
     Ok((answer.with("content-length", range.end - range.start), range))
+}
+
+/// Returns a 304 with those headers of the full answer that a cache needs.
+fn not_modified(full: &Answer) -> Answer {
+    let mut answer = empty(StatusCode::NOT_MODIFIED);
+    let needed = [ETAG, LAST_MODIFIED, CACHE_CONTROL, EXPIRES];
+    let headers = full.headers().iter().filter(|(name, _)| needed.contains(name));
+    answer.headers_mut().extend(headers.map(|(name, value)| (name.clone(), value.clone())));
+    answer
 }

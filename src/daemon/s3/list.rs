@@ -75,8 +75,11 @@ impl<'a> Selection<'a> {
 
 pub(super) async fn list(call: &Call, shard: &Shard) -> Result<Answer> {
     let (head, operation) = (&call.head, call.operation);
-    let (selection, token) = (Selection::of(head, "max-keys")?, head.parameter("continuation-token"));
-    let after = ["marker", "start-after", "key-marker"].into_iter().find_map(|name| head.parameter(name));
+    let selection = Selection::of(head, "max-keys")?;
+    // The markers of the other kinds of lists are ignored, as any unknown parameter is.
+    let own = |name| head.parameter(name).filter(|_| operation.takes(name));
+    let token = own("continuation-token");
+    let after = ["marker", "start-after", "key-marker"].into_iter().find_map(own);
     let from = match token.filter(|token| !token.is_empty()) {
         Some(token) => URL_SAFE_NO_PAD.decode(token).ok().and_then(|text| String::from_utf8(text).ok()),
         None => Some(after.filter(|after| !after.is_empty()).map(successor).unwrap_or_default()),

@@ -3,7 +3,8 @@
 //! 1. `server` accepts connections, `exchange` takes each request, and `record` counts and logs it. `call` checks who
 //!    asks for what. `wire` has the protocol, and `rules` the keys.
 //! 2. `route` finds the node that answers. `relay` passes a request on to it.
-//! 3. `buckets`, `list`, `get`, `put`, `copy`, `delete`, `uploads` and `complete` have the operations.
+//! 3. `buckets`, `list`, `get`, `put`, `copy`, `delete`, `uploads` and `complete` have the operations. `lacking`
+//!    answers questions about other features, and `novelties` logs what clients ask for in vain.
 //! 4. `payload` reads and checks a body, and `commit` makes a change. `answer` has what all answers share.
 //! 5. `attempt` and `sender` keep an attempt that its client has given up from undoing a later write.
 
@@ -19,7 +20,9 @@ mod exchange;
 pub(crate) mod figures;
 mod get;
 mod in_progress;
+mod lacking;
 mod list;
+mod novelties;
 mod open_uploads;
 mod payload;
 mod put;
@@ -29,6 +32,7 @@ mod route;
 mod rules;
 mod sender;
 mod server;
+mod spelling;
 mod uploads;
 mod wire;
 

@@ -78,7 +78,7 @@ impl Payload {
         let late = head.header("x-amz-trailer").map(|name| name.trim().to_ascii_lowercase());
         let late =
             late.map(|name| Algorithm::named(name.strip_prefix(HEADER).unwrap_or_default())).transpose()?;
-        let named = head.header("x-amz-sdk-checksum-algorithm").or(head.header("x-amz-checksum-algorithm"));
+        let named = head.option("x-amz-sdk-checksum-algorithm").or(head.option("x-amz-checksum-algorithm"));
         let asked = [
             payload.given.checksum.as_ref().map(|sum| sum.algorithm),
             late,
@@ -163,6 +163,12 @@ impl Payload {
         self.finish().map(|_| bytes)
     }
 
+    /// Reads the content only for its checksum.
+    pub(super) async fn checksum(mut self) -> Result<Option<Checksum>> {
+        while !self.piece(PIECE_BYTES).await?.is_empty() {}
+        Ok(self.finish()?.checksum)
+    }
+
     /// Keeps the content for a put on this shard.
     pub(super) async fn keep(mut self, shard: &Shard) -> Result<(Kept, Received)> {
         let first = self.piece(PIECE_BYTES).await?;
@@ -228,7 +234,9 @@ impl Payload {
     }
 
     fn check_size(&self, bytes: u64) -> Result<()> {
-        Code::EntityTooLarge.unless(bytes <= self.bytes_max, "a put or a part has at most 5 GiB")?;
+        Code::EntityTooLarge
+            .unless(bytes <= self.bytes_max, "a put or a part has at most 5 GiB")
+            .map_err(|error| error.with("ProposedSize", bytes).with("MaxSizeAllowed", self.bytes_max))?;
         Code::IncompleteBody
             .unless(self.given.bytes.is_none_or(|given| bytes <= given), "the body is longer than told")
     }

@@ -11,7 +11,7 @@ use ringway::NodeId;
 use ringway::engine::Capability;
 use tokio::time::sleep;
 
-use super::answer::{Answer, Body, body_of};
+use super::answer::{Answer, Body, body_of, empty};
 use super::call::Call;
 use super::copy::Source;
 use super::open_uploads::{node_of, unknown};
@@ -19,7 +19,7 @@ use super::relay::{self, Relayed};
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::operation::Operation;
-use super::{buckets, complete, copy, delete, get, list, payload, put, uploads};
+use super::{buckets, complete, copy, delete, get, lacking, list, payload, put, uploads};
 
 /// Largest content that is kept. Its chunks may take as many bytes again.
 const KEPT_BYTES_MAX: usize = 512 << 10;
@@ -147,12 +147,9 @@ async fn operate(call: &Call, body: Body) -> Result<Answer> {
     match call.operation {
         Operation::ListBuckets => buckets::list(call).await,
         Operation::CreateBucket => buckets::create(call, shard, body).await,
-        Operation::HeadBucket => buckets::describe(call, shard, None).await,
+        Operation::HeadBucket => buckets::check(shard, bucket).await.map(|()| empty(StatusCode::OK)),
         Operation::DeleteBucket => buckets::delete(call, shard).await,
-        Operation::GetBucketLocation => buckets::describe(call, shard, Some("LocationConstraint")).await,
-        Operation::GetBucketVersioning => {
-            buckets::describe(call, shard, Some("VersioningConfiguration")).await
-        }
+        Operation::Lacking(asked) => Box::pin(lacking::answer(call, shard, asked, body)).await,
         Operation::ListObjects | Operation::ListObjectsV2 | Operation::ListObjectVersions => {
             list::list(call, shard).await
         }

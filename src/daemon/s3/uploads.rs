@@ -37,8 +37,8 @@ pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
     Code::ServiceUnavailable.unless(!is_stopping(), "a node that stops begins no upload")?;
     let bucket = buckets::id(shard, &head.bucket).await?;
     let (_, metadata) = (path_of(&head.bucket, &head.key)?, Metadata::of_request(head)?);
-    let algorithm = head.header("x-amz-checksum-algorithm").map(Algorithm::named).transpose()?;
-    let is_whole = match head.header("x-amz-checksum-type") {
+    let algorithm = head.option("x-amz-checksum-algorithm").map(Algorithm::named).transpose()?;
+    let is_whole = match head.option("x-amz-checksum-type") {
         None => algorithm == Some(Algorithm::Crc64Nvme),
         Some("COMPOSITE") if algorithm.is_some() => false,
         Some("FULL_OBJECT") if algorithm.is_some_and(Algorithm::combines) => true,

@@ -4,6 +4,7 @@ mod abandoned;
 mod access;
 mod damage;
 mod elsewhere;
+mod habits;
 mod key_files;
 mod limits;
 mod objects;

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
+use super::names::KEY_BYTES_MAX;
 use super::xml::Xml;
 
 /// Code of an error. Its name is that of the variant.
@@ -48,6 +49,20 @@ pub(crate) enum Code {
     SignatureDoesNotMatch,
     SlowDown,
     XAmzContentSHA256Mismatch,
+    // Older nodes take a code that they do not know for a lost answer. So the following ones answer only operations
+    // that those nodes never pass on.
+    NoSuchAnnotation,
+    NoSuchBucketPolicy,
+    NoSuchCORSConfiguration,
+    NoSuchConfiguration,
+    NoSuchLifecycleConfiguration,
+    NoSuchPublicAccessBlockConfiguration,
+    NoSuchTagSet,
+    NoSuchWebsiteConfiguration,
+    ObjectLockConfigurationNotFoundError,
+    OwnershipControlsNotFoundError,
+    ReplicationConfigurationNotFoundError,
+    ServerSideEncryptionConfigurationNotFoundError,
 }
 
 /// Refusal of a request. A change has not happened, unless the code is `InternalError`.
@@ -55,6 +70,9 @@ pub(crate) enum Code {
 pub(crate) struct Error {
     pub(crate) code: Code,
     pub(crate) message: String,
+    /// Further elements of the document, with their texts. Older nodes neither send nor read them.
+    #[serde(default)]
+    pub(crate) details: Vec<(String, String)>,
 }
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
@@ -62,7 +80,7 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 impl Code {
     /// Returns an error with this code.
     pub(crate) fn because(self, message: impl Display) -> Error {
-        Error { code: self, message: message.to_string() }
+        Error { code: self, message: message.to_string(), details: Vec::new() }
     }
 
     /// Fails with this code, unless something holds.
@@ -95,9 +113,22 @@ impl Code {
             | Self::InvalidAccessKeyId
             | Self::RequestTimeTooSkewed
             | Self::SignatureDoesNotMatch => StatusCode::FORBIDDEN,
-            Self::NoSuchBucket | Self::NoSuchKey | Self::NoSuchUpload | Self::NoSuchVersion => {
-                StatusCode::NOT_FOUND
-            }
+            Self::NoSuchBucket
+            | Self::NoSuchKey
+            | Self::NoSuchUpload
+            | Self::NoSuchVersion
+            | Self::NoSuchAnnotation
+            | Self::NoSuchBucketPolicy
+            | Self::NoSuchCORSConfiguration
+            | Self::NoSuchConfiguration
+            | Self::NoSuchLifecycleConfiguration
+            | Self::NoSuchPublicAccessBlockConfiguration
+            | Self::NoSuchTagSet
+            | Self::NoSuchWebsiteConfiguration
+            | Self::ObjectLockConfigurationNotFoundError
+            | Self::OwnershipControlsNotFoundError
+            | Self::ReplicationConfigurationNotFoundError
+            | Self::ServerSideEncryptionConfigurationNotFoundError => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::BucketAlreadyExists | Self::BucketNotEmpty | Self::ConditionalRequestConflict => {
                 StatusCode::CONFLICT
@@ -113,6 +144,20 @@ impl Code {
 }
 
 impl Error {
+    /// Adds an element, unless the error has it. Parsers of XML refuse control characters, even escaped ones.
+    pub(crate) fn with(mut self, name: &str, text: impl Display) -> Self {
+        if self.detail(name).is_none() {
+            let text = text.to_string().replace(char::is_control, "\u{fffd}");
+            // The limit leaves room for the longest path, with each byte encoded.
+            self.details.push((name.to_owned(), text.chars().take(4 * KEY_BYTES_MAX).collect()));
+        }
+        self
+    }
+
+    pub(crate) fn detail(&self, name: &str) -> Option<&str> {
+        self.details.iter().find(|(own, _)| own == name).map(|(_, text)| text.as_str())
+    }
+
     /// Writes the code and the message.
     pub(crate) fn write(&self, xml: &mut Xml) {
         xml.leaf("Code", format_args!("{:?}", self.code)).leaf("Message", &self.message);

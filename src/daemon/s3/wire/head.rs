@@ -7,6 +7,7 @@ use hyper::header::{AsHeaderName, HOST, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_decode_str, utf8_percent_encode};
 
+use super::checksum::Algorithm;
 use super::error::{Code, Result};
 
 /// Bytes that a signature encodes in a parameter, and in a path.
@@ -53,6 +54,19 @@ impl Head {
         Ok(Self { method, uri, headers, path, query, bucket, key, is_by_host })
     }
 
+    /// Forgets a parameter with the checksum of no bytes. The JavaScript SDK presigns one, whatever the content is.
+    pub(crate) fn drop_empty_checksum(&mut self) {
+        if self.query.is_empty() {
+            return;
+        }
+        for algorithm in Algorithm::ALL {
+            let header = algorithm.header();
+            if self.parameter(&header).is_some_and(|sum| sum == algorithm.begin().finish().value) {
+                self.query.retain(|(name, _)| *name != header && name != "x-amz-sdk-checksum-algorithm");
+            }
+        }
+    }
+
     /// Makes headers of the `x-amz-` parameters, which a presigned URL has in their place.
     pub(crate) fn lift_parameters(&mut self) -> Result<()> {
         for (name, value) in &self.query {
@@ -73,6 +87,11 @@ impl Head {
         self.headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()).unwrap_or("\u{fffd}"))
     }
 
+    /// Returns a header with an option. Some clients send an empty one for an option that is not set.
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        self.header(name).filter(|value| !value.is_empty())
+    }
+
     /// Returns all lines of a header as one.
     pub(crate) fn joined(&self, name: impl AsHeaderName) -> Option<Vec<u8>> {
         let values = Vec::from_iter(self.headers.get_all(name).iter().map(HeaderValue::as_bytes));
@@ -91,7 +110,10 @@ impl Head {
 
 /// Parses the value of a parameter or a header.
 pub(crate) fn number<T: FromStr>(name: &str, value: Option<&str>) -> Result<Option<T>> {
-    let wrong = |_| Code::InvalidArgument.because(format_args!("`{name}` is no number that it can be"));
+    let wrong = |_| {
+        let error = Code::InvalidArgument.because(format_args!("`{name}` is no number that it can be"));
+        error.with("ArgumentName", name).with("ArgumentValue", value.unwrap_or_default())
+    };
     value.map(|value| value.parse().map_err(wrong)).transpose()
 }
 

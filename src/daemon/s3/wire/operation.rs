@@ -1,7 +1,10 @@
-//! Operation of a request. A parameter or a header that asks for something else is refused, and never ignored.
+//! Operation of a request. An unknown parameter may select an unknown operation, so only a list ignores it.
+
+use std::fmt;
 
 use super::error::{Code, Result};
 use super::head::Head;
+use super::subresources::{Reply, Subresource, is_subresource};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Operation {
@@ -9,8 +12,6 @@ pub(crate) enum Operation {
     CreateBucket,
     HeadBucket,
     DeleteBucket,
-    GetBucketLocation,
-    GetBucketVersioning,
     ListObjects,
     ListObjectsV2,
     ListObjectVersions,
@@ -27,34 +28,40 @@ pub(crate) enum Operation {
     AbortMultipartUpload,
     ListMultipartUploads,
     ListParts,
+    /// Operation on a feature that Ringway lacks.
+    Lacking(&'static Subresource),
 }
 
-/// Headers that any request may have, without `x-amz-`. Each asks for nothing, or for what every request gets.
-const HARMLESS: &str = "date content-sha256 decoded-content-length trailer sdk-checksum-algorithm security-token \
-                        api-version user-agent request-payer bypass-governance-retention checksum-mode te";
-/// Headers that pass only with a value that asks for what happens anyway.
-const ANYWAY: [(&str, &[&str]); 6] = [
-    ("acl", &["private", "bucket-owner-full-control"]),
-    ("storage-class", &["STANDARD"]),
-    ("bucket-object-lock-enabled", &["false", "False"]),
-    ("object-ownership", &["BucketOwnerEnforced"]),
-    ("tagging", &[""]),
-    ("tagging-directive", &["COPY", "REPLACE"]),
-];
-const SOURCE: &str = "copy-source copy-source-if-match copy-source-if-none-match copy-source-if-modified-since \
-                      copy-source-if-unmodified-since";
 /// Parameters of a signature of version 2.
 const SIGNATURE_V2: &str = "AWSAccessKeyId Expires Signature content-type content-md5";
 
 impl Operation {
     pub(crate) fn of(head: &Head) -> Result<Self> {
-        let (has, copies) =
-            (|name| head.parameter(name).is_some(), head.header("x-amz-copy-source").is_some());
+        let operation = match Subresource::of(head) {
+            Some(asked) if asked.reply == Reply::Refused => return Ok(Self::Lacking(asked)),
+            Some(asked) => Self::Lacking(asked),
+            None => Self::of_method(head)?,
+        };
+        let is_list = || {
+            operation.takes("prefix")
+                && head.query.iter().any(|(name, _)| among("list-type prefix delimiter", name))
+        };
+        let selects = |name: &&str| !is_list() || is_subresource(name) || *name == "list-type";
+        match operation.unknown_parameters(head).find(selects) {
+            None => Ok(operation),
+            Some(name) => Err(Code::NotImplemented.because(format_args!(
+                "Ringway has no operation for {} with the parameter {name:?} at this address",
+                head.method
+            ))),
+        }
+    }
+
+    fn of_method(head: &Head) -> Result<Self> {
+        let has = |name| head.parameter(name).is_some();
+        let copies = head.header("x-amz-copy-source").is_some() || has("x-amz-copy-source");
         let (of_bucket, of_key) = (!head.bucket.is_empty() && head.key.is_empty(), !head.key.is_empty());
-        let operation = match head.method.as_str() {
+        Ok(match head.method.as_str() {
             "GET" if !of_bucket && !of_key => Self::ListBuckets,
-            "GET" if of_bucket && has("location") => Self::GetBucketLocation,
-            "GET" if of_bucket && has("versioning") => Self::GetBucketVersioning,
             "GET" if of_bucket && has("versions") => Self::ListObjectVersions,
             "GET" if of_bucket && has("uploads") => Self::ListMultipartUploads,
             "GET" if of_bucket && head.parameter("list-type") == Some("2") => Self::ListObjectsV2,
@@ -74,15 +81,24 @@ impl Operation {
             "POST" if of_bucket && has("delete") => Self::DeleteObjects,
             "POST" if of_key && has("uploads") => Self::CreateMultipartUpload,
             "POST" if of_key && has("uploadId") => Self::CompleteMultipartUpload,
-            "POST" | "OPTIONS" => return Err(lacking(format_args!("this {} request", head.method))),
+            "POST" | "OPTIONS" => {
+                let message =
+                    format!("Ringway has no operation for this {}: no forms, and no CORS", head.method);
+                return Err(Code::NotImplemented.because(message));
+            }
             _ => return Err(Code::MethodNotAllowed.because("the method does not apply to this address")),
-        };
-        operation.check(head).map(|()| operation)
+        })
     }
 
     /// Returns whether the operation needs the right to write.
     pub(crate) fn writes(self) -> bool {
-        self.changes_shard() || self.is_of_upload() && self != Self::ListParts
+        self.changes_shard()
+            || self.is_of_upload() && self != Self::ListParts
+            || matches!(self, Self::Lacking(asked) if asked.method != "GET")
+    }
+
+    pub(super) fn copies(self) -> bool {
+        matches!(self, Self::CopyObject | Self::UploadPartCopy)
     }
 
     /// Returns whether the operation needs the node that may write the bucket's shard.
@@ -98,84 +114,69 @@ impl Operation {
         of_part || matches!(self, Self::CompleteMultipartUpload | Self::AbortMultipartUpload)
     }
 
-    fn check(self, head: &Head) -> Result<()> {
-        let (parameters, headers) = self.takes();
-        for (name, _) in &head.query {
-            let is_known = among(parameters, name) || among(SIGNATURE_V2, name);
-            if !is_known && !name.to_ascii_lowercase().starts_with("x-") {
-                return Err(lacking(format_args!("the parameter {name:?} of {self:?}")));
-            }
-        }
-        for (name, value) in &head.headers {
-            let passes = match name.as_str().strip_prefix("x-amz-") {
-                Some(own) => {
-                    let is_usual = |(known, values): &(&str, &[&str])| {
-                        *known == own && values.iter().any(|one| value == one)
-                    };
-                    let copies = matches!(self, Self::CopyObject | Self::UploadPartCopy);
-                    among(HARMLESS, own)
-                        || among(headers, own)
-                        || copies && among(SOURCE, own)
-                        || ANYWAY.iter().any(is_usual)
-                }
-                None if name.as_str().starts_with("if-") || name == "content-range" => {
-                    among(headers, name.as_str())
-                }
-                None => true,
-            };
-            if !passes {
-                return Err(lacking(format_args!("the header `{name}` of {self:?}, with this value,")));
-            }
+    /// Refuses an operation that has no true answer, and a version.
+    pub(crate) fn check(self, head: &Head) -> Result<()> {
+        if let Self::Lacking(asked) = self
+            && asked.reply == Reply::Refused
+        {
+            return Err(asked.refusal());
         }
         match head.parameter("versionId") {
             None | Some("null") => Ok(()),
-            Some(_) => Err(Code::NoSuchVersion.because("a bucket keeps no versions")),
+            Some(id) => Err(Code::NoSuchVersion.because("a bucket keeps no versions").with("VersionId", id)),
         }
     }
 
-    /// Returns the parameters and the headers of the operation. A `*` stands for any end.
-    fn takes(self) -> (&'static str, &'static str) {
-        match self {
-            Self::ListBuckets => ("max-buckets continuation-token prefix bucket-region", ""),
-            Self::CreateBucket => ("", "checksum-*"),
-            Self::HeadBucket | Self::DeleteBucket => ("", ""),
-            Self::GetBucketLocation => ("location", ""),
-            Self::GetBucketVersioning => ("versioning", ""),
-            Self::ListObjects => ("prefix delimiter max-keys encoding-type marker", ""),
-            Self::ListObjectsV2 => (
-                "list-type prefix delimiter max-keys encoding-type continuation-token start-after fetch-owner",
-                "",
-            ),
+    /// Returns the names of the parameters that the operation does not take. In S3, one with `x-` selects nothing.
+    pub(crate) fn unknown_parameters(self, head: &Head) -> impl Iterator<Item = &str> {
+        let names = head.query.iter().map(|(name, _)| name.as_str());
+        names.filter(move |name| !among("x-* X-*", name) && !self.takes(name) && !among(SIGNATURE_V2, name))
+    }
+
+    /// Returns whether the operation has a parameter.
+    pub(crate) fn takes(self, name: &str) -> bool {
+        let names = match self {
+            Self::ListBuckets => "max-buckets continuation-token prefix bucket-region",
+            Self::CreateBucket
+            | Self::HeadBucket
+            | Self::DeleteBucket
+            | Self::PutObject
+            | Self::CopyObject => "",
+            Self::ListObjects => "prefix delimiter max-keys encoding-type marker",
+            Self::ListObjectsV2 => {
+                "list-type prefix delimiter max-keys encoding-type continuation-token start-after fetch-owner"
+            }
             Self::ListObjectVersions => {
-                ("versions prefix delimiter max-keys encoding-type key-marker version-id-marker", "")
+                "versions prefix delimiter max-keys encoding-type key-marker version-id-marker"
             }
-            Self::PutObject => ("", "meta-* checksum-* if-match if-none-match"),
-            Self::GetObject | Self::HeadObject => (
-                "versionId partNumber response-*",
-                "if-match if-none-match if-modified-since if-unmodified-since if-range",
-            ),
-            Self::DeleteObject => ("versionId", "if-match"),
-            Self::DeleteObjects => ("delete", "checksum-*"),
-            Self::CopyObject => ("", "meta-* metadata-directive if-match if-none-match"),
-            Self::CreateMultipartUpload => ("uploads", "meta-* checksum-algorithm checksum-type"),
-            Self::UploadPart => ("uploadId partNumber", "checksum-*"),
-            Self::UploadPartCopy => ("uploadId partNumber", "copy-source-range"),
-            Self::CompleteMultipartUpload => ("uploadId", "checksum-* mp-object-size if-match if-none-match"),
-            Self::AbortMultipartUpload => ("uploadId", ""),
+            Self::GetObject | Self::HeadObject => "versionId partNumber response-*",
+            Self::DeleteObject => "versionId",
+            Self::DeleteObjects => "delete",
+            Self::CreateMultipartUpload => "uploads",
+            Self::UploadPart | Self::UploadPartCopy => "uploadId partNumber",
+            Self::CompleteMultipartUpload | Self::AbortMultipartUpload => "uploadId",
             Self::ListMultipartUploads => {
-                ("uploads prefix delimiter max-uploads encoding-type key-marker upload-id-marker", "")
+                "uploads prefix delimiter max-uploads encoding-type key-marker upload-id-marker"
             }
-            Self::ListParts => ("uploadId max-parts part-number-marker", ""),
-        }
+            Self::ListParts => "uploadId max-parts part-number-marker",
+            Self::Lacking(asked) if among(asked.parameters, name) => return true,
+            Self::Lacking(_) => {
+                "versionId id continuation-token annotationName annotation-prefix max-annotation-results"
+            }
+        };
+        among(names, name)
     }
 }
 
-fn among(names: &str, name: &str) -> bool {
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Self::Lacking(asked) = self { f.write_str(asked.name) } else { write!(f, "{self:?}") }
+    }
+}
+
+/// Returns whether a list has a name. A `*` stands for any end.
+pub(super) fn among(names: &str, name: &str) -> bool {
     names
         .split_whitespace()
         .any(|one| one.strip_suffix('*').map_or(one == name, |start| name.starts_with(start)))
-}
-
-fn lacking(what: std::fmt::Arguments<'_>) -> super::error::Error {
-    Code::NotImplemented.because(format_args!("{what} asks for something that Ringway does not have"))
 }

@@ -1,6 +1,6 @@
 //! Signatures: version 4 in headers, queries and chunks, and version 2 in queries.
 
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,6 +9,7 @@ use ring::hmac;
 
 use super::error::{Code, Error, Result};
 use super::head::{Head, encode_parameter, encode_path};
+use super::subresources::is_subresource;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub(crate) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
@@ -21,9 +22,8 @@ pub(super) const PARAMETERS: [&str; 6] = [
     "x-amz-signedheaders",
     "x-amz-signature",
 ];
-/// Parameters that a signature of version 2 covers, besides those that begin with `response-`.
-const RESOURCES_V2: [&str; 8] =
-    ["delete", "location", "partNumber", "uploadId", "uploads", "versionId", "versioning", "versions"];
+/// Parameters that a signature of version 2 covers, besides subresources and those that begin with `response-`.
+const RESOURCES_V2: [&str; 6] = ["delete", "partNumber", "uploadId", "uploads", "versionId", "versions"];
 /// Seconds by which the clocks of a client and the node may differ, and longest life of a presigned URL.
 const SKEW_MAX: u64 = 15 * 60;
 const LIFE_MAX: u64 = 7 * 24 * 3600;
@@ -60,7 +60,7 @@ impl<'a> Claim<'a> {
                 let (access_key, expires) =
                     access_key.zip(expires).ok_or_else(|| denied("the URL is incomplete"))?;
                 let end: u64 = expires.parse().map_err(|_| denied("`Expires` is no time"))?;
-                Code::AccessDenied.unless(now <= end, "the URL has expired")?;
+                check_end(end, now)?;
                 Code::AccessDenied
                     .unless(end - now <= LIFE_MAX + SKEW_MAX, "a URL lasts at most seven days")?;
                 Ok(Self { access_key, signature, kind: Kind::V2 { expires } })
@@ -81,7 +81,11 @@ impl<'a> Claim<'a> {
             .ok_or_else(|| denied("`x-amz-date` is missing, or is not the credential's day"))?;
         let skew = at.abs_diff(now);
         Code::RequestTimeTooSkewed
-            .unless(skew <= SKEW_MAX, format_args!("the request's time is off by {skew} s"))?;
+            .unless(skew <= SKEW_MAX, format_args!("the request's time is off by {skew} s"))
+            .map_err(|error| {
+                let error = error.with("RequestTime", time).with("ServerTime", time_text(now));
+                error.with("MaxAllowedSkewMilliseconds", 1000 * SKEW_MAX)
+            })?;
         let kind = Kind::V4 { scope, time, headers: field("SignedHeaders=")?, is_presigned: false };
         Ok(Self { access_key, signature: field("Signature=")?, kind })
     }
@@ -96,7 +100,7 @@ impl<'a> Claim<'a> {
             (field("X-Amz-Date")?, field("X-Amz-Expires")?.parse::<i64>().map_err(|_| wrong())?);
         let at = seconds(time, scope).filter(|_| life <= LIFE_MAX.cast_signed()).ok_or_else(wrong)?;
         (field("X-Amz-Algorithm")? == ALGORITHM).then_some(()).ok_or_else(wrong)?;
-        Code::AccessDenied.unless(now <= at.saturating_add_signed(life), "the URL has expired")?;
+        check_end(at.saturating_add_signed(life), now)?;
         Code::AccessDenied.unless(at <= now + SKEW_MAX, "the URL is not valid yet")?;
         let kind = Kind::V4 { scope, time, headers: field("X-Amz-SignedHeaders")?, is_presigned: true };
         Ok(Self { access_key, signature, kind })
@@ -123,7 +127,7 @@ impl<'a> Claim<'a> {
             .filter(|name| name.starts_with("x-amz-") && *name != "x-amz-content-sha256")
             .chain(["host"]);
         if let Some(name) = needed.find(|name| !is_signed(name)) {
-            return Err(denied(&format!("the header `{name}` is not signed")));
+            return Err(denied(&format!("the header `{name}` is not signed")).with("HeadersNotSigned", name));
         }
         let first = hmac::Key::new(hmac::HMAC_SHA256, format!("AWS4{secret}").as_bytes());
         let derive =
@@ -142,7 +146,7 @@ impl<'a> Claim<'a> {
             || matches(head.uri.path(), head.uri.query().unwrap_or_default());
         is_valid
             .then(|| Some(Chain { key, context, previous: self.signature.to_owned() }))
-            .ok_or_else(mismatch)
+            .ok_or_else(|| explain_mismatch(head, headers))
     }
 
     fn check_v2(&self, head: &Head, secret: &str, expires: &str) -> Result<()> {
@@ -159,7 +163,9 @@ impl<'a> Claim<'a> {
                 [name.as_str().as_bytes(), b":", &lifted.joined(name).unwrap_or_default(), b"\n"].concat(),
             );
         }
-        let is_covered = |name: &str| RESOURCES_V2.contains(&name) || name.starts_with("response-");
+        let is_covered = |name: &str| {
+            RESOURCES_V2.contains(&name) || is_subresource(name) || name.starts_with("response-")
+        };
         let mut covered = Vec::from_iter(head.query.iter().filter(|(name, _)| is_covered(name)));
         covered.sort();
         let pair = |(name, value): &&(String, String)| match value.is_empty() {
@@ -178,7 +184,9 @@ impl<'a> Claim<'a> {
             let resource = format!("{bucket}{}{end}{mark}{query}", head.uri.path());
             hmac::verify(&key, &[&text, resource.as_bytes()].concat(), &signature).is_ok()
         });
-        is_valid.then_some(()).ok_or_else(mismatch)
+        let why =
+            "the signature is wrong; check the secret key, and send only a `Content-Type` that was signed";
+        Code::SignatureDoesNotMatch.unless(is_valid, why)
     }
 }
 
@@ -197,8 +205,29 @@ impl Chain {
     fn check(&mut self, kind: &str, digests: &str, signature: &str) -> Result<()> {
         let text = format!("{ALGORITHM}-{kind}\n{}\n{}\n{digests}", self.context, self.previous);
         signature.clone_into(&mut self.previous);
-        is_mac(&self.key, &text, signature).then_some(()).ok_or_else(mismatch)
+        let why = "the signature of a chunk is wrong, so the body has changed on its way";
+        Code::SignatureDoesNotMatch.unless(is_mac(&self.key, &text, signature), why)
     }
+}
+
+/// Returns the access key that a request names, even if its signature is too old or incomplete.
+pub(crate) fn named_key(head: &Head) -> Option<&str> {
+    let in_header =
+        head.header("authorization").and_then(|text| text.split_once("Credential=")?.1.split(',').next());
+    match in_header.or(head.parameter("X-Amz-Credential")) {
+        Some(text) => Some(credential(text.trim())?.0),
+        None => head.parameter("AWSAccessKeyId"),
+    }
+}
+
+fn check_end(end: u64, now: u64) -> Result<()> {
+    Code::AccessDenied
+        .unless(now <= end, "the URL has expired")
+        .map_err(|error| error.with("Expires", time_text(end)).with("ServerTime", time_text(now)))
+}
+
+fn time_text(seconds: u64) -> impl std::fmt::Display {
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
 /// Splits a credential into the access key and the scope. Any region is ours.
@@ -254,6 +283,17 @@ fn denied(why: &str) -> Error {
     Code::AccessDenied.because(why)
 }
 
-fn mismatch() -> Error {
-    Code::SignatureDoesNotMatch.because("the signature is wrong; check the secret key")
+/// Tells what has arrived, because a node cannot tell a wrong secret from a request that a proxy has changed.
+fn explain_mismatch(head: &Head, signed: &str) -> Error {
+    let host = head.header("host").unwrap_or_default();
+    Code::SignatureDoesNotMatch.because(match signed.split(';').find(|name| head.header(*name).is_none()) {
+        Some(name) => format!(
+            "the signature is wrong, and the signed header {name:?} has not arrived for the host {host:?}; \
+             a proxy may have dropped it"
+        ),
+        None => format!(
+            "the signature is wrong for the host {host:?}; check the secret key, and that no proxy changes \
+             `Host`, the path or another signed header"
+        ),
+    })
 }

@@ -11,7 +11,6 @@ use super::error::{Code, Result};
 use super::head::Head;
 use super::metadata::Metadata;
 use super::names::{key_of, path_of, place_of};
-use super::operation::Operation;
 use super::signature::{Chain, Claim};
 use super::xml::{Element, Xml};
 
@@ -20,7 +19,7 @@ const CREDENTIAL: &str = "AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_reques
 /// Time of the examples, in seconds since 1970.
 const THEN: u64 = 1_369_353_600;
 
-fn head(method: Method, uri: &str, headers: &[(&str, &str)]) -> Head {
+pub(super) fn head(method: Method, uri: &str, headers: &[(&str, &str)]) -> Head {
     let headers =
         headers.iter().map(|(name, value)| (name.parse().expect("a name"), value.parse().expect("a value")));
     Head::new(method, uri.parse().expect("an address"), HeaderMap::from_iter(headers), None).expect("a head")
@@ -32,7 +31,7 @@ fn checked(head: &Head, now: u64) -> Result<Option<Chain>> {
 }
 
 /// Returns a text of the pieces that a seed chooses.
-fn text(seed: u64, pieces: &[&str]) -> String {
+pub(super) fn text(seed: u64, pieces: &[&str]) -> String {
     let random = content(seed, 24);
     let chosen = random[9..].iter().take(usize::from(random[8]) % 12);
     chosen.map(|byte| pieces[usize::from(*byte) % pieces.len()]).collect()
@@ -216,25 +215,4 @@ fn a_range_is_within_its_object_or_is_refused() {
         ["bytes=0-0", "bytes=5-", "bytes=-3", "bytes=-99"].map(|text| range(text, 9).ok()),
         [0..1, 5..9, 6..9, 0..9].map(Some)
     );
-}
-
-#[test]
-fn a_request_for_something_that_is_lacking_is_refused() {
-    let of = |method, uri, headers: &[(&str, &str)]| {
-        Operation::of(&head(method, uri, headers)).map_err(|error| error.code)
-    };
-    assert_eq!(of(Method::PUT, "/a/b?x-id=PutObject", &[("x-amz-acl", "private")]), Ok(Operation::PutObject));
-    assert_eq!(of(Method::GET, "/a/?list-type=2", &[]), Ok(Operation::ListObjectsV2));
-    for (method, uri, header) in [
-        (Method::PUT, "/a/b", ("x-amz-acl", "public-read")),
-        (Method::PUT, "/a/b", ("if-unmodified-since", "Thu, 31 Dec 2026 00:00:00 GMT")),
-        (Method::PUT, "/a/b", ("x-amz-server-side-encryption", "AES256")),
-        (Method::PUT, "/a/b?tagging", ("host", "a")),
-        (Method::PUT, "/a?versioning", ("host", "a")),
-        (Method::DELETE, "/a?policy", ("host", "a")),
-        (Method::DELETE, "/a/b", ("x-amz-if-match-size", "1")),
-        (Method::DELETE, "/a/b", ("if-none-match", "*")),
-    ] {
-        assert_eq!(of(method, uri, &[header]), Err(Code::NotImplemented), "{uri} {header:?}");
-    }
 }

@@ -1,4 +1,4 @@
-//! XML: a writer for answers, and a reader for the two documents that clients send.
+//! XML: a writer for answers, and a reader for the documents that clients send.
 
 use std::fmt::{self, Display, Write};
 
@@ -8,8 +8,8 @@ use quick_xml::events::Event;
 
 use super::error::{Code, Result};
 
-/// Deepest nesting and most elements of a document. The largest one has 10,000 parts with three values each.
-const DEPTH_MAX: usize = 4;
+/// Deepest nesting and most elements of a document. An ACL is deepest, and 10,000 parts have most.
+const DEPTH_MAX: usize = 5;
 const ELEMENTS_MAX: usize = 80_000;
 
 /// Document that is being written.
@@ -37,7 +37,17 @@ impl Xml {
 
     /// Adds an element with other elements.
     pub(crate) fn group(&mut self, name: &str, fill: impl FnOnce(&mut Self)) -> &mut Self {
-        self.text.extend(["<", name, ">"]);
+        self.group_with(name, "", fill)
+    }
+
+    /// Adds such an element with attributes, each after a space.
+    pub(crate) fn group_with(
+        &mut self,
+        name: &str,
+        attributes: &'static str,
+        fill: impl FnOnce(&mut Self),
+    ) -> &mut Self {
+        self.text.extend(["<", name, attributes, ">"]);
         fill(self);
         self.text.extend(["</", name, ">"]);
         self
