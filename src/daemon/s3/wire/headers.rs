@@ -18,7 +18,7 @@ pub(crate) const NO_TAGS: &str = "Ringway stores no tags";
 const OF_S3: &str = "api-version bucket-namespace bypass-governance-retention checksum-algorithm checksum-mode \
     checksum-type content-sha256 copy-source date decoded-content-length metadata-directive mfa mp-object-size \
     object-annotation-directive object-ownership optional-object-attributes request-payer sdk-checksum-algorithm \
-    security-token tagging-directive te trailer user-agent";
+    security-token tagging-count tagging-directive te trailer user-agent";
 /// Headers of HTTP, of the SDKs and of usual proxies.
 const OF_HTTP: &str = "accept accept-encoding accept-language amz-sdk-invocation-id amz-sdk-request amz-sdk-retry \
     authorization cache-control connection content-disposition content-encoding content-language content-length \

@@ -28,6 +28,7 @@ fn a_request_that_asks_for_nothing_lacking_passes() {
         ("PUT /a/b?x-id=PutObject x-amz-acl:private", "PutObject"),
         ("PUT /a/b x-amz-meta-if-encryption:1", "PutObject"),
         ("PUT /a/b x-exif-date:1", "PutObject"),
+        ("PUT /a/b x-amz-tagging-count:0", "PutObject"),
         ("PUT /a/b x-amz-object-lock-legal-hold:OFF", "PutObject"),
         ("PUT /a/b x-amz-grant-full-control:id=\"ringway\", id=ringway", "PutObject"),
         ("POST /a/b?uploads if-none-match:*", "CreateMultipartUpload"),
