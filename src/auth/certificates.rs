@@ -277,8 +277,17 @@ fn refused(part: &'static str, why: impl fmt::Display) -> CertificatesError {
     CertificatesError { part, why: why.to_string() }
 }
 
+/// Returns the own key with its chain.
+#[must_use]
+pub fn signer_of(certificates: &Certificates) -> Arc<CertifiedKey> {
+    Arc::clone(&certificates.0.signer)
+}
+
 /// Returns the key with its chain, which begins with the key's own certificate.
-fn signer(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, CertificatesError> {
+///
+/// # Errors
+/// A text is not PEM, or the key belongs to no certificate.
+pub fn signer(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, CertificatesError> {
     let mut chain = pem::certificates(certificate).map_err(|why| refused("certificate", why))?;
     let key = pem::key(key).map_err(|why| refused("key", why))?;
     let kinds = "the key is damaged or of another kind than RSA of 2048 to 4096 bits, Ed25519, or the named curves \

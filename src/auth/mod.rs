@@ -42,7 +42,9 @@ mod tls;
 mod tls_handshake;
 mod transcript;
 
-pub use certificates::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
+pub use certificates::{
+    CertificateFacts, CertificateRole, Certificates, CertificatesError, signer, signer_of,
+};
 pub use handshake::{Expected, Hello, Initiator, Responder, Session, Welcome};
 pub use record::{RECORD_AROUND_BYTES, RECORD_BYTES_MAX, RECORD_TEXT_BYTES_MAX, RecordOpener, RecordSealer};
 pub use refusal::{HandshakeError, Role};

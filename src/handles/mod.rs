@@ -14,6 +14,7 @@ pub(crate) mod duties;
 pub(crate) mod engine;
 pub(crate) mod follower;
 mod health;
+pub(crate) mod join_token;
 pub(crate) mod legacy;
 pub(crate) mod listing;
 pub(crate) mod object;

@@ -5,9 +5,11 @@
 #[cfg(feature = "sim")]
 mod sim;
 
+pub use crate::auth::{signer, signer_of};
 pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::copy::walk::walk_readable;
 pub use crate::handles::duties::{has_own_writer, holds_buckets};
+pub use crate::handles::join_token::{attachment_of, invite_with};
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};

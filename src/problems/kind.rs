@@ -158,6 +158,8 @@ kinds! {
     ClockDiffers = "clock_differs" Notice after 0,
     /// A disk of the node has stopped to complete reads or writes.
     DiskHangs = "disk_hangs" Degraded after 0,
+    /// This node cannot pass requests of S3 on to another one. It is critical for a shard whose buckets fail by that.
+    S3Unreachable = "s3_unreachable" Degraded after 0,
     /// A problem of the embedding program, or one of a kind that only a later version knows.
     Other = "other" Degraded after 0,
 }

@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use ringway::engine::{Access, CertificateRole, Certificates, Problem};
+use ringway::internal::signer_of;
 
-use super::secret;
+use super::{s3_certificate, secret};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::{AdminRules, Loaded, TlsFiles, s3};
@@ -38,12 +39,13 @@ pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
     {
         tls.check()?;
     }
+    let s3 = loaded.s3.clone().map(|settings| s3_rules(settings, tls.as_ref())).transpose()?;
     let admin = AdminRules {
         tokens: std::iter::once(token).chain(earlier).collect(),
         reads_need_token: loaded.changeable.admin_read_token,
         tls: tls.as_ref().filter(|_| loaded.changeable.admin_tls).map(|tls| tls.certificates.https()),
+        s3: s3.as_ref().map(|rules| s3::Offer::of(rules).into()),
     };
-    let s3 = loaded.s3.clone().map(|settings| s3_rules(settings, tls.as_ref())).transpose()?;
     Ok(ReadAccess { secret, previous, tls, admin, s3 })
 }
 
@@ -54,9 +56,21 @@ fn s3_rules(settings: s3::Settings, tls: Option<&OwnTls>) -> Result<s3::Rules, F
         let failure = Failure::new(Exit::Config, why);
         settings.keys_file.iter().fold(failure, |failure, path| failure.at(path.display()))
     })?;
-    let tls =
-        tls.filter(|_| settings.has_tls).map(|tls| s3_tls(&tls.files, &tls.certificates)).transpose()?;
-    Ok(s3::Rules { settings, keys, tls })
+    let tls = tls.map(|tls| s3_tls(&tls.files, &tls.certificates)).transpose()?;
+    let certificate = settings.certificate.as_ref().map(s3_certificate::read).transpose()?;
+    Ok(s3::Rules { settings, keys, tls, certificate })
+}
+
+/// Checks that the endpoint for S3 can work. A flaw of the rules in force does not hold up other changes.
+pub(crate) fn check_s3(rules: &s3::Rules, in_force: Option<&s3::Rules>) -> Result<(), Failure> {
+    let is_new = |flaw: &&String| in_force.is_none_or(|old| !old.settings.flaws.contains(flaw));
+    if let Some(flaw) = rules.settings.flaws.iter().find(is_new) {
+        return Err(Failure::new(Exit::Config, flaw));
+    }
+    if in_force.is_none_or(|old| s3_certificate::differs(rules, old)) {
+        s3_certificate::check(rules)?;
+    }
+    Ok(())
 }
 
 /// Returns the TLS settings of the endpoint for S3.
@@ -66,7 +80,7 @@ pub(crate) fn s3_tls(files: &TlsFiles, certificates: &Certificates) -> Result<s3
     authority.add_parsable_certificates(
         found.map_err(|why| Failure::new(Exit::Config, why).at(files.authority.display()))?,
     );
-    Ok(s3::Tls { server: certificates.https(), authority: authority.into() })
+    Ok(s3::Tls { own: signer_of(certificates), authority: authority.into() })
 }
 
 impl ReadAccess {

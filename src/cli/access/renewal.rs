@@ -15,7 +15,7 @@ use crate::cli::process::exit::Failure;
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Inode, size and modification time of each file.
-type Stamp = [Option<(u64, u64, i64, i64)>; 3];
+type Stamp = Vec<Option<(u64, u64, i64, i64)>>;
 
 /// Watcher of the files of the certificates in force.
 pub(crate) struct Renewal {
@@ -33,19 +33,9 @@ impl Renewal {
 
     /// Looks at the files if that is due. New certificates that pass their check go to `take`, and then into `tls`.
     pub(crate) fn look(&mut self, tls: &mut OwnTls, take: impl FnOnce(&Certificates) -> Result<(), Failure>) {
-        if self.looked.elapsed() < LOOK_INTERVAL {
-            return;
-        }
-        self.looked = Instant::now();
-        let stamp = |path: &PathBuf| {
-            let facts = fs::metadata(path).ok()?;
-            Some((facts.ino(), facts.size(), facts.mtime(), facts.mtime_nsec()))
-        };
-        let stamp = Some([&tls.files.authority, &tls.files.certificate, &tls.files.key].map(stamp));
-        if stamp == self.stamp {
-            return;
-        }
-        let renewed = OwnTls::read(tls.files.clone(), tls.role).and_then(|new| {
+        let files = tls.files.clone();
+        self.look_at(&[&files.authority, &files.certificate, &files.key], || {
+            let new = OwnTls::read(files.clone(), tls.role)?;
             if new.certificates != tls.certificates {
                 new.check_after(Some(tls))?;
                 take(&new.certificates)?;
@@ -54,6 +44,23 @@ impl Renewal {
             }
             Ok(())
         });
+    }
+
+    /// Looks at some files if that is due, and calls `renew` if they may have changed. It follows symbolic links.
+    pub(crate) fn look_at(&mut self, files: &[&PathBuf], renew: impl FnOnce() -> Result<(), Failure>) {
+        if self.looked.elapsed() < LOOK_INTERVAL {
+            return;
+        }
+        self.looked = Instant::now();
+        let stamp = |path: &PathBuf| {
+            let facts = fs::metadata(path).ok()?;
+            Some((facts.ino(), facts.size(), facts.mtime(), facts.mtime_nsec()))
+        };
+        let stamp = Some(Vec::from_iter(files.iter().copied().map(stamp)));
+        if stamp == self.stamp {
+            return;
+        }
+        let renewed = renew();
         self.stamp = stamp.filter(|_| renewed.is_ok());
         self.refusal = renewed
             .err()

@@ -12,9 +12,9 @@ use ringway::internal::{create_flushed, project_of};
 use serde::Serialize;
 
 use super::start;
-use crate::cli::access::credentials::{self, OwnTls};
+use crate::cli::access::credentials::{self, OwnTls, ReadAccess};
 use crate::cli::access::s3_keys::{self, KEYS_FILE};
-use crate::cli::access::{certs, secret};
+use crate::cli::access::{certs, s3_certificate, secret};
 use crate::cli::cluster::placement;
 use crate::cli::process::exit::{Exit, Failure, at};
 use crate::cli::process::log;
@@ -90,7 +90,7 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
             "tls = \"require\"\nauthority_file = \"authority.pem\"\ncertificate_file = \"node-{node}.pem\"\n"
         );
         let text = text(args, &made.cluster, node, *port, if has_tls { &tls } else { "" })?;
-        let s3 = s3_ports.get(node - 1).map(|port| s3_section(*port, has_tls));
+        let s3 = s3_ports.get(node - 1).map(|port| s3_section(&args.member[node - 1], *port, has_tls));
         create_flushed(&path, (text + &s3.unwrap_or_default()).as_bytes(), 0o666).map_err(at(&path))?;
         made.files.push(path.display().to_string());
     }
@@ -161,8 +161,9 @@ fn share_a_host(members: &[Address]) -> bool {
     members.iter().map(|member| host_and_port(member).0).collect::<BTreeSet<_>>().len() < members.len()
 }
 
-fn s3_section(port: u16, has_tls: bool) -> String {
-    let (host, tls) = if has_tls { ("0.0.0.0", "tls = true\n") } else { ("127.0.0.1", "") };
+fn s3_section(member: &Address, port: u16, has_tls: bool) -> String {
+    let any = if member.given().starts_with('[') { "[::]" } else { "0.0.0.0" };
+    let (host, tls) = if has_tls { (any, "tls = true\n") } else { ("127.0.0.1", "") };
     format!("\n[s3]\nlisten = \"{host}:{port}\"\nkeys_file = \"{KEYS_FILE}\"\n{tls}")
 }
 
@@ -233,8 +234,11 @@ fn check_directory(directory: &Path) -> Result<(), String> {
 /// Checks that a node could start with the configuration, and that peers would accept its certificate.
 pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config)?;
-    let tls = credentials::read(&loaded)?.tls;
+    let ReadAccess { tls, s3, .. } = credentials::read(&loaded)?;
     tls.iter().try_for_each(OwnTls::check)?;
+    s3.iter()
+        .try_for_each(|rules| credentials::check_s3(rules, None))
+        .map_err(|why| why.at(config.display()))?;
     start::host(None, &loaded)
         .map_err(|failure| Failure::new(Exit::Config, failure.message).at(config.display()))?;
     let levels = loaded.changeable.log.as_deref().unwrap_or_default();
@@ -244,8 +248,13 @@ pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
         check_directory(directory).map_err(|why| Failure::new(Exit::Config, why).at(directory.display()))?;
     }
     let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
-    let problems =
-        loaded.changeable.tls_unused.into_iter().chain(tls.and_then(|tls| tls.problem())).collect();
+    let problems = [
+        loaded.changeable.tls_unused.clone(),
+        tls.and_then(|tls| tls.problem()),
+        s3.as_ref().and_then(s3_certificate::problem),
+        daemon::local_s3_url(&loaded),
+    ];
+    let problems = problems.into_iter().flatten().collect();
     let checked = Checked { config: config.display().to_string(), node, members, shards, problems };
     print(output, &checked, |out| {
         let (members, shards) = (count(members as u64, "member"), count(shards, "shard"));

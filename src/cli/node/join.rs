@@ -12,9 +12,10 @@ use std::{fs, io};
 
 use clap::Args;
 use ringway::engine::{Engine, Invitation, JoinToken};
-use ringway::internal::sync_folder;
+use ringway::internal::{attachment_of, sync_folder};
 
 use super::applicant::{Applicant, soon};
+use super::join_s3::{self, Newcomer};
 use super::lifecycle::{self, Node};
 use super::start;
 use crate::cli::access::credentials;
@@ -49,7 +50,7 @@ pub(crate) struct Join {
     /// Directory of the new node's files. Its configuration is written there.
     #[arg(long)]
     root: PathBuf,
-    /// Address to listen on.
+    /// Address to listen on. If the seed serves S3, this node does so too, at this port plus two.
     #[arg(long)]
     listen: SocketAddr,
     /// Address where the other nodes reach this one, if it is not the one to listen on.
@@ -66,6 +67,15 @@ pub(crate) struct Join {
     /// TLS for its connections.
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
+}
+
+/// Answer of a seed.
+struct Invited {
+    invitation: Invitation,
+    /// Previous secret, during a change of the secret.
+    previous: Option<String>,
+    /// Keys and settings of the seed's endpoint for S3.
+    s3: Option<String>,
 }
 
 /// Runs the node. Its configuration is made first if there is none.
@@ -148,7 +158,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
         Err(failure) if tokens.is_empty() => return Err(failure),
         Err(_) => {}
     }
-    let (invitation, previous) = invited(&seeds, &tokens)?;
+    let Invited { invitation, previous, s3 } = invited(&seeds, &tokens)?;
     let former = former_number(args, &invitation)?;
     fs::create_dir_all(&args.root).map_err(at(&args.root))?;
     write_private(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
@@ -166,7 +176,17 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     }
     let number = args.node.or(former).unwrap_or(invitation.node.0);
     let guards_reads = seeds.iter().any(guards_reads);
-    write_private(config, &config_text(args, &invitation, number, previous.is_some(), guards_reads)?)
+    let text = config_text(args, &invitation, number, previous.is_some(), guards_reads)?;
+    let newcomer =
+        Newcomer { root: &args.root, listen: args.listen, admin: args.admin, has_tls: args.certs.is_some() };
+    let section = match s3 {
+        Some(offer) => newcomer.take(&offer)?,
+        None if seeds.iter().any(serves_s3) => {
+            join_s3::without("has sent no access keys, as older versions do")
+        }
+        None => String::new(),
+    };
+    write_private(config, &(text + &section))
 }
 
 /// Returns the number of the member with this node's address. The node is that member, which may have lost its disk.
@@ -224,15 +244,17 @@ fn seeds(args: &Join) -> Vec<EndpointArgs> {
     args.seed.iter().map(seed).collect()
 }
 
-/// Returns the invitation of the first seed that gives one, and the previous secret during a change of the secret.
-fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, Option<String>), Failure> {
+/// Returns the invitation of the first seed that gives one.
+fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<Invited, Failure> {
     let mut last = Failure::new(Exit::Usage, "no seed was given");
     for (seed, token) in seeds.iter().flat_map(|seed| tokens.iter().map(move |token| (seed, token))) {
         let request = token.request();
         let body = InviteBody { request: request.to_text() };
         let answer = client_within(seed, ANSWER_TIME).and_then(|seed| {
-            let report = seed.post::<InviteReport>("/v1/invite", &body);
-            request.read_with_previous(&report?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
+            let sealed = seed.post::<InviteReport>("/v1/invite", &body)?.invitation;
+            let (invitation, previous) =
+                request.read_with_previous(&sealed).map_err(|error| Failure::new(Exit::Auth, error))?;
+            Ok(Invited { invitation, previous, s3: attachment_of(&request, &sealed) })
         });
         match answer {
             Ok(invitation) => return Ok(invitation),
@@ -249,6 +271,11 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, 
 fn guards_reads(seed: &EndpointArgs) -> bool {
     let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
     answer.is_ok_and(|answer| answer.is_err_and(|error| error.is_unauthorized()))
+}
+
+fn serves_s3(seed: &EndpointArgs) -> bool {
+    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.get::<serde_json::Value>("/v1/status"));
+    answer.is_ok_and(|answer| answer.is_ok_and(|status| status["s3"].is_object()))
 }
 
 fn config_text(

@@ -233,6 +233,7 @@ fn serve_admin(
 
 fn serve_s3(engine: &Engine, rules: s3::Rules) -> Result<s3::Server, Failure> {
     let address = rules.settings.listen;
+    rules.settings.flaws.iter().for_each(|flaw| tracing::warn!("{flaw}"));
     s3::Server::start(engine, rules)
         .map_err(|error| Failure::failed(format!("cannot listen on {address} for S3: {error}")))
 }

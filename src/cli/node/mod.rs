@@ -5,6 +5,7 @@ pub(super) mod config;
 pub(super) mod doctor;
 mod farewell;
 pub(super) mod join;
+mod join_s3;
 pub(super) mod lifecycle;
 pub(super) mod reload;
 mod start;

@@ -10,6 +10,7 @@ use ringway::status::Severity;
 
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::access::renewal::Renewal;
+use crate::cli::access::s3_certificate;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::address::AdminAddress;
 use crate::cli::client::args::EndpointArgs;
@@ -52,6 +53,8 @@ pub(super) struct Running {
     refused: ProblemReporter,
     /// Reporter of a renewed certificate that could not be taken up.
     refused_certificate: ProblemReporter,
+    /// Reporter of the certificate for the clients of S3.
+    s3_certificate: ProblemReporter,
 }
 
 struct State {
@@ -59,6 +62,7 @@ struct State {
     values: Values,
     read: ReadAccess,
     renewal: Renewal,
+    s3_renewal: Renewal,
 }
 
 impl Running {
@@ -75,10 +79,16 @@ impl Running {
         problems.set(tls_unused);
         let whole_path = std::path::absolute(config).unwrap_or_else(|_| config.to_owned());
         name_config_file(&problems, whole_path.display().to_string());
-        let state = Mutex::new(State { values: values.clone(), read, renewal: Renewal::new() });
+        let state = Mutex::new(State {
+            values: values.clone(),
+            read,
+            renewal: Renewal::new(),
+            s3_renewal: Renewal::new(),
+        });
         let (refused, refused_certificate) = (engine.problem_reporter(), engine.problem_reporter());
         Self {
             config: config.to_owned(),
+            s3_certificate: engine.problem_reporter(),
             engine,
             admin,
             s3,
@@ -133,6 +143,9 @@ impl Running {
         if let Some(new) = &read.tls {
             new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
         }
+        if let Some(new) = &read.s3 {
+            credentials::check_s3(new, state.read.s3.as_ref()).map_err(|failure| failure.message)?;
+        }
         log::set(loaded.changeable.log.as_deref())?;
         let report = self.report(&loaded, &read, &state);
         let Loaded { node, changeable, .. } = loaded;
@@ -144,7 +157,8 @@ impl Running {
         self.admin.set(read.admin.clone());
         self.s3.iter().zip(&read.s3).for_each(|(server, rules)| server.set_rules(rules.clone()));
         self.problems.set(changeable.tls_unused);
-        *state = State { values: changeable.values, read, renewal: Renewal::new() };
+        *state =
+            State { values: changeable.values, read, renewal: Renewal::new(), s3_renewal: Renewal::new() };
         tracing::info!(
             changed = report.changed.join(", "),
             needs_restart = report.needs_restart.join(", "),
@@ -162,6 +176,10 @@ impl Running {
             ("secret_file", read.secret != state.read.secret),
             ("previous_secret_file", read.previous != state.read.previous),
             ("s3.keys_file", read.s3.iter().zip(&state.read.s3).any(|(new, old)| new.keys != old.keys)),
+            (
+                "s3.certificate_file",
+                read.s3.iter().zip(&state.read.s3).any(|(new, old)| s3_certificate::differs(new, old)),
+            ),
             ("certificate_file", ends(read) != ends(&state.read)),
         ];
         changed.extend(contents.iter().filter(|(_, is_new)| *is_new).map(|(key, _)| (*key).to_owned()));
@@ -173,6 +191,7 @@ impl Running {
     /// Takes up renewed certificates. Other changes of the configuration wait for a reload.
     pub(super) fn look_at_certificates(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        self.s3_certificate.set(self.look_at_s3_certificate(&mut state));
         let State { read: ReadAccess { secret, previous, tls: Some(tls), admin, s3 }, renewal, .. } =
             &mut *state
         else {
@@ -184,9 +203,7 @@ impl Running {
             block_on(self.engine.set_access(access.with_tls(mode, new.clone()))).map_err(Failure::failed)?;
             admin.tls = admin.tls.is_some().then(|| new.https());
             self.admin.set(admin.clone());
-            if let Some((server, rules)) =
-                self.s3.as_ref().zip(s3.as_mut()).filter(|(_, rules)| rules.tls.is_some())
-            {
+            if let Some((server, rules)) = self.s3.as_ref().zip(s3.as_mut()) {
                 rules.tls = Some(credentials::s3_tls(&files, new)?);
                 server.set_rules(rules.clone());
             }
@@ -194,6 +211,24 @@ impl Running {
         });
         let problem = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files");
         self.refused_certificate.set(renewal.refusal().map(problem));
+    }
+
+    /// Takes up a renewed certificate for the clients of S3, and returns its problems.
+    fn look_at_s3_certificate(&self, state: &mut State) -> Vec<Problem> {
+        let Some((server, rules)) = self.s3.as_ref().zip(state.read.s3.as_mut()) else { return Vec::new() };
+        let Some(files) = rules.settings.certificate.clone() else { return Vec::new() };
+        state.s3_renewal.look_at(&[&files.chain, &files.key], || {
+            let new = s3::Rules { certificate: Some(s3_certificate::read(&files)?), ..rules.clone() };
+            if s3_certificate::differs(&new, rules) {
+                s3_certificate::check(&new)?;
+                server.set_rules(new.clone());
+                *rules = new;
+                tracing::info!("the new certificate for S3 is in use");
+            }
+            Ok(())
+        });
+        let problem = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files");
+        state.s3_renewal.refusal().map(problem).into_iter().chain(s3_certificate::problem(rules)).collect()
     }
 }
 

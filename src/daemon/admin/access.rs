@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, Request};
+use crate::daemon::s3::Offer;
 
 /// Result of reading the configuration again.
 #[derive(Serialize, Deserialize, Debug)]
@@ -28,6 +29,8 @@ pub(crate) struct AdminRules {
     pub(crate) reads_need_token: bool,
     /// TLS settings. Without them, the endpoint speaks plain HTTP.
     pub(crate) tls: Option<Arc<ServerConfig>>,
+    /// Keys and settings of S3 for a node that joins.
+    pub(crate) s3: Option<Arc<Offer>>,
 }
 
 type Reload = Box<dyn Fn() -> Result<ReloadReport, String> + Send + Sync>;

@@ -5,8 +5,10 @@ use ringway::engine::{
     PlanChange, block_on,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::internal::invite_with;
 use serde::{Deserialize, Serialize};
 
+use super::access::AdminAccess;
 use super::change::{ChangeReport, refusal_in};
 use crate::daemon::http::{Refusal, declined, not_found, parse, unavailable};
 use crate::daemon::watch;
@@ -86,9 +88,11 @@ pub(crate) struct InviteReport {
     pub(crate) invitation: String,
 }
 
-pub(super) fn invite(engine: &Engine, body: &str) -> Result<InviteReport, Refusal> {
+pub(super) fn invite(engine: &Engine, access: &AdminAccess, body: &str) -> Result<InviteReport, Refusal> {
     let InviteBody { request } = parse(body)?;
-    let invitation = block_on(engine.invite(&request)).map_err(|error| (401, error.to_string()))?;
+    let offer = |is_current| Some(access.rules().s3?.line(is_current));
+    let invitation =
+        block_on(invite_with(engine.admin(), &request, offer)).map_err(|error| (401, error.to_string()))?;
     Ok(InviteReport { invitation })
 }
 

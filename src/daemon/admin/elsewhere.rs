@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::views::{ViewBody, Views};
 use super::{content, health, placement, tails};
 use crate::daemon::cuts::run_keeper::{self, Exchange};
+use crate::daemon::embedded::NOT_SERVED;
 use crate::daemon::http::{Answer, ErrorBody, Refusal, json, not_found, parse, unavailable, unescape};
 use crate::daemon::overview::{Figures, PendingFigures};
 
@@ -25,8 +26,6 @@ const PASS_TIME: Nanos = Nanos::from_secs(50);
 const SERVED_MAX: usize = 32;
 /// Pause after the node was too busy to take a request.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Words with which every version refuses a request if its program takes none. Only the text crosses the network.
-const NOT_SERVED: &str = "serves no requests";
 /// Problems with which a holder may lack files that the others have.
 const LACKING: [ProblemKind; 5] = [
     ProblemKind::DiskFull,

@@ -145,7 +145,7 @@ fn route(
             duties::change(engine, parse(&access.permitted(request)?)?).map(|()| json(Empty {}))
         }
         // The request has a proof of its own, because the new node does not have the secret yet.
-        ("POST", "/v1/invite") => duties::invite(engine, &request.body()?).map(json),
+        ("POST", "/v1/invite") => duties::invite(engine, access, &request.body()?).map(json),
         ("POST", "/v1/sync" | "/v1/scrub" | "/v1/restore") => {
             let body = access.permitted(request)?;
             let done = match path {

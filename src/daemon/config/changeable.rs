@@ -11,7 +11,7 @@ use ringway::ids::Nanos;
 use super::file::{FileError, NodeFile};
 
 /// Keys that a running node takes up when its configuration is read again.
-const TAKEN_UP: [&str; 27] = [
+const TAKEN_UP: [&str; 29] = [
     "admin_read_token",
     "admin_tls",
     "authority_file",
@@ -23,6 +23,8 @@ const TAKEN_UP: [&str; 27] = [
     "log",
     "previous_secret_file",
     "s3.adopt_folders",
+    "s3.certificate_file",
+    "s3.certificate_key_file",
     "s3.domain",
     "s3.keys_file",
     "s3.log_requests",

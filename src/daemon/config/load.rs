@@ -19,6 +19,7 @@ use super::changeable::Changeable;
 use super::file::{FileError, HealthPart, NodeFile, Transfer, TrashPart};
 use super::members::resolve;
 use super::owner::ShardOwner;
+use super::s3::S3Part;
 use crate::daemon::address::Address;
 use crate::daemon::host::Host;
 use crate::daemon::watch::Watched;
@@ -115,9 +116,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     cuts.iter_mut().for_each(|(_, section)| section.keeps_for = section.keeps_for.max(trash.keep.into()));
     let node = file.into_config(path, &base)?;
     check_root(path, &node.root, root_must_exist)?;
-    if let Some(admin) = admin.filter(|admin| is_one_place(*admin, node.listen)) {
-        return Err(wrong("admin", admin.to_string(), "another address than `listen` is"));
-    }
+    check_ports(path, node.listen, admin, s3.as_ref().map(|s3| s3.listen))?;
     node.check().map_err(|source| FileError::Config { path: path.to_owned(), source })?;
     unused.iter().for_each(|key| tracing::warn!("{}: {key}", path.display()));
     Ok(Loaded {
@@ -151,6 +150,26 @@ fn check_root(path: &Path, root: &Path, must_exist: bool) -> Result<(), FileErro
         return Ok(());
     };
     Err(FileError::value(path, "root", root.display(), wanted))
+}
+
+/// Refuses listeners that would take each other's port.
+fn check_ports(
+    path: &Path,
+    listen: SocketAddr,
+    admin: Option<SocketAddr>,
+    s3: Option<SocketAddr>,
+) -> Result<(), FileError> {
+    if let Some(admin) = admin.filter(|admin| is_one_place(*admin, listen)) {
+        return Err(FileError::value(path, "admin", admin, "another address than `listen` is"));
+    }
+    let is_taken = |s3: &SocketAddr| {
+        admin
+            .into_iter()
+            .chain([listen])
+            .any(|other| other.is_ipv4() == s3.is_ipv4() && is_one_place(*s3, other))
+    };
+    let wrong = |s3| FileError::value(path, "s3.listen", s3, "another address than `listen` and `admin` are");
+    s3.filter(is_taken).map(wrong).map_or(Ok(()), Err)
 }
 
 /// Whether two listeners need the same address and port.
@@ -246,7 +265,7 @@ impl NodeFile {
         let authority = self.authority_file.iter_mut().map(|file| ("authority_file", file));
         let certificate = self.certificate_file.iter_mut().map(|file| ("certificate_file", file));
         let key = self.key_file.iter_mut().map(|file| ("key_file", file));
-        let keys = self.s3.iter_mut().flat_map(|s3| &mut s3.keys_file).map(|file| ("s3.keys_file", file));
+        let keys = self.s3.iter_mut().flat_map(S3Part::files);
         let previous = previous.chain(authority).chain(certificate).chain(key).chain(keys);
         let segments = self.segments.values_mut().map(|dir| ("segments", dir));
         let fixed = [("root", &mut self.root), ("secret_file", &mut self.secret_file)];

@@ -7,15 +7,14 @@ use std::sync::Arc;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::{Request, StatusCode};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 
 use super::answer::{Answer, With, empty, refusal};
 use super::call::{Call, Service};
 use super::in_progress::InProgress;
+use super::places::{CONNECTIONS_MAX, Place};
 use super::record::Record;
 use super::sender::Sender;
-use super::server::CONNECTIONS_MAX;
 use super::spelling::spelled;
 use super::wire::error::{Code, Result};
 use super::wire::head::Head;
@@ -35,15 +34,12 @@ pub(super) struct Exchange {
     pub(super) sender: Sender,
     pub(super) is_served: bool,
     /// Place of the connection. A request that outlasts its connection keeps it.
-    pub(super) _place: Arc<OwnedSemaphorePermit>,
+    pub(super) _place: Arc<Place>,
 }
 
 impl Exchange {
     pub(super) async fn answer(self, request: Request<Incoming>) -> Answer {
-        if request.uri().path() == HEALTH
-            && request.method().is_safe()
-            && !request.headers().contains_key("x-amz-date")
-        {
+        if asks_for_readiness(&request) {
             return empty(if self.is_ready().await {
                 StatusCode::OK
             } else {
@@ -89,4 +85,16 @@ impl Exchange {
         let answer = spawn_blocking(move || serving::probe(&engine, Some(prober))).await;
         matches!(answer, Ok(Ok(()))) && self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL)
     }
+}
+
+/// Returns whether a request may be signed. If its signature is wrong, its refusal ends the connection.
+pub(super) fn claims_key(request: &Request<Incoming>) -> bool {
+    let has_claim = request.headers().contains_key("authorization") || request.uri().query().is_some();
+    has_claim && !asks_for_readiness(request)
+}
+
+fn asks_for_readiness(request: &Request<Incoming>) -> bool {
+    request.uri().path() == HEALTH
+        && request.method().is_safe()
+        && !request.headers().contains_key("x-amz-date")
 }

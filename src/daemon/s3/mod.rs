@@ -7,6 +7,7 @@
 //!    answers questions about other features, and `novelties` logs what clients ask for in vain.
 //! 4. `payload` reads and checks a body, and `commit` makes a change. `answer` has what all answers share.
 //! 5. `attempt` and `sender` keep an attempt that its client has given up from undoing a later write.
+//! 6. `tls` and `places` belong to the port. `links` dials the ports of other nodes, and `probes` reports on them.
 
 mod answer;
 mod attempt;
@@ -20,11 +21,16 @@ mod exchange;
 pub(crate) mod figures;
 mod get;
 mod in_progress;
+mod key_flaws;
 mod lacking;
+mod links;
 mod list;
 mod novelties;
+mod offer;
 mod open_uploads;
 mod payload;
+mod places;
+mod probes;
 mod put;
 mod record;
 mod relay;
@@ -33,9 +39,11 @@ mod rules;
 mod sender;
 mod server;
 mod spelling;
+mod tls;
 mod uploads;
 mod wire;
 
+pub(crate) use offer::Offer;
 pub(crate) use record::REQUEST_LOG;
-pub(crate) use rules::{Key, Keys, Rules, Settings, Tls};
+pub(crate) use rules::{CertificateFiles, Key, Keys, Rules, Settings, Tls};
 pub(crate) use server::Server;

@@ -1,9 +1,9 @@
 //! Passes a request on to another node, as the client has signed it. One more header tells that node its task.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
@@ -13,20 +13,18 @@ use futures_util::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::HeaderValue;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use ring::hmac;
-use ringway::engine::{Capability, ClusterReport, Route, Router, Strategy};
+use ringway::engine::{
+    Capability, ClusterMember, ClusterReport, LeaseKind, PlacementReport, Route, Router, Strategy,
+};
 use ringway::{Engine, Nanos, NodeId, ShardId};
-use rustls::{ClientConfig, RootCertStore};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, Body, With, body_of};
 use super::call::Call;
+use super::links::{Links, Unreached};
 use super::rules::{Key, Tls};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
@@ -41,11 +39,9 @@ const ERROR: &str = "x-ringway-error";
 const LABELS: &str = "x-ringway-labels";
 /// Header with the name of the client's request. It is apart from the task, which older nodes have to understand.
 pub(super) const REQUEST: &str = "x-ringway-request";
-/// Time for a connection, and for the answer of a node that is asked whether it lives.
-const CONNECT_TIME: Duration = Duration::from_secs(2);
+/// Interval between two questions whether a node lives, and the time for its answer.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE: Nanos = Nanos::from_secs(2);
-/// Time for which an unused connection is kept. The other node keeps it longer.
-const IDLE_TIME: Duration = Duration::from_secs(15);
 /// Time for which a shard's requests go to one node, unless that fails.
 const ROUTE_TIME: Duration = Duration::from_secs(10);
 const JSON_BYTES_MAX: usize = 64 << 20;
@@ -80,11 +76,14 @@ pub(super) struct Content {
 pub(super) struct Peers {
     engine: Engine,
     router: Router,
+    pub(super) links: Links,
     state: Mutex<State>,
 }
 
+#[derive(Default)]
 struct State {
-    client: Client<HttpsConnector<HttpConnector>, Body>,
+    /// Nodes whose endpoints the probes do not reach.
+    unreached: BTreeSet<NodeId>,
     urls: BTreeMap<NodeId, String>,
     /// Node for the reads or the writes of each shard that is elsewhere.
     routes: BTreeMap<(ShardId, bool), (NodeId, Instant)>,
@@ -122,16 +121,21 @@ impl Content {
 
 impl Peers {
     pub(super) fn new(engine: &Engine, tls: Option<&Tls>) -> Self {
-        let state = State { client: client(tls), urls: BTreeMap::new(), routes: BTreeMap::new() };
         Self {
             engine: engine.clone(),
             router: Router::new(engine, Strategy::RoundRobin),
-            state: Mutex::new(state),
+            links: Links::new(engine, tls),
+            state: Mutex::default(),
         }
     }
 
     pub(super) fn set_tls(&self, tls: Option<&Tls>) {
-        self.lock().client = client(tls);
+        self.links.set_tls(tls);
+    }
+
+    /// Sets the nodes that get only the work that no other one can do.
+    pub(super) fn avoid(&self, unreached: BTreeSet<NodeId>) {
+        self.lock().unreached = unreached;
     }
 
     /// Forgets the routes and the addresses, after one has failed.
@@ -156,9 +160,11 @@ impl Peers {
             Err(_) if self.has_open(shard).await => return Ok(None),
             Err(why) => return Err(unavailable(format!("shard {shard}: {why}"))),
         };
-        let mut state = self.lock();
-        state.urls.insert(node, client_address);
-        state.routes.insert(route, (node, Instant::now()));
+        let is_reached = !client_address.is_empty() && !self.lock().unreached.contains(&node);
+        self.lock().urls.insert(node, client_address);
+        let node =
+            if is_reached { node } else { Box::pin(self.stand_in(shard, work)).await?.unwrap_or(node) };
+        self.lock().routes.insert(route, (node, Instant::now()));
         Ok(Some(node))
     }
 
@@ -182,14 +188,21 @@ impl Peers {
         Ok(())
     }
 
+    /// Returns a node for the work of one whose endpoint is not reached, unless the work needs that node's lease.
+    async fn stand_in(&self, shard: ShardId, work: Capability) -> Result<Option<NodeId>> {
+        if work == Capability::Ingest && writer_of(&self.report().await?, shard).is_some() {
+            return Ok(None);
+        }
+        self.other_for(shard, work).await
+    }
+
     /// Returns another holder of a shard that can do some work.
     async fn other_for(&self, shard: ShardId, work: Capability) -> Result<Option<NodeId>> {
         let report = self.report().await?;
         let placed = self.engine.admin().placement().await.map_err(unavailable)?;
-        let has_shard =
-            |node| placed.shard(shard).is_none_or(|shard| shard.holders().any(|holder| holder == node));
         let able = report.able(work).filter(|one| !one.is_drained && !one.client_address.is_empty());
-        Ok(able.map(|member| NodeId(member.node)).find(|node| node.0 != report.node && has_shard(*node)))
+        let holders = able.filter(|one| one.node != report.node && has_shard(&placed, shard, one));
+        Ok(holders.map(|member| NodeId(member.node)).find(|node| !self.lock().unreached.contains(node)))
     }
 
     /// Returns the other nodes that answer and have an endpoint.
@@ -232,7 +245,7 @@ impl Peers {
     /// Ends when a node has stopped to answer.
     async fn until_silent(&self, node: NodeId) {
         loop {
-            sleep(CONNECT_TIME / 2).await;
+            sleep(CHECK_INTERVAL).await;
             if self.engine.admin().check_member(node, SILENCE).await == Ok(false) {
                 return;
             }
@@ -242,6 +255,17 @@ impl Peers {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns whether a member has a complete copy of a shard. A node that never votes has every shard.
+pub(super) fn has_shard(placed: &PlacementReport, shard: ShardId, member: &ClusterMember) -> bool {
+    member.role == "non_voter"
+        || placed.shard(shard).is_none_or(|shard| shard.holders().any(|holder| holder.0 == member.node))
+}
+
+/// Returns the holder of a shard's writer lease.
+pub(super) fn writer_of(report: &ClusterReport, shard: ShardId) -> Option<u64> {
+    report.lease_of(LeaseKind::Writer, shard)?.holder
 }
 
 /// Gives a node a task. The error is that node's, or `InternalError` if it may have done the task without an answer.
@@ -257,6 +281,9 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
     let mac = hex(hmac::sign(&mac_key(&call.key), signed(head, &text).as_bytes()).as_ref());
     request.headers_mut().insert(TASK, HeaderValue::try_from(format!("{text} {mac}")).expect("it is ASCII"));
     request.headers_mut().insert(REQUEST, HeaderValue::try_from(&call.request).map_err(|_| garbled())?);
+    peers.links.address(request.headers_mut(), node);
+    let unreached = |why: Unreached| unavailable(format!("node {node} is not reached at {url}: {why}"));
+    let client = peers.links.client(node, &url).await.map_err(unreached)?;
     // The other node learns that the client has left from the end of this connection.
     let may_commit = call.operation.writes() && matches!(task, Relayed::Whole | Relayed::Take(_));
     if may_commit && call.sender.has_left() {
@@ -266,19 +293,20 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
         if may_commit { call.sender.until_left().await } else { std::future::pending().await }
     });
     let silent = pin!(peers.until_silent(node));
-    let sent = peers.lock().client.request(request);
+    let sent = client.request(request);
     let lost = |why: &dyn std::fmt::Display| {
         Code::InternalError.because(format_args!("node {node} has not answered: {why}"))
     };
     let answer = match select(pin!(sent), select(silent, abandoned)).await {
         Either::Left((Ok(answer), _)) => answer.map(while_heard),
         Either::Left((Err(error), _)) if error.is_connect() => {
-            return Err(unavailable(format!("node {node} at {url}: {}", causes(&error))));
+            return Err(unreached(Unreached::of(&error)));
         }
-        Either::Left((Err(error), _)) => return Err(lost(&causes(&error))),
+        Either::Left((Err(error), _)) => return Err(lost(&Unreached::of(&error))),
         Either::Right((Either::Left(_), _)) => return Err(lost(&"it is silent")),
         Either::Right((Either::Right(_), _)) => return Err(lost(&"the client has left")),
     };
+    peers.links.check(&answer).map_err(unreached)?;
     let Some(error) = answer.headers().get(ERROR) else { return Ok(answer) };
     let error = STANDARD.decode(error).ok().and_then(|error| serde_json::from_slice(&error).ok());
     Err(error.unwrap_or_else(|| lost(&"its error is not known here")))
@@ -326,40 +354,12 @@ fn while_heard(body: Incoming) -> Body {
     StreamBody::new(frames).boxed_unsync()
 }
 
-fn client(tls: Option<&Tls>) -> Client<HttpsConnector<HttpConnector>, Body> {
-    let mut http = HttpConnector::new();
-    http.enforce_http(false);
-    http.set_nodelay(true);
-    http.set_connect_timeout(Some(CONNECT_TIME));
-    http.set_keepalive(Some(IDLE_TIME));
-    #[expect(
-        deprecated,
-        reason = "`ring` lacks post-quantum algorithms, and is the provider that we build with"
-    )]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let authority = tls.map_or_else(|| Arc::new(RootCertStore::empty()), |tls| Arc::clone(&tls.authority));
-    let config =
-        config.expect("the provider has TLS 1.3").with_root_certificates(authority).with_no_client_auth();
-    let connector = HttpsConnectorBuilder::new()
-        .with_tls_config(config)
-        .https_or_http()
-        .enable_http1()
-        .wrap_connector(http);
-    let mut builder = Client::builder(TokioExecutor::new());
-    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIME).set_host(false).build(connector)
-}
-
 fn mac_key(key: &Key) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, format!("ringway-task{}", key.secret).as_bytes())
 }
 
 fn signed(head: &Head, task: &str) -> String {
     format!("{task}\n{}\n{}\n{}", head.method, head.uri.path(), head.uri.query().unwrap_or_default())
-}
-
-fn causes(error: &dyn std::error::Error) -> String {
-    std::iter::successors(Some(error), |error| error.source()).last().unwrap_or(error).to_string()
 }
 
 fn unavailable(why: impl std::fmt::Display) -> Error {

@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{env, fmt};
 
-use rustls::{RootCertStore, ServerConfig};
+use rustls::RootCertStore;
+use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
 
+use super::key_flaws;
 use super::wire::names::check_bucket;
 
 /// Variables with an access key that may do everything, and with its secret.
@@ -23,12 +25,22 @@ pub(crate) struct Settings {
     pub(crate) url: String,
     pub(crate) keys_file: Option<PathBuf>,
     pub(crate) has_tls: bool,
+    pub(crate) certificate: Option<CertificateFiles>,
     pub(crate) domain: Option<String>,
     /// Shards for buckets, if the cluster has none yet.
     pub(crate) shards: Option<Vec<u32>>,
     pub(crate) computes_md5: bool,
     pub(crate) adopts_folders: bool,
     pub(crate) logs_requests: bool,
+    /// Settings that cannot work. They prevent no start, because an earlier release has started with them.
+    pub(crate) flaws: Vec<String>,
+}
+
+/// Files of the certificate for clients. One file may have both parts.
+#[derive(Clone, Debug)]
+pub(crate) struct CertificateFiles {
+    pub(crate) chain: PathBuf,
+    pub(crate) key: PathBuf,
 }
 
 /// Settings with the contents of their files. A reload replaces them.
@@ -37,12 +49,14 @@ pub(crate) struct Rules {
     pub(crate) settings: Settings,
     pub(crate) keys: Keys,
     pub(crate) tls: Option<Tls>,
+    /// Certificate for clients, of any authority.
+    pub(crate) certificate: Option<Arc<CertifiedKey>>,
 }
 
-/// Certificate of this node, and the authority of the others.
+/// Certificate of this node, and the authority of the others. A node with a plain port needs that too.
 #[derive(Clone)]
 pub(crate) struct Tls {
-    pub(crate) server: Arc<ServerConfig>,
+    pub(crate) own: Arc<CertifiedKey>,
     pub(crate) authority: Arc<RootCertStore>,
 }
 
@@ -65,16 +79,20 @@ pub(crate) struct Key {
     pub(crate) buckets: Option<Vec<String>>,
 }
 
+impl Settings {
+    /// Returns the address in the URL, or `None` if that has a host name.
+    pub(crate) fn url_address(&self) -> Option<SocketAddr> {
+        let (scheme, host) = self.url.split_once("://")?;
+        let port = if scheme == "https" { 443 } else { 80 };
+        host.parse().or_else(|_| format!("{host}:{port}").parse()).ok()
+    }
+}
+
 impl Keys {
     /// Parses the text of a file. An error has no secret.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
-            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-            let line = before.filter(|byte| *byte == b'\n').count() + 1;
-            let form =
-                "each `[[key]]` has the texts `id` and `secret`, and may have `read_only` and `buckets`";
-            format!("line {line}: {form}")
-        })
+        let text = text.trim_start_matches('\u{feff}');
+        toml::from_str(text).map_err(|error| key_flaws::explain(text, &error))
     }
 
     /// Returns the checked keys of a file's text, and that of the environment.

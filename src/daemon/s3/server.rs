@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
+use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -16,26 +17,27 @@ use ringway::Engine;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::answer::empty;
 use super::call::Service;
-use super::exchange::Exchange;
-use super::figures;
+use super::exchange::{Exchange, claims_key};
+use super::places::{CONNECTIONS_MAX, Place, Places};
 use super::rules::Rules;
 use super::sender::{Connection, Sender};
+use super::{figures, probes, tls};
 
 const THREADS_MAX: usize = 8;
-/// Most connections that are served, and most further ones that are told so.
-pub(super) const CONNECTIONS_MAX: usize = 2048;
-const TURNED_AWAY_MAX: usize = 256;
 const HEAD_BYTES_MAX: usize = 128 << 10;
 const HEADERS_MAX: usize = 256;
-/// Time for a handshake or a head, also on a kept connection. A client that takes no byte gets twice that.
-const HEAD_TIME: Duration = Duration::from_secs(30);
+/// Time for the next head on a kept connection. A pool has to close first, or it loses the request that it just sends.
+/// Most pools keep a connection for one or two minutes, and Google's load balancer for ten.
+const IDLE_TIME: Duration = Duration::from_secs(620);
+/// Time for which a client may take no byte of an answer.
+const PAUSE_MILLIS: u32 = 300_000;
 /// Time for which the rest of a refused body is read, so that the client gets the answer and not a reset.
 const LINGER: Duration = Duration::from_secs(2);
 /// Time for the requests in progress when the node stops.
@@ -47,14 +49,15 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Server {
     runtime: Option<Runtime>,
     accepting: JoinHandle<()>,
+    probing: JoinHandle<()>,
     shared: Arc<Shared>,
     address: SocketAddr,
 }
 
 struct Shared {
     service: Arc<Service>,
-    /// Places of the connections that are served.
-    served: Arc<Semaphore>,
+    places: Places,
+    tls: watch::Sender<Option<TlsAcceptor>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -77,9 +80,11 @@ impl Server {
         figures::follow(&service);
         let shared = Arc::new(Shared {
             service: Arc::clone(&service),
-            served: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            places: Places::new(),
+            tls: watch::Sender::new(tls::acceptor(&service.rules())),
             is_stopping: watch::Sender::new(false),
         });
+        let probing = runtime.spawn(Box::pin(probes::run(Arc::clone(&service))));
         runtime.spawn(async move {
             loop {
                 sleep(LOOK_INTERVAL).await;
@@ -88,17 +93,28 @@ impl Server {
         });
         let accepting = runtime.spawn(accept(listener, Arc::clone(&shared)));
         drop(entered);
-        Ok(Self { runtime: Some(runtime), accepting, shared, address })
+        Ok(Self { runtime: Some(runtime), accepting, probing, shared, address })
     }
 
     /// Takes up changed keys, certificates and settings. The address stays.
-    pub(crate) fn set_rules(&self, rules: Rules) {
-        self.shared.service.engine.tell_client_address(&rules.settings.url);
+    pub(crate) fn set_rules(&self, mut rules: Rules) {
+        let before = &self.shared.service.rules().settings;
+        // The URL of another address leads nowhere until the restart.
+        if rules.settings.listen != self.address && rules.settings.has_tls == before.has_tls {
+            rules.settings.url.clone_from(&before.url);
+        }
+        if !*self.shared.is_stopping.borrow() {
+            self.shared.service.engine.tell_client_address(&rules.settings.url);
+        }
+        self.shared.tls.send_replace(tls::acceptor(&rules));
         self.shared.service.set_rules(rules);
     }
 
     /// Takes no more connections or requests. Those in progress go on.
     pub(crate) fn close(&self) {
+        // The other nodes then do not take the closed port for a fault.
+        self.shared.service.engine.tell_client_address("");
+        self.probing.abort();
         self.accepting.abort();
         self.shared.is_stopping.send_replace(true);
     }
@@ -112,10 +128,10 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.close();
         let began = Instant::now();
-        while self.shared.served.available_permits() < CONNECTIONS_MAX && began.elapsed() < STOP_TIME {
+        while self.shared.places.taken() > 0 && began.elapsed() < STOP_TIME {
             std::thread::sleep(Duration::from_millis(10));
         }
-        if let connections @ 1.. = CONNECTIONS_MAX - self.shared.served.available_permits() {
+        if let connections @ 1.. = self.shared.places.taken() {
             tracing::warn!(connections, "the stop cuts connections of S3 off");
         }
         self.runtime.take().into_iter().for_each(|runtime| runtime.shutdown_timeout(STOP_TIME));
@@ -123,7 +139,6 @@ impl Drop for Server {
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
-    let turned_away = Arc::new(Semaphore::new(TURNED_AWAY_MAX));
     loop {
         let (stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -133,12 +148,9 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
                 continue;
             }
         };
-        let place = Arc::clone(&shared.served).try_acquire_owned();
-        let is_served = place.is_ok();
-        if let Ok(place) = place.or_else(|_| Arc::clone(&turned_away).try_acquire_owned()) {
+        if let Some(place) = shared.places.take().await {
             let (stream, sender) = Connection::new(stream);
-            let client =
-                Client { shared: Arc::clone(&shared), peer, sender, is_served, _place: Arc::new(place) };
+            let client = Client { shared: Arc::clone(&shared), peer, sender, place };
             tokio::spawn(client.connect(stream));
         }
     }
@@ -149,41 +161,52 @@ struct Client {
     shared: Arc<Shared>,
     peer: SocketAddr,
     sender: Sender,
-    is_served: bool,
-    /// Place of the connection. A request that outlasts its connection keeps it.
-    _place: Arc<OwnedSemaphorePermit>,
+    place: Arc<Place>,
 }
 
 impl Client {
     async fn connect(self, stream: Connection) -> io::Result<()> {
         stream.socket().set_nodelay(true)?;
-        rustix::net::sockopt::set_tcp_user_timeout(&*stream.socket(), 2000 * HEAD_TIME.as_secs() as u32)?;
-        match self.shared.service.rules().tls.clone() {
-            Some(tls) => {
-                self.serve(timeout(HEAD_TIME, TlsAcceptor::from(tls.server).accept(stream)).await??).await
-            }
-            None => self.serve(stream).await,
-        }
+        rustix::net::sockopt::set_tcp_user_timeout(&*stream.socket(), PAUSE_MILLIS)?;
+        let acceptor = self.shared.tls.borrow().clone();
+        let Some(acceptor) = acceptor else { return self.serve(stream).await };
+        let stream = match select(acceptor.accept(stream), pin!(self.place.until_lost())).await {
+            Either::Left((done, _)) => done.inspect_err(|error| tls::log_failure(self.peer, error))?,
+            Either::Right(_) => return Ok(()),
+        };
+        self.serve(stream).await
     }
 
     async fn serve(self, mut stream: impl AsyncRead + AsyncWrite + Unpin + Send) -> io::Result<()> {
         let mut builder = http1::Builder::new();
-        builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).keep_alive(self.is_served);
+        builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIME).keep_alive(self.place.is_served);
         builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
         // A request outlasts its client, so that an upload is not left between two steps. It begins no commit then.
         let answer = service_fn(|request| {
-            let answering = tokio::spawn(self.exchange().answer(request));
+            let busy = self.place.begin(claims_key(&request));
+            let answering = match self.shared.service.peers.links.intercept(&request) {
+                Some(answer) => Either::Left(std::future::ready(Ok(answer))),
+                None => Either::Right(tokio::spawn(self.exchange().answer(request))),
+            };
             async {
-                Ok::<_, Infallible>(
-                    answering.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR)),
-                )
+                let answer = answering.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR));
+                // The body owns the mark until it is sent. Of the adapters, only `map_err` keeps the body's length.
+                let keep_busy = move |error: io::Error| {
+                    let _owned = &busy;
+                    error
+                };
+                Ok::<_, Infallible>(answer.map(|body| body.map_err(keep_busy).boxed_unsync()))
             }
         });
         let mut stopping = self.shared.is_stopping.subscribe();
         {
             let mut connection = pin!(builder.serve_connection(TokioIo::new(&mut stream), answer));
             let stop = async { stopping.wait_for(|is_stopping| *is_stopping).await.is_ok() };
-            if let Either::Right(_) = select(connection.as_mut(), pin!(stop)).await {
+            let lost = pin!(self.place.until_lost());
+            if let Either::Right((end, _)) = select(connection.as_mut(), select(pin!(stop), lost)).await {
+                if matches!(end, Either::Right(_)) && !self.place.has_worked() {
+                    return Ok(());
+                }
                 connection.as_mut().graceful_shutdown();
                 return connection.await.map_err(io::Error::other);
             }
@@ -194,7 +217,13 @@ impl Client {
     }
 
     fn exchange(&self) -> Exchange {
-        let Self { shared, peer, sender, is_served, _place } = self.clone();
-        Exchange { service: Arc::clone(&shared.service), peer, sender, is_served, _place }
+        let Self { shared, peer, sender, place } = self.clone();
+        Exchange {
+            service: Arc::clone(&shared.service),
+            peer,
+            sender,
+            is_served: place.is_served,
+            _place: place,
+        }
     }
 }

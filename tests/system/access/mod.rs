@@ -3,8 +3,8 @@
 
 mod certificates;
 mod changes;
-mod fleet;
-mod issued;
+pub mod fleet;
+pub mod issued;
 mod joins;
 mod markers;
 mod one_way;

@@ -48,28 +48,45 @@ fn bodies_that_wait_in_memory_have_a_limit_and_other_requests_go_on() {
     assert_eq!(long.expect("it is answered").status, 431);
 }
 
+/// Asks for a bucket on a kept connection, and returns whether it is answered.
+fn is_answered(store: &Store, stream: &mut TcpStream) -> bool {
+    let head = store.request(1, "HEAD /data").head(b"").replace("connection: close\r\n", "");
+    let mut answer = [0; 1024];
+    stream.write_all(head.as_bytes()).and_then(|()| stream.read(&mut answer)).is_ok()
+        && answer.starts_with(b"HTTP/1.1 200")
+}
+
+/// An idle connection ended after 30 s, before those in the pools of proxies. Silent ones could take all places.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_connections_beyond_the_limit_are_told_so_and_silent_ones_end() {
+fn slow_idle_connections_outlast_silent_ones_and_yield_their_places_and_busy_ones_have_a_limit() {
     if support::without::raise_descriptor_limit() < 8192 {
         return support::skip("this needs 8,192 descriptors");
     }
     let store = Store::found(1, "1");
     store.done(1, "PUT /data", b"");
+    let mut kept = hold(&store, 1, "").remove(0);
+    assert!(is_answered(&store, &mut kept));
     let mut slow = hold(&store, 1, &store.request(1, "PUT /data/a").head(b"abc"));
     slow.extend(hold(&store, 1, &untold(&store)));
-    let silent = hold(&store, 2060, "GET /");
-    assert_eq!(store.request(1, "GET /data").send(b"").error(), "503 SlowDown");
+    let mut silent = hold(&store, 2045, "GET /");
+    // A connection keeps its place for two seconds in any case.
+    let wait_for_grace = || thread::sleep(std::time::Duration::from_secs(3));
+    wait_for_grace();
+    store.done(1, "GET /data", b"");
     for mut stream in slow {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).expect("it is answered");
         assert!(answer.contains("<Code>RequestTimeout</Code>"), "{answer}");
     }
-    store
-        .fleet
-        .wait("the silent ones have gone", |_| store.request(1, "GET /data/a").send(b"").status == 404);
+    assert!(silent.iter_mut().all(|stream| stream.read(&mut [0]).is_ok_and(|count| count == 0)));
     drop(silent);
+    assert!(is_answered(&store, &mut kept));
+    wait_for_grace();
+    let _busy = hold(&store, 2060, &store.request(1, "PUT /data/a").head(b"abc"));
+    assert_eq!(store.request(1, "GET /data").send(b"").error(), "503 SlowDown");
+    assert!(!is_answered(&store, &mut kept));
 }
 
 /// A stop cut off the answers that were on their way.

@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod access;
+mod certificates;
 mod damage;
 mod elsewhere;
 mod habits;
@@ -9,7 +10,9 @@ mod key_files;
 mod limits;
 mod objects;
 mod operations;
+mod reach;
 mod readiness;
 mod repeats;
+mod settings;
 mod stops;
 mod store;

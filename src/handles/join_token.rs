@@ -29,6 +29,8 @@ const PROVE: &[u8] = b"ringway join request v1";
 const SEAL: &[u8] = b"ringway join answer v1";
 /// Beginning of the line of an answer that has the previous secret.
 const PREVIOUS: &str = "previous ";
+/// Beginning of the line that the program adds.
+const ATTACHMENT: &str = "attachment ";
 const KEY_BYTES: usize = 32;
 const NUMBER_BYTES: usize = 16;
 /// Size of a token: the time, the number and the key.
@@ -276,32 +278,54 @@ impl EngineAdmin<'_> {
     /// # Errors
     /// `JoinRefused`.
     pub async fn invite(self, request: &str) -> Result<String, JoinRefused> {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let secrets = self.engine.secrets();
-        let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
-        let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
-        // The previous secret may have leaked, so its tokens never yield the current one.
-        let (request, secret, previous) = match (accept(secret), previous) {
-            (Err(JoinRefused::Foreign), Some(previous)) => (accept(previous)?, previous, None),
-            (accepted, _) => (accepted?, secret, previous),
-        };
-        let members = self.members().await.map_err(|_| JoinRefused::NotReady)?;
-        let members: BTreeMap<NodeId, SocketAddr> = members
-            .iter()
-            .filter_map(|member| Some((NodeId(member.node), member.address.parse().ok()?)))
-            .collect();
-        let last = *members.last_key_value().ok_or(JoinRefused::NotReady)?.0;
-        let config = self.engine.config();
-        let invitation = Invitation {
-            cluster: config.cluster,
-            shards: config.shards,
-            node: NodeId(last.0 + 1),
-            members,
-            secret: secret.to_string(),
-        };
-        let previous = previous.map(|previous| format!("{PREVIOUS}{}\n", previous.as_str()));
-        Ok(request.seal((invitation.to_text() + &previous.unwrap_or_default()).as_bytes()))
+        invite_with(self, request, |_| None).await
     }
+}
+
+/// Returns an invitation with one more line, which older nodes skip. `attach` learns whether the token comes from the
+/// current secret.
+///
+/// # Errors
+/// `JoinRefused`.
+pub async fn invite_with(
+    admin: EngineAdmin<'_>,
+    request: &str,
+    attach: impl FnOnce(bool) -> Option<String>,
+) -> Result<String, JoinRefused> {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let secrets = admin.engine.secrets();
+    let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
+    let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
+    // The previous secret may have leaked, so its tokens never yield the current one.
+    let (request, secret, previous, is_current) = match (accept(secret), previous) {
+        (Err(JoinRefused::Foreign), Some(previous)) => (accept(previous)?, previous, None, false),
+        (accepted, _) => (accepted?, secret, previous, true),
+    };
+    let members = admin.members().await.map_err(|_| JoinRefused::NotReady)?;
+    let members: BTreeMap<NodeId, SocketAddr> = members
+        .iter()
+        .filter_map(|member| Some((NodeId(member.node), member.address.parse().ok()?)))
+        .collect();
+    let last = *members.last_key_value().ok_or(JoinRefused::NotReady)?.0;
+    let config = admin.engine.config();
+    let invitation = Invitation {
+        cluster: config.cluster,
+        shards: config.shards,
+        node: NodeId(last.0 + 1),
+        members,
+        secret: secret.to_string(),
+    };
+    let previous = previous.map(|previous| format!("{PREVIOUS}{}\n", previous.as_str()));
+    let attachment = attach(is_current).map(|line| format!("{ATTACHMENT}{line}\n"));
+    let text = invitation.to_text() + &previous.unwrap_or_default() + &attachment.unwrap_or_default();
+    Ok(request.seal(text.as_bytes()))
+}
+
+/// Returns the line that `invite_with` has attached to an answer.
+#[must_use]
+pub fn attachment_of(request: &JoinRequest, answer: &str) -> Option<String> {
+    let text = String::from_utf8(request.open(answer).ok()?).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(ATTACHMENT)).map(str::to_owned)
 }
 
 impl Drop for Invitation {

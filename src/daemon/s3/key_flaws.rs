@@ -1,0 +1,82 @@
+//! Names the flaw of a file of access keys. The parser's own message may quote a secret, so it is never shown.
+
+const FORM: &str = "each `[[key]]` has the texts `id` and `secret`, and may have `read_only` and `buckets`";
+
+/// Returns the line and the flaw of a text that the parser has refused.
+pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
+    if text.contains("k\0e\0y") {
+        return "the file is UTF-16; save it as UTF-8".to_owned();
+    }
+    let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+    let index = before.filter(|byte| *byte == b'\n').count();
+    let line = text.lines().nth(index).unwrap_or_default();
+    format!("line {}: {}", index + 1, flaw(line, error.message()))
+}
+
+fn flaw(line: &str, message: &str) -> &'static str {
+    let (name, value) = line.split_once('=').unwrap_or((line, ""));
+    match name.trim() {
+        _ if message.starts_with("missing field `id`") => "this key has no `id`",
+        _ if message.starts_with("missing field `secret`") => "this key has no `secret`",
+        _ if line.contains(['“', '”', '„', '‘', '’']) => "the quotes are curly; type straight ones",
+        _ if line.contains(['\u{a0}', '\u{200b}', '\u{feff}']) => {
+            "the line has an invisible character, such as a no-break space; type it again"
+        }
+        name if name.starts_with('[') || message.ends_with("expected `key`") => {
+            "each key begins with the line `[[key]]`"
+        }
+        _ if message.starts_with("duplicate key") => {
+            "the field is given twice; begin each key with `[[key]]`"
+        }
+        _ if !line.contains('=') => "a field has the form `name = value`, and a remark begins with `#`",
+        "read_only" => "`read_only` is `true` or `false`, in lower case and without quotes",
+        "buckets" => "`buckets` is a list of texts, such as [\"logs\", \"shop\"]",
+        "id" | "secret" if value.contains('\\') => "a text with a backslash needs single quotes",
+        "id" | "secret" => "the value is a text between two quotes, with nothing after them",
+        _ => FORM,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::rules::Keys;
+
+    const SOUND: &str =
+        "[[key]]\nid = \"a\"\nsecret = \"73737373\"\nread_only = true\nbuckets = [\"logs\"]\n";
+
+    /// All of these got one sentence about the names of the fields.
+    #[test]
+    fn a_flaw_is_named_with_its_line() {
+        for (from, to, told) in [
+            ("true", "True", "line 4: `read_only` is `true`"),
+            ("true", "'yes'", "line 4: `read_only` is `true`"),
+            ("\"7", "\"\\7", "line 3: a text with a backslash"),
+            ("\"a\"", "“a”", "line 2: the quotes are curly"),
+            ("\"73737373\"", "73737373", "line 3: the value is a text"),
+            ("id =", "id\u{a0}=", "line 2: the line has an invisible"),
+            ("id =", "id:", "line 2: a field has the form"),
+            ("id =", "name =", "line 2: each `[[key]]` has"),
+            ("id =", "#", "line 1: this key has no `id`"),
+            ("[[key]]", "[key]", "line 1: each key begins"),
+            ("[[key]]", "", "each key begins"),
+            ("read_only = true", "id = 'b'", "line 4: the field is given twice"),
+            ("[\"logs\"]", "'logs'", "line 5: `buckets` is a list"),
+            ("", "\0", "UTF-16"),
+        ] {
+            for mark in ["", "\u{feff}"] {
+                let why = Keys::parse(&format!("{mark}{}", SOUND.replace(from, to))).err().unwrap();
+                assert!(why.contains(told), "{to}: {why}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_slip_of_one_character_shows_the_secret() {
+        for at in 0..SOUND.len() {
+            for slip in ["", "\n", "\"", "\\", "=", "[", "“"] {
+                let why = Keys::parse(&[&SOUND[..at], slip, &SOUND[at + 1..]].concat()).err();
+                assert!(why.is_none_or(|why| !why.contains("73")), "{at} {slip}");
+            }
+        }
+    }
+}
