@@ -26,7 +26,8 @@ engines           fjall, RocksDB, and Parquet with DuckDB
 object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
 cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
-s3                eleven clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes; a fuzzer'
+s3                twenty clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes; a fuzzer
+proxies           the recipes for nginx, HAProxy and Caddy; completions and copies of more than 30 s; the move from MinIO'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
@@ -105,9 +106,15 @@ run_part() {
         s3)
             each scripts/s3-clients.sh
             each scripts/s3-clients.sh --faults
+            each scripts/s3-clients.sh --model
             each cargo test --package ringway-s3-load
             each cargo clippy --package ringway-fuzz -- -D warnings
             each scripts/fuzz-s3.sh 120
+            ;;
+        proxies)
+            each scripts/s3-clients.sh --proxies
+            each scripts/s3-clients.sh --long-answers
+            each scripts/s3-clients.sh --migration
             ;;
     esac
 }

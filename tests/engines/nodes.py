@@ -20,6 +20,8 @@ NODES = (1, 2, 3)
 
 
 class Cluster:
+    shards = 1
+
     def __init__(self, binary, work, engine):
         self.binary, self.work, self.engine = binary, work, engine
         self.exclude = PRESETS[engine]["exclude"] + PRESETS[engine].get("rewritten", [])
@@ -31,7 +33,8 @@ class Cluster:
 
     def configure(self, node, more):
         self.directory(node).mkdir(parents=True)
-        lines = [f'cluster = "{self.id}"', f"node = {node}", f'root = "{self.work}/root-{node}"', "shards = 1"]
+        lines = [f'cluster = "{self.id}"', f"node = {node}", f'root = "{self.work}/root-{node}"']
+        lines += [f"shards = {self.shards}"]
         lines += [f'listen = "{self.listen[node]}"', f'admin = "{self.admin[node]}"', f'secret_file = "{self.secret}"']
         lines += ["[members]", *(f'{member} = "{port}"' for member, port in self.listen.items())]
         lines += ["[segments]", f'0 = "{self.directory(node)}"', *more, ""]

@@ -12,12 +12,15 @@ from contextlib import closing
 from pathlib import Path
 
 import boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
 from nodes import NODES, Cluster
 from processes import Failure, Port, call, until
 
 REGION = "us-east-1"
-# The only shard has this group. Group 0 is the cluster's own.
+# The first shard has this group. Group 0 is the cluster's own.
 SHARD_GROUP = 1
+AUTHORITY_VARIABLES = "SSL_CERT_FILE", "AWS_CA_BUNDLE", "CURL_CA_BUNDLE", "NODE_EXTRA_CA_CERTS", "TENSORSTORE_CA_BUNDLE"
 
 
 class S3Cluster(Cluster):
@@ -80,17 +83,22 @@ class S3Cluster(Cluster):
         return f"{'https' if self.authority else 'http'}://{address}"
 
     def connect(self, node):
+        return self.connect_to(self.s3[node])
+
+    def connect_to(self, address, **settings):
         """Returns a client of boto3 for the trial's own requests."""
         keys = {"aws_access_key_id": self.key, "aws_secret_access_key": self.key_secret}
         verify = self.authority and str(self.authority)
-        return boto3.client("s3", REGION, endpoint_url=self.url(self.s3[node]), verify=verify, **keys)
+        # Threads cannot share the default session.
+        session = boto3.Session(region_name=REGION, **keys)
+        return session.client("s3", endpoint_url=self.url(address), verify=verify, config=Config(**settings))
 
     def variables(self, address):
         """Returns the variables that lead a client to an address."""
         variables = {"AWS_ACCESS_KEY_ID": self.key, "AWS_SECRET_ACCESS_KEY": self.key_secret}
         variables |= {"AWS_ENDPOINT_URL": self.url(address), "AWS_REGION": REGION, "AWS_DEFAULT_REGION": REGION}
         if self.authority:
-            return variables | dict.fromkeys(("SSL_CERT_FILE", "AWS_CA_BUNDLE"), str(self.authority))
+            return variables | dict.fromkeys(AUTHORITY_VARIABLES, str(self.authority))
         return variables | {"AWS_ALLOW_HTTP": "true"}
 
     def requests(self, node):
@@ -101,22 +109,23 @@ class S3Cluster(Cluster):
 
 def isolate():
     """Keeps the user's keys, profiles and proxies from the clients, and ends the nodes on SIGTERM."""
+    prefixes = "AWS_", "RCLONE_", "RESTIC_", "LITESTREAM_", "S3_", "S3CMD_", "MC_", "MINIO_", "PYICEBERG_", "XDG_"
     for name in list(os.environ):
-        if name.startswith(("AWS_", "RCLONE_", "RESTIC_", "LITESTREAM_", "S3_")) or name.lower().endswith("_proxy"):
+        if name.startswith(prefixes) or name.lower().endswith("_proxy"):
             del os.environ[name]
     os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
-    os.environ.update(AWS_EC2_METADATA_DISABLED="true")
+    os.environ.update(AWS_EC2_METADATA_DISABLED="true", MC_UPDATE="off", MINIO_UPDATE="off")
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
 
-def passes(binary, has_tls, trial):
+def passes(binary, has_tls, trial, kind=S3Cluster):
     """Returns whether `trial` passes on a new cluster. The files of a failed trial stay."""
     work = Path(tempfile.mkdtemp(prefix="ringway-s3-"))
-    with closing(S3Cluster(binary.resolve(), work, has_tls)) as cluster:
+    with closing(kind(binary.resolve(), work, has_tls)) as cluster:
         try:
             cluster.found()
             trial(cluster)
-        except (Failure, subprocess.TimeoutExpired) as failure:
+        except (Failure, subprocess.TimeoutExpired, BotoCoreError, ClientError) as failure:
             cluster.save_status()
             for log in sorted(work.glob("*.log")):
                 lines = log.read_text(errors="replace").splitlines()

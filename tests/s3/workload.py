@@ -6,8 +6,10 @@ The process starts in an empty directory. Its environment has the endpoint, the 
 import os
 import sys
 
+import libraries
 import packages
 import programs
+import tools
 
 CLIENTS = {
     "boto3": packages.use_boto3,
@@ -21,8 +23,18 @@ CLIENTS = {
     "rclone": programs.use_rclone,
     "litestream": programs.use_litestream,
     "s5cmd": programs.use_s5cmd,
+    "aws2": tools.use_aws2,
+    "mc": tools.use_mc,
+    "s3cmd": tools.use_s3cmd,
+    "s3fs": tools.use_s3fs,
+    "mountpoint": libraries.use_mountpoint,
+    "tensorstore": libraries.use_tensorstore,
+    "clickhouse": libraries.use_clickhouse,
+    "pyiceberg": libraries.use_pyiceberg,
+    "javascript": libraries.use_javascript,
+    "old-botocore": libraries.use_old_botocore,
 }
-MAKERS_OF_BUCKETS = {"boto3", "aws", "restic", "rclone", "s5cmd"}
+MAKERS_OF_BUCKETS = {"boto3", "aws", "restic", "rclone", "s5cmd", "aws2", "mc", "s3cmd"}
 
 if __name__ == "__main__":
     print(CLIENTS[sys.argv[1]](sys.argv[2]), flush=True)
