@@ -545,6 +545,7 @@ fn restored_object(entry: &Entry, file: &Staged) -> RestoredObject {
         tier: entry.tier,
         labels,
         replaces: None,
+        root: Some(entry.root.clone()),
     }
 }
 

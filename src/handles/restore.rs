@@ -48,6 +48,8 @@ pub struct RestoredObject {
     pub labels: Vec<(String, String)>,
     /// Segment that the object replaces. Without one, the path has to be free.
     pub replaces: Option<String>,
+    /// Root of the content's digest tree, in hexadecimal. An older program does not tell it.
+    pub root: Option<String>,
 }
 
 impl Shard {
@@ -68,9 +70,9 @@ impl Shard {
                 };
                 let (tier, labels) = (object.tier, object.labels.clone());
                 let new = NewSegment { tier, labels, ..NewSegment::at(&object.path) };
-                batch = batch
-                    .put_dated(new, self.take_staged(object)?, UnixNanos(object.put_at))
-                    .require(condition);
+                let root = object.root.as_deref().and_then(|root| root.parse().ok());
+                let content = self.take_staged(object)?;
+                batch = batch.put_again(new, content, UnixNanos(object.put_at), root).require(condition);
             }
             self.within(WITHIN).commit(batch).wait()?;
         }

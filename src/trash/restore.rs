@@ -209,7 +209,8 @@ impl Restore<'_> {
         let content = stage(&mut self.placer, file, &|node| open(engine, file, node));
         let content = content.map_err(|why| self.done.fail(file.name(), why)).ok()?;
         let (path, staged, labels) = (file.path.clone(), content.name.clone(), file.labels.clone());
-        Some((RestoredObject { path, staged, put_at, tier: file.tier, labels, replaces }, content))
+        let root = Some(file.root.clone());
+        Some((RestoredObject { path, staged, put_at, tier: file.tier, labels, replaces, root }, content))
     }
 
     /// Puts objects together. If one of them is refused, puts each by itself.

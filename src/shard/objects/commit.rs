@@ -18,7 +18,7 @@ use crate::shard::replication::Replication;
 use crate::types::batch::{Batch, Step};
 use crate::types::caller::LATER_ATTEMPT;
 use crate::types::change::{ChangeError, ChangeOptions, Committed, Durability};
-use crate::types::content::PutContent;
+use crate::types::content::{Damage, PutContent};
 use crate::uring::{self, Core};
 
 /// Wait for the announcements of a source, after which the voters are asked for it.
@@ -76,10 +76,10 @@ impl Objects {
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
         if let Some((cell, first)) = batch.root.as_ref().zip(uploaded.first()) {
-            cell.get_or_init(|| match first {
-                Uploaded::Inline(content) => content.root,
-                Uploaded::Hidden(entry) => entry.root,
-            });
+            cell.get_or_init(|| first.root());
+        }
+        if batch.known_roots.iter().any(|(at, root)| uploaded[*at].root() != *root) {
+            return Err(Damage::default().report(&self.replica.store.checkpoints_folder()));
         }
         self.propose_steps(batch, &uploaded, lost_before, timeout).await
     }

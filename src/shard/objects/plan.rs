@@ -54,6 +54,15 @@ pub(super) struct Plan {
 /// Description and content of a copy, and the segment that has the content.
 type Found = (NewSegment, ObjectContent, Option<Rc<Entry>>);
 
+impl Uploaded {
+    pub(super) fn root(&self) -> Digest {
+        match self {
+            Self::Inline(content) => content.root,
+            Self::Hidden(entry) => entry.root,
+        }
+    }
+}
+
 impl Plan {
     /// Plans steps on a manifest. `uploaded` has the content of each put.
     pub(super) fn new(steps: &[Step], uploaded: &[Uploaded], state: &State) -> Result<Self, ChangeError> {

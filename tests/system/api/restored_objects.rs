@@ -1,9 +1,12 @@
 //! Objects that come back from a backup or from the trash are objects again.
 
+use std::fs;
+
 use ringway::engine::{BackupOptions, Backups, RestoreOptions, TrashRules, TrashSelection};
 use ringway::ids::{NodeId, ShardId};
+use ringway::internal::{RestoredFiles, RestoredObject};
 use ringway::testing::TestCluster;
-use ringway::{Batch, Shard};
+use ringway::{Batch, ChangeError, Shard};
 
 use support::binary::{content, files};
 use support::wait::{PATIENCE, until};
@@ -56,4 +59,32 @@ fn objects_return_with_their_labels_and_times_and_a_deletion_frees_them() {
         assert_eq!(described(&shard), before);
     }
     delete_all(&shard);
+}
+
+/// Regression test: a restore verified a content while it staged it, and then put whatever the disk returned.
+#[test]
+fn a_content_that_changes_after_a_restore_has_staged_it_becomes_no_object() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1).within(PATIENCE);
+    fs::create_dir_all(shard.directory().join(".ringway")).expect("made");
+    for bytes in [900, 40_000] {
+        shard.put("original", content(1, bytes)).wait().expect("committed");
+        let root = shard.get("original").wait().expect("it exists").info().root;
+        let restore = |seed| {
+            let object = RestoredObject {
+                path: bytes.to_string(),
+                staged: format!("restoring-{bytes}{seed}"),
+                put_at: 1,
+                tier: 0,
+                labels: Vec::new(),
+                replaces: None,
+                root: Some(root.to_string()),
+            };
+            let staged = shard.directory().join(".ringway").join(&object.staged);
+            fs::write(staged, content(seed, bytes)).expect("written");
+            shard.finish_restore(&RestoredFiles { objects: vec![object], ..RestoredFiles::default() })
+        };
+        assert!(matches!(restore(2), Err(ChangeError::Disk { .. })));
+        restore(1).expect("the path is still free");
+    }
 }
