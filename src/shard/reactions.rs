@@ -23,6 +23,7 @@ impl Shard {
                 self.entry_applied(index, &effect);
                 self.fence_applied(state, false);
                 self.objects.watch_hidden(effect.changes.came());
+                self.objects.note_clock(effect.changes.came());
                 if state.has_changed_growing() {
                     self.tails.compare(state);
                 }

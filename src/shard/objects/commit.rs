@@ -128,7 +128,8 @@ impl Objects {
             Box::pin(self.secure_sources(&mut plan, timeout)).await?;
         }
         self.proposals.check_right(lost_before)?;
-        plan.date(&batch.times);
+        let now = self.clock.read(Core::current().wall(), Core::current().now());
+        plan.date(&batch.times, now, &self.replica.manifest());
         let prepared = Prepared {
             conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),
             rules: if batch.has_files() { Rules::Objects } else { Rules::Files },

@@ -3,8 +3,9 @@
 //! 2. `plan` finds the sources of copies. `commit` waits until a majority has all sources.
 //! 3. `plan` prepares the operations, and `commits` finishes the batch as any other.
 //!
-//! `sweep` deletes the hidden segments that no call will rename.
+//! `sweep` deletes the hidden segments that no call will rename. `clock` has the time of new objects.
 
+mod clock;
 mod commit;
 mod plan;
 mod state;

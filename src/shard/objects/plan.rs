@@ -27,7 +27,7 @@ pub(super) struct ObjectContent {
     pub(super) inline: Option<Rc<Vec<u8>>>,
     /// Path of the source, if the object is a copy.
     pub(super) copy_of: Option<String>,
-    /// Time of the object, if that is not the present one.
+    /// Time of the object, once its plan is dated.
     pub(super) put_at: Option<UnixNanos>,
 }
 
@@ -138,13 +138,14 @@ impl Plan {
         Ok(())
     }
 
-    /// Gives the objects of these steps their times.
-    pub(super) fn date(&mut self, times: &[(usize, UnixNanos)]) {
-        for (object, step) in self.objects.iter_mut().zip(&self.steps) {
-            let found = times.binary_search_by_key(&(*step as usize), |(at, _)| *at);
-            if let (Some(object), Ok(at)) = (object, found) {
-                object.put_at = Some(times[at].1);
-            }
+    /// Gives the objects their times. Only those of the `restored` steps may be older than what they replace.
+    pub(super) fn date(&mut self, restored: &[(usize, UnixNanos)], now: UnixNanos, state: &State) {
+        for ((object, step), change) in self.objects.iter_mut().zip(&self.steps).zip(&self.changes) {
+            let Some(object) = object else { continue };
+            object.put_at = Some(match restored.binary_search_by_key(&(*step as usize), |(at, _)| *at) {
+                Ok(at) => restored[at].1,
+                Err(_) => state.by_path(change.path()).map_or(now, |replaced| now.max(replaced.sealed_at)),
+            });
         }
     }
 

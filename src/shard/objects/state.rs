@@ -4,8 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use super::clock::WritersClock;
 use crate::limits::PUT_BYTES_WAITING_MAX;
-use crate::manifest::hidden_path;
+use crate::manifest::{Entry, hidden_path};
 use crate::replica::{Proposals, Replica, Turns};
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
@@ -24,6 +25,7 @@ pub struct Objects {
     /// Notified when a call gives up its hidden paths.
     pub(super) released: Notify,
     pub(super) is_sweeping: Cell<bool>,
+    pub(super) clock: WritersClock,
     /// Turns of the calls that write private files.
     pub(super) turns: Rc<Turns>,
     /// Bytes that the calls have brought in memory.
@@ -48,7 +50,15 @@ impl Objects {
             released: Notify::default(),
             is_sweeping: Cell::default(),
             waiting_bytes: Cell::default(),
+            clock: WritersClock::default(),
             turns: Rc::default(),
+        }
+    }
+
+    /// Notes the clock of the node that has proposed these new segments together.
+    pub(crate) fn note_clock<'a>(&self, mut entries: impl Iterator<Item = &'a Rc<Entry>>) {
+        if let Some(entry) = entries.find(|entry| entry.is_object()) {
+            self.clock.note(entry.proposed_at, Core::current().wall(), Core::current().now());
         }
     }
 

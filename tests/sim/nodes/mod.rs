@@ -40,6 +40,7 @@ mod markers;
 mod moving;
 mod object_bursts;
 mod object_reads;
+mod object_times;
 mod one_way;
 mod parted;
 mod placed;

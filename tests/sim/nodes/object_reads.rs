@@ -25,7 +25,7 @@ const WRITER: NodeId = NodeId(1);
 const READER: NodeId = NodeId(2);
 const THIRD: NodeId = NodeId(3);
 
-fn found(seed: u64) -> Result<Cluster, Found> {
+pub(super) fn found(seed: u64) -> Result<Cluster, Found> {
     let shape = Shape { shards: 1, snapshot_entries: 16, has_placement: true, ..three() };
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
@@ -33,7 +33,7 @@ fn found(seed: u64) -> Result<Cluster, Found> {
     Ok(cluster)
 }
 
-fn handle(cluster: &Cluster, node: NodeId) -> Shard {
+pub(super) fn handle(cluster: &Cluster, node: NodeId) -> Shard {
     cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists")
 }
 

@@ -1,0 +1,56 @@
+//! Times of objects, on hosts whose clocks differ.
+
+use ringway::Batch;
+use ringway::ids::NodeId;
+use support::chance::Chance;
+use support::seeds::Seeds;
+
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::object_reads::{found, handle};
+use super::{secs, seeds};
+
+const SECOND: u64 = 1_000_000_000;
+
+/// Puts a key, and returns the time of that version.
+fn put(cluster: &mut Cluster, node: u64, key: &str) -> Result<u64, Found> {
+    let shard = handle(cluster, NodeId(node));
+    cluster.answer_of(shard.put(key, "bytes"))?.expect("a majority runs");
+    Ok(cluster.answer_of(shard.get(key))?.expect("it exists").info().sealed_at.0)
+}
+
+/// Regression test: an overwrite at a node with a slow clock moved `Last-Modified` back, and readers got 304.
+#[test]
+fn the_time_of_a_key_goes_on_at_nodes_with_slow_clocks_and_a_broken_clock_spoils_no_other_key() {
+    seeds::campaign(Seeds::one_of(1..=16), |seed| {
+        let mut chance = Chance(seed);
+        let mut cluster = found(seed)?;
+        for node in [2, 3] {
+            cluster.sim.host(NodeId(node)).wall = -(SECOND as i64) * (5 + chance.below(800) as i64);
+        }
+        put(&mut cluster, 1, "first")?;
+        let mut last = put(&mut cluster, 1, "key")?;
+        for _ in 0..12 {
+            let pause = chance.one_of(&[0, 2]);
+            let node = chance.one_of(&[1, 2, 3]);
+            if chance.below(3) == 0 {
+                cluster
+                    .answer_of(handle(&cluster, NodeId(node)).commit(Batch::new().delete("key")))?
+                    .expect("a majority runs");
+            }
+            cluster.go_on(secs(pause))?;
+            let time = put(&mut cluster, node, "key")?;
+            assert!(
+                time >= last + pause * SECOND / 2,
+                "node {node} has moved the time from {last} to {time}"
+            );
+            last = time;
+        }
+        cluster.sim.host(NodeId(1)).wall = 86_400 * SECOND as i64;
+        let broken = put(&mut cluster, 1, "key")?;
+        cluster.go_on(secs(1))?;
+        assert_eq!(put(&mut cluster, 2, "key")?, broken);
+        assert!(put(&mut cluster, 2, "other")? < last + 60 * SECOND);
+        Ok(())
+    });
+}
