@@ -305,9 +305,9 @@ impl Builder {
         Self { may_have_engine: false, ..self }
     }
 
-    /// Sets the ids of the user and the group that own a shard's directory on this node, and the files that arrive
-    /// [with attributes](super::NewSegment::with_attributes). `None` stands for the id of the process. The node does
-    /// not open if it may not give files to this owner, or if the owner cannot reach the directory.
+    /// Sets the ids of the user and the group that own a shard's directory on this node, its objects, and the files
+    /// that arrive [with attributes](super::NewSegment::with_attributes). `None` stands for the id of the process. The
+    /// node does not open if it may not give files to this owner, or if the owner cannot reach the directory.
     #[must_use]
     pub fn file_owner(mut self, shard: ShardId, user: Option<u32>, group: Option<u32>) -> Self {
         self.owners.set(shard, (user, group));

@@ -56,10 +56,11 @@ fn hand_over(directory: &Path, probe: &Path, user: Option<u32>, group: Option<u3
         let is_foreign = |id| user.map_or(id == node, |user| user != id && user != 0);
         fs::metadata(above).is_ok_and(|facts| facts.mode() & 0o011 == 0 && is_foreign(facts.uid()))
     };
-    if let Some(above) = directory.ancestors().skip(1).find(is_closed) {
+    let closed = directory.ancestors().skip(1).filter(is_closed).map(|above| above.display().to_string());
+    let closed = Vec::from_iter(closed).join(" and ");
+    if !closed.is_empty() {
         return Err(format!(
-            "the configured owner cannot enter {}; choose another directory under [segments], or run `chmod o+x`",
-            above.display()
+            "the configured owner cannot enter {closed}; choose another directory under [segments], or run `chmod o+x`"
         ));
     }
     let opened = File::open(directory).map_err(refused)?;

@@ -28,12 +28,14 @@ pub struct Attributes {
 }
 
 type Lookup = Box<dyn Fn(SegmentId) -> Option<Attributes>>;
+type PathTest = Box<dyn Fn(&str) -> bool>;
 
 /// Source of a store's attributes.
 #[derive(Default)]
 pub(super) struct AttributeSource {
     lookup: RefCell<Option<Lookup>>,
-    owner: Cell<Owner>,
+    pub(super) is_plain_object: RefCell<Option<PathTest>>,
+    pub(super) owner: Cell<Owner>,
     is_refused: Cell<bool>,
 }
 
@@ -73,7 +75,7 @@ impl Store {
         self.0.attributes.lookup.replace(Some(Box::new(lookup)));
     }
 
-    /// Sets the owner of the files with attributes, and of their folders.
+    /// Sets the owner of objects and of files with attributes, and of their folders.
     pub fn give_files_to(&self, owner: Owner) {
         self.0.attributes.owner.set(owner);
     }
@@ -111,6 +113,9 @@ impl Inner {
         id: SegmentId,
         path: &RelativePath,
     ) -> Result<Option<Identity>, DiskError> {
+        if self.is_for_owner(path) && file.stat().await.is_ok_and(|stat| stat.links == 1) {
+            self.give_object(file, path).await?;
+        }
         let Some(wanted) = self.attributes_of(id).filter(|_| !self.may_have_engine()) else {
             return Ok(None);
         };
@@ -123,17 +128,18 @@ impl Inner {
         Ok(Some(identity))
     }
 
-    /// Makes the folders of a file with attributes, so that the shard's directory and the file's own mode decide who
-    /// reads it. On a node without an engine, the folders of earlier files are opened too. The name is locked.
+    /// Makes the folders of a file, so that the shard's directory and the file's own mode decide who reads it. Existing
+    /// folders are opened too, unless an engine may have made them for its own files. The name is locked.
     pub(super) async fn make_open_folders(&self, path: &RelativePath) -> Result<(), DiskError> {
         let folder = path.folder();
         if folder.is_empty() || is_cut_file(path.as_str()) || self.leaves_folders.get() {
             return Ok(());
         }
         drop(self.folder_removal.lock(()).await);
+        let opens_existing = !self.may_have_engine() || self.is_for_owner(path);
         let is_closed = async |dir: &Dir| {
             let is_private = |stat: Stat| stat.mode & 0o777 == 0o700 || !self.has_owner(&stat);
-            Ok::<_, Errno>(!self.may_have_engine() && is_private(dir.stat().await?))
+            Ok::<_, Errno>(opens_existing && is_private(dir.stat().await?))
         };
         let make = async {
             let mut at = self.segments();
@@ -158,7 +164,7 @@ impl Inner {
         make.await.map_err(failed(Doing::Create, folder))
     }
 
-    fn has_owner(&self, stat: &Stat) -> bool {
+    pub(super) fn has_owner(&self, stat: &Stat) -> bool {
         let (user, group) = self.attributes.owner.get();
         user.is_none_or(|user| user == stat.owner) && group.is_none_or(|group| group == stat.group)
     }

@@ -43,6 +43,7 @@ mod path;
 mod pins;
 mod private_names;
 mod quarantine;
+mod readable_objects;
 mod recovery;
 mod reuse;
 mod space;

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::Digest;
 use crate::limits::CHUNK_BYTES;
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Priority};
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Owner, Priority};
 
 use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed, failed_at};
@@ -55,6 +55,8 @@ pub struct Spare {
     path: String,
     identity: Identity,
     has_attributes: bool,
+    /// Configured owner of the offering shard.
+    owner: Owner,
 }
 
 /// Open file whose content is shared.
@@ -105,6 +107,7 @@ impl Store {
             path: record.path.as_str().to_owned(),
             identity: record.identity,
             has_attributes: self.0.attributes_of(record.id).is_some(),
+            owner: self.0.attributes.owner.get(),
         })
     }
 
@@ -129,6 +132,8 @@ impl Store {
         let chunks = chunks?;
         if record.path == want.path && self.0.may_be_one_file(want, &source).await {
             let Some(claim) = self.0.claims.try_lock(&want.id) else { return Ok(None) };
+            // The earlier version may have been no object.
+            Box::pin(self.give_held_object(record.id)).await?;
             let (store, want) = (self.clone(), want.clone());
             // The task runs to its end even if the caller drops this future, and a removal waits for it.
             let taken = Core::current().spawn(Priority::Bulk, async move {
@@ -146,7 +151,7 @@ impl Store {
     /// # Errors
     /// The source is gone, changed or damaged, or the staging fails.
     pub async fn link_spare(&self, want: &Want, spare: &Spare) -> Result<Sharing, LinkError> {
-        let Spare { segments_root, path, identity, has_attributes } = spare.clone();
+        let Spare { segments_root, path, identity, has_attributes, owner } = spare.clone();
         let refused = failed(Doing::Open, segments_root.clone());
         let root = Dir::open_root(&segments_root).await.map_err(refused)?;
         let path = RelativePath::parse(&path).expect("a record's path was parsed before");
@@ -157,8 +162,9 @@ impl Store {
         if found != identity {
             return Err(ReadError::Changed { expected: identity, found: Some(found) }.into());
         }
-        let source =
-            Source { root, path, identity, file, direct, has_attributes, may_link: true, is_put: false };
+        // All names of a file have one owner.
+        let may_link = owner == self.0.attributes.owner.get();
+        let source = Source { root, path, identity, file, direct, has_attributes, may_link, is_put: false };
         let source = source.uncached().await?;
         let chunks = self.0.digested(want, &source).await?;
         let (landing, shared) = self.stage_source(want, chunks, source).await?;

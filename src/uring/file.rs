@@ -290,6 +290,11 @@ impl File {
         done(Op::SetMode { file: Rc::clone(&self.0), mode, owner }).await
     }
 
+    /// Sets the owner and the permission bits.
+    pub(crate) async fn give_to(&self, owner: Owner, mode: u32) -> Result<(), Errno> {
+        done(Op::SetAttributes { file: Rc::clone(&self.0), owner, mode, modified: None }).await
+    }
+
     /// Sets the owner, the permission bits, and the modification time in nanoseconds since 1970.
     ///
     /// # Errors

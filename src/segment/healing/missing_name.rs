@@ -38,7 +38,12 @@ impl Store {
                 let make = async {
                     let (above, _) = on_same_device(Dir::open_root(&format!("{above}/")).await?).await?;
                     let made = above.make_dir(name).await?;
-                    made.set_mode(before.mode & 0o7777).await?;
+                    match self.gives_files_away() {
+                        true => {
+                            made.set_attributes(self.0.attributes.owner.get(), before.mode & 0o7777).await?
+                        }
+                        false => made.set_mode(before.mode & 0o7777).await?,
+                    }
                     above.sync().await.map(|()| made)
                 };
                 make.await

@@ -45,6 +45,8 @@ struct Flight {
     /// Owner of the name that the file gets.
     owner: Ownership,
     attributes: Option<Attributes>,
+    /// Whether the file is an object for the configured owner.
+    is_for_owner: bool,
     folder: Option<Dir>,
     /// Owner, group and permission bits of the staged file.
     access: Access,
@@ -195,7 +197,7 @@ impl Inner {
     /// Opens every final folder once, and creates it if it is absent.
     async fn open_folders(&self, flights: &mut [&mut Flight]) {
         let mut open: BTreeMap<String, Result<Dir, DiskError>> = BTreeMap::new();
-        for flight in flights.iter().filter(|flight| flight.attributes.is_some()) {
+        for flight in flights.iter().filter(|flight| flight.attributes.is_some() || flight.is_for_owner) {
             let path = &flight.staging.want.path;
             if !open.contains_key(path.folder()) {
                 let make = async {
@@ -390,6 +392,7 @@ impl Flight {
     fn new(landing: Landing, owner: Ownership) -> Self {
         Self {
             attributes: landing.0.store.attributes_of(landing.0.want.id),
+            is_for_owner: landing.0.store.is_for_owner(&landing.0.want.path),
             staging: landing.0,
             owner,
             folder: None,
@@ -434,6 +437,8 @@ impl Flight {
         }
         if let Some(attributes) = self.attributes {
             found = self.staging.store.set_attributes(file, attributes, &want.path).await?;
+        } else if self.is_for_owner {
+            self.staging.store.give_object(file, &want.path).await?;
         }
         self.identity = Some(found);
         Ok(())

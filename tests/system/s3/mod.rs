@@ -10,6 +10,7 @@ mod key_files;
 mod limits;
 mod objects;
 mod operations;
+mod plain_files;
 mod reach;
 mod readiness;
 mod repeats;

@@ -1,0 +1,61 @@
+//! Lets the configured owner of a shard read the files of its objects, which arrive without a mode.
+//!
+//! Owner and mode are no part of a file's identity, and get no flush. Each start looks at them again.
+
+use crate::ids::SegmentId;
+use crate::uring::File;
+
+use super::disk_error::{DiskError, Doing, failed};
+use super::path::RelativePath;
+use super::store::{Inner, Store};
+
+impl Store {
+    /// Sets the function that returns whether a path has an object without attributes. It takes no id, because a
+    /// version may land after the next one is committed.
+    pub(crate) fn find_plain_objects_by(&self, lookup: impl Fn(&str) -> bool + 'static) {
+        self.0.attributes.is_plain_object.replace(Some(Box::new(lookup)));
+    }
+
+    /// Returns whether an owner is configured.
+    pub(crate) fn gives_files_away(&self) -> bool {
+        self.0.attributes.owner.get() != (None, None)
+    }
+
+    /// Gives the file of a held segment and its folders to the owner, if the segment is an object.
+    pub(crate) async fn give_held_object(&self, id: SegmentId) -> Result<(), DiskError> {
+        let Some(record) = self.record(id).filter(|record| self.0.is_for_owner(&record.path)) else {
+            return Ok(());
+        };
+        let path = &record.path;
+        let _name = self.0.names.lock(path.clone()).await;
+        let Some((file, _)) = self.0.open_named(path, 0, false).await? else { return Ok(()) };
+        let stat = file.stat().await.map_err(failed(Doing::Stat, path))?;
+        // The owner may have put a link to a file of somebody else there.
+        if record.identity != stat.into() {
+            return Ok(());
+        }
+        if !self.0.has_owner(&stat) || stat.mode & self.0.object_mode() != self.0.object_mode() {
+            self.0.give_object(&file, path).await?;
+        }
+        self.0.make_open_folders(path).await
+    }
+}
+
+impl Inner {
+    /// Returns whether a path has an object that the configured owner is to get.
+    pub(super) fn is_for_owner(&self, path: &RelativePath) -> bool {
+        self.attributes.owner.get() != (None, None)
+            && self.attributes.is_plain_object.borrow().as_ref().is_some_and(|lookup| lookup(path.as_str()))
+    }
+
+    /// Gives the file of such an object to the owner.
+    pub(super) async fn give_object(&self, file: &File, path: &RelativePath) -> Result<(), DiskError> {
+        let given = file.give_to(self.attributes.owner.get(), self.object_mode()).await;
+        given.map_err(failed(Doing::SetAttributes, path))
+    }
+
+    fn object_mode(&self) -> u32 {
+        let (_, group) = self.attributes.owner.get();
+        if group.is_some() { 0o640 } else { 0o600 }
+    }
+}
