@@ -66,6 +66,8 @@ pub(super) fn refusal(error: &Error, request: &str) -> Answer {
     xml.leaf("RequestId", request);
     let mut answer = document(xml);
     *answer.status_mut() = error.code.status();
+    // The head may have gone already, and `long_answer` then words the error anew.
+    answer.extensions_mut().insert(error.clone());
     match error.detail("ActualObjectSize") {
         Some(bytes) => answer.with("content-range", format_args!("bytes */{bytes}")),
         None => answer,

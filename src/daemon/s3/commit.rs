@@ -44,17 +44,34 @@ impl<'a> Change<'a> {
         &self,
         make: impl Fn() -> F,
     ) -> Result<bool> {
-        if let Some(Token::Later { former, .. }) = &self.attempt.token
-            && !self.conditions.are_none()
-        {
-            // During an upgrade, an older node may have committed the first attempt. The condition may hold again.
-            let attempt = Attempt { token: Some(Token::Unique(former.clone())), ..self.attempt.clone() };
-            match Box::pin(Self { attempt, ..*self }.is_recorded(&make)).await {
+        if let Some(former) = self.under_former_token() {
+            match Box::pin(former.is_recorded(&make)).await {
                 Ok(false) | Err(ChangeError::Refused { .. }) => {}
                 recorded => return Ok(recorded?),
             }
         }
         self.decide(&make).await
+    }
+
+    /// Fails before any work on a content, if a condition does not hold and no earlier attempt explains that.
+    pub(super) async fn check_early(&self) -> Result<()> {
+        let Err(refusal) = check_conditions(self.shard, self.path, self.conditions).await else {
+            return Ok(());
+        };
+        let former = self.under_former_token();
+        for change in [Some(self), former.as_ref()].into_iter().flatten() {
+            if change.earlier().await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(refusal)
+    }
+
+    /// Returns a conditional change as an older node names it, which may have committed the first attempt.
+    fn under_former_token(&self) -> Option<Self> {
+        let Some(Token::Later { former, .. }) = &self.attempt.token else { return None };
+        let attempt = Attempt { token: Some(Token::Unique(former.clone())), ..self.attempt.clone() };
+        (!self.conditions.are_none()).then_some(Self { attempt, ..*self })
     }
 
     async fn decide<F: Future<Output = Result<Batch, ChangeError>>>(
@@ -121,6 +138,14 @@ impl<'a> Change<'a> {
             done => done.map(|()| true),
         }
     }
+}
+
+/// Checks the conditions of a write against the present version of its path.
+pub(super) async fn check_conditions(shard: &Shard, path: &str, conditions: &Conditions) -> Result<()> {
+    if conditions.are_none() {
+        return Ok(());
+    }
+    conditions.check_write(find(shard, path).await?.as_ref().map(etag_of).as_deref())
 }
 
 /// Returns the present version of a path.

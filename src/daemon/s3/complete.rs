@@ -14,10 +14,13 @@ use ringway::{NodeId, Shard, Upload};
 use super::answer::{Answer, Body, body_of, document, quoted};
 use super::attempt::{Attempt, Token};
 use super::call::{Call, digest_of};
-use super::commit::{Change, find};
+use super::commit::{Change, check_conditions, find};
 use super::copy::unread;
-use super::open_uploads::{OpenUpload, Part, is_in_bucket, unknown, upload_id};
+use super::open_uploads::{
+    OpenUpload, Part, conditions_of, first_conditions, is_in_bucket, unknown, upload_id,
+};
 use super::payload::{self, DOCUMENT_BYTES_MAX, Kept, Payload};
+use super::precheck::{self, Subject};
 use super::relay::{self, Content, Relayed};
 use super::sender::{self, Audience};
 use super::wire::checksum::Checksum;
@@ -41,13 +44,12 @@ pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<A
     let _alone = upload.completing.lock().await;
     uploads.named(&call.head)?;
     let (metadata, places) = assemble(call, &upload, &request).await?;
-    let own = call.service.engine.config().node;
     let done = match call.service.peers.node_for(shard.id(), Capability::Ingest).await? {
         None => {
             let kept = Kept::InFile(upload.file.clone(), places);
             upload.moving(store(call, shard, &kept, &metadata, audience)).await
         }
-        Some(writer) => upload.moving(relay::ask(call, writer, Relayed::Take(own.0), request)).await,
+        Some(writer) => upload.moving(give(call, writer, request)).await,
     };
     if done.is_ok() || upload.file.is_damaged() {
         uploads.end(&upload.id);
@@ -55,14 +57,34 @@ pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<A
     done.inspect_err(|_| call.service.peers.forget())
 }
 
+/// Lets the node that writes the shard commit an upload of this one.
+async fn give(call: &Call, writer: NodeId, request: Bytes) -> Result<Answer> {
+    if !first_conditions(&call.head).are_none() {
+        // A node that does not know this question would ignore the conditions in the id.
+        let is_able = match precheck::ask(call, writer, Subject::Target, &request).await {
+            Err(error) if matches!(error.code, Code::PreconditionFailed | Code::NoSuchKey) => true,
+            asked => asked?,
+        };
+        let why = format!("node {writer} writes the bucket, and needs an upgrade for the upload's condition");
+        Code::ServiceUnavailable.unless(is_able, why)?;
+    }
+    relay::ask(call, writer, Relayed::Take(call.service.engine.config().node.0), request).await
+}
+
 /// Commits the upload that another node has.
 pub(super) async fn take(call: &Call, shard: &Shard, from: NodeId, body: Body) -> Result<Answer> {
     let request = payload::whole(body, DOCUMENT_BYTES_MAX).await?;
     let audience = audience(call, &request);
     let _alone = audience.turn.lock().await;
-    if let Ok(answer) = Box::pin(repeat(call, shard, body_of(request.clone()))).await {
-        return Ok(answer);
-    } else if audience.has_left() {
+    let path = path_of(&call.head.bucket, &call.head.key)?;
+    let holds = check_conditions(shard, &path, &conditions_of(&call.head)?).await;
+    match Box::pin(repeat(call, shard, body_of(request.clone()))).await {
+        Ok(answer) => return Ok(answer),
+        // The key has not got its version from an earlier attempt.
+        Err(error) if error.code == Code::NoSuchUpload => holds?,
+        Err(_) => {}
+    }
+    if audience.has_left() {
         return Err(sender::left());
     }
     let Content { metadata, bytes, body } =
@@ -126,7 +148,7 @@ fn audience(call: &Call, request: &Bytes) -> Arc<Audience> {
     let tags = ["if-match", "if-none-match"].map(|name| head.header(name).unwrap_or_default());
     let parts = String::from_utf8_lossy(request);
     let work = digest_of(&[&head.bucket, &head.key, upload_id(head), tags[0], tags[1], &parts]);
-    call.service.completions.join(work, &call.sender)
+    call.service.audiences.join(work, &call.sender)
 }
 
 async fn store(
@@ -137,11 +159,12 @@ async fn store(
     audience: Arc<Audience>,
 ) -> Result<Answer> {
     let head = &call.head;
-    let (path, conditions) = (path_of(&head.bucket, &head.key)?, Conditions::of(head, "")?);
+    let (path, conditions) = (path_of(&head.bucket, &head.key)?, conditions_of(head)?);
     let bucket = buckets::id(shard, &head.bucket).await?;
     is_in_bucket(upload_id(head), bucket).then_some(()).ok_or_else(unknown)?;
     let mut change = change(call, shard, &path, &conditions, &metadata.etag);
     change.attempt.has_left = Arc::new(move || audience.has_left());
+    Box::pin(change.check_early()).await?;
     buckets::within(shard, &head.bucket, put::store(&change, kept, metadata)).await?;
     Ok(completed(call, metadata))
 }
@@ -169,12 +192,22 @@ fn etag_of(upload: &str, parts: &[&str]) -> String {
 
 fn completed(call: &Call, metadata: &Metadata) -> Answer {
     let mut xml = Xml::new("CompleteMultipartUploadResult");
-    xml.leaf("Location", call.head.uri.path()).leaf("Bucket", &call.head.bucket).leaf("Key", &call.head.key);
+    xml.leaf("Location", location(call)).leaf("Bucket", &call.head.bucket).leaf("Key", &call.head.key);
     xml.leaf("ETag", quoted(&metadata.etag));
     if let Some(sum) = &metadata.checksum {
         xml.leaf(&sum.algorithm.element(), &sum.value).leaf("ChecksumType", sum.kind());
     }
     document(xml)
+}
+
+/// Returns the URL at which the client has asked. A proxy tells whether that had TLS.
+fn location(call: &Call) -> String {
+    let head = &call.head;
+    let told = head.header("x-forwarded-proto").and_then(|all| all.split(',').next());
+    let has_tls =
+        told.map_or(call.rules.settings.has_tls, |first| first.trim().eq_ignore_ascii_case("https"));
+    let scheme = if has_tls { "https" } else { "http" };
+    format!("{scheme}://{}{}", head.header("host").unwrap_or_default(), head.uri.path())
 }
 
 /// Checks the parts that a request lists. Returns the object's metadata, and the places of its bytes.

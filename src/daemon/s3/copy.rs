@@ -1,12 +1,13 @@
 //! CopyObject, and the source of a copy. Within a shard no byte moves.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::SystemTime;
 
-use ringway::{Batch, Condition, LocateError, SegmentInfo, Shard};
+use ringway::{Batch, Condition, LocateError, SegmentInfo, Shard, ShardId};
 
 use super::answer::{Answer, Body, document, quoted, seconds, time_of, time_text};
-use super::call::Call;
+use super::call::{Call, digest_of};
 use super::commit::{Change, RACES_MAX, conflict, find, labelled};
 use super::payload::{BYTES_MAX, Payload};
 use super::relay::{self, Content, Relayed};
@@ -17,7 +18,7 @@ use super::wire::head::decode;
 use super::wire::metadata::Metadata;
 use super::wire::names::{key_of, path_of};
 use super::wire::xml::Xml;
-use super::{buckets, get, put};
+use super::{buckets, get, put, sender};
 
 /// Object that a request copies.
 pub(super) struct Source<'a> {
@@ -41,9 +42,14 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
     let changes = !is_same_shard || source.path != path || own.is_some() || algorithm.is_some();
     Code::InvalidRequest.unless(changes, "a copy onto itself has to replace the metadata")?;
     let described = |old: Metadata| Metadata { headers: own.clone().unwrap_or(old.headers), ..old };
-    let change = Change::new(call, shard, &path, &conditions, || {
+    let mut change = Change::new(call, shard, &path, &conditions, || {
         put::describe(&source.path, &described(Metadata::default()))
     });
+    // A copy goes on while its repetition waits for it, so that a client with a short time-out still gets its object.
+    let audience = call.service.audiences.join(digest_of(&[&call.name, &path, &source.path]), &call.sender);
+    let waiting = Arc::clone(&audience);
+    change.attempt.has_left = Arc::new(move || waiting.has_left());
+    let _alone = audience.turn.lock().await;
     if let Some(index) = change.earlier().await? {
         // The source may have changed since. The tag is known only while the copy is the key's version.
         let own = find(shard, &path).await.ok().flatten().filter(|found| found.id.index == index);
@@ -54,6 +60,10 @@ pub(super) async fn copy(call: &Call, shard: &Shard) -> Result<Answer> {
         let linked = buckets::within(shard, &source.bucket, source.link(&change, algorithm, described)).await;
         linked.map_err(|error| if error.code == Code::NoSuchBucket { source.blame(error) } else { error })?
     } else {
+        if audience.has_left() {
+            return Err(sender::left());
+        }
+        Box::pin(change.check_early()).await?;
         let Content { metadata, bytes, body } = source.open().await?;
         let (kept, received) =
             Payload::of_node(body, Some(bytes), false, algorithm).keep(shard).await.map_err(unread)?;
@@ -95,6 +105,15 @@ impl<'a> Source<'a> {
         let (shard, conditions) =
             (call.service.shard_of(bucket, false).await?, Conditions::of(&call.head, "x-amz-copy-source-")?);
         Ok(Self { call, shard, bucket: bucket.to_owned(), path, conditions })
+    }
+
+    pub(super) fn shard_id(&self) -> ShardId {
+        self.shard.id()
+    }
+
+    /// Checks that the source exists, and meets the conditions of the request.
+    pub(super) async fn check_here(&self) -> Result<()> {
+        self.check(&find(&self.shard, &self.path).await?.ok_or(LocateError::NotFound)?).map(drop)
     }
 
     /// Reads the source on a node that has it.

@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 use super::answer::{Answer, With, empty, refusal};
 use super::call::{Call, Service};
 use super::in_progress::InProgress;
+use super::long_answer::EarlyHead;
 use super::places::{CONNECTIONS_MAX, Place};
 use super::record::Record;
 use super::sender::Sender;
@@ -38,7 +39,7 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub(super) async fn answer(self, request: Request<Incoming>) -> Answer {
+    pub(super) async fn answer(self, request: Request<Incoming>, early: EarlyHead) -> Answer {
         if asks_for_readiness(&request) {
             return empty(if self.is_ready().await {
                 StatusCode::OK
@@ -51,7 +52,7 @@ impl Exchange {
         // its next put on the connection.
         let lacks_continue =
             request.headers().contains_key("expect") && request.body().is_end_stream() && !record.is_relayed;
-        let done = Box::pin(self.perform(request, &mut record)).await;
+        let done = Box::pin(self.perform(request, &mut record, early)).await;
         record.end(&done);
         let answer = done.unwrap_or_else(|error| match record.is_relayed {
             true => relay::with_error(refusal(&error, &record.id), &error),
@@ -63,7 +64,12 @@ impl Exchange {
         spelled(answer.with("x-amz-request-id", record.id))
     }
 
-    async fn perform(&self, request: Request<Incoming>, record: &mut Record) -> Result<Answer> {
+    async fn perform(
+        &self,
+        request: Request<Incoming>,
+        record: &mut Record,
+        early: EarlyHead,
+    ) -> Result<Answer> {
         Code::SlowDown
             .unless(self.is_served, format_args!("a node serves at most {CONNECTIONS_MAX} connections"))?;
         let (parts, body) = request.into_parts();
@@ -75,7 +81,7 @@ impl Exchange {
         let (call, body) = Call::admit(service, head, body, &record.id, &self.sender).await?;
         record.admitted = Some(call.operation);
         let request = InProgress::begin();
-        let answer = route::answer(&call, body).await.map_err(|error| self.sender.explain(error))?;
+        let answer = route::answer(&call, body, early).await.map_err(|error| self.sender.explain(error))?;
         Ok(request.until_sent(answer))
     }
 

@@ -8,6 +8,7 @@
 //! 4. `payload` reads and checks a body, and `commit` makes a change. `answer` has what all answers share.
 //! 5. `attempt` and `sender` keep an attempt that its client has given up from undoing a later write.
 //! 6. `tls` and `places` belong to the port. `links` dials the ports of other nodes, and `probes` reports on them.
+//! 7. `precheck` and `long_answer` keep the connection of a long completion or copy alive.
 
 mod answer;
 mod attempt;
@@ -25,11 +26,13 @@ mod key_flaws;
 mod lacking;
 mod links;
 mod list;
+mod long_answer;
 mod novelties;
 mod offer;
 mod open_uploads;
 mod payload;
 mod places;
+mod precheck;
 mod probes;
 mod put;
 mod record;

@@ -8,15 +8,21 @@ use std::time::{Duration, Instant, SystemTime};
 use ringway::{NodeId, Upload};
 
 use super::wire::checksum::{Algorithm, Checksum};
+use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::metadata::Metadata;
+use super::wire::signature::{hex, unhex};
 
 /// Most uploads of a node. Each has an open file.
 const UPLOADS_MAX: usize = 1000;
 /// Time after its last use for which an upload counts as moving.
 const MOVING: Duration = Duration::from_secs(10);
 const LIFE: Duration = Duration::from_hours(24);
+/// Marks of the conditions in an id, whose other fields are hexadecimal. Clients send the id in each address.
+const MATCHES: &str = "m";
+const NONE_MATCHES: &str = "n";
+const TAGS_BYTES_MAX: usize = 200;
 
 #[derive(Default)]
 pub(super) struct OpenUploads(Mutex<BTreeMap<String, Arc<OpenUpload>>>);
@@ -106,9 +112,35 @@ impl OpenUpload {
 }
 
 /// Returns the id of an upload that begins now, in the bucket with this id. The ids of a node sort by their times.
-pub(super) fn new_id(node: NodeId, bucket: u64) -> String {
+///
+/// The id carries the conditions of the beginning to whichever node commits the upload.
+pub(super) fn new_id(node: NodeId, bucket: u64, conditions: &Conditions) -> Result<String> {
     let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-    format!("{micros:014x}-{node}-{}-{bucket}", ringway::admin::new_cluster_id())
+    let mut id = format!("{micros:014x}-{node}-{}", ringway::admin::new_cluster_id());
+    for (mark, tags) in [(MATCHES, &conditions.matches), (NONE_MATCHES, &conditions.none_matches)] {
+        let Some(tags) = tags else { continue };
+        Code::InvalidArgument
+            .unless(tags.len() <= TAGS_BYTES_MAX, "a condition of an upload has at most 200 bytes")?;
+        id.extend(["-", mark, &hex(tags.as_bytes())]);
+    }
+    Ok(format!("{id}-{bucket}"))
+}
+
+/// Returns the conditions with which the upload of a request has begun.
+pub(super) fn first_conditions(head: &Head) -> Conditions {
+    let tags = |mark| {
+        let field = upload_id(head).split('-').find_map(|field| field.strip_prefix(mark))?;
+        String::from_utf8(unhex(field)?).ok()
+    };
+    let mut conditions = Conditions::default();
+    conditions.matches = tags(MATCHES);
+    conditions.none_matches = tags(NONE_MATCHES);
+    conditions
+}
+
+/// Returns the conditions of a write, with those of its upload.
+pub(super) fn conditions_of(head: &Head) -> Result<Conditions> {
+    Ok(Conditions::of(head, "")?.and(first_conditions(head)))
 }
 
 pub(super) fn upload_id(head: &Head) -> &str {

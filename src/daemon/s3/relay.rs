@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 use super::answer::{Answer, Body, With, body_of};
 use super::call::Call;
 use super::links::{Links, Unreached};
+use super::precheck::Subject;
 use super::rules::{Key, Tls};
 use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
@@ -63,6 +64,8 @@ pub(super) enum Relayed {
     Ended,
     /// Ends the uploads in the deleted bucket with this id.
     Deleted(u64),
+    /// Checks whether something would refuse the request, and changes nothing.
+    Check(Subject),
 }
 
 /// Content for another node.

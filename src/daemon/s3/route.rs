@@ -3,8 +3,10 @@
 //! A small body is kept, so that the request can go to another node if the first one fails. After an attempt that may
 //! have happened, only a request with a token goes on, and only its success is told as it is.
 
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
+use futures_util::future::{Either, select};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use ringway::NodeId;
@@ -14,12 +16,13 @@ use tokio::time::sleep;
 use super::answer::{Answer, Body, body_of, empty};
 use super::call::Call;
 use super::copy::Source;
+use super::long_answer::EarlyHead;
 use super::open_uploads::{node_of, unknown};
 use super::relay::{self, Relayed};
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::operation::Operation;
-use super::{buckets, complete, copy, delete, get, lacking, list, payload, put, uploads};
+use super::{buckets, complete, copy, delete, get, lacking, list, payload, precheck, put, uploads};
 
 /// Largest content that is kept. Its chunks may take as many bytes again.
 const KEPT_BYTES_MAX: usize = 512 << 10;
@@ -27,7 +30,7 @@ const KEPT_BYTES_MAX: usize = 512 << 10;
 const PATIENCE: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) async fn answer(call: &Call, body: Body) -> Result<Answer> {
+pub(super) async fn answer(call: &Call, body: Body, early: EarlyHead) -> Result<Answer> {
     let _place = call.place_for_document(&body)?;
     if let Some(task) = call.relayed {
         if call.operation == Operation::GetObject {
@@ -37,18 +40,33 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Answer> {
     }
     let told = call.head.header("x-amz-decoded-content-length").and_then(|bytes| bytes.parse().ok());
     let bytes = hyper::body::Body::size_hint(&body).exact().or(told);
-    let is_complete = call.operation == Operation::CompleteMultipartUpload;
-    let (kept, mut streamed) = match bytes {
-        _ if is_complete => (Some(payload::whole(body, payload::DOCUMENT_BYTES_MAX).await?), None),
-        Some(bytes) if bytes <= KEPT_BYTES_MAX as u64 => {
+    let may_be_long = !precheck::subjects(call.operation).is_empty();
+    let (kept, streamed) = match bytes {
+        _ if call.operation == Operation::CompleteMultipartUpload => {
+            (Some(payload::whole(body, payload::DOCUMENT_BYTES_MAX).await?), None)
+        }
+        _ if may_be_long || bytes.is_some_and(|bytes| bytes <= KEPT_BYTES_MAX as u64) => {
             (Some(payload::whole(body, 2 * KEPT_BYTES_MAX).await?), None)
         }
         Some(_) | None => (None, Some(body)),
     };
-    let has_token = is_complete || !Conditions::of(&call.head, "")?.are_none();
+    let work = pin!(attempts(call, kept.as_ref(), streamed));
+    let Some(body) = kept.as_ref().filter(|_| may_be_long) else {
+        return work.await;
+    };
+    match select(work, Box::pin(precheck::release(call, body, early))).await {
+        Either::Left((done, _)) => done,
+        Either::Right((never, _)) => match never {},
+    }
+}
+
+/// Makes attempts until one has an outcome that the client should get.
+async fn attempts(call: &Call, kept: Option<&Bytes>, mut streamed: Option<Body>) -> Result<Answer> {
+    let has_token =
+        call.operation == Operation::CompleteMultipartUpload || !Conditions::of(&call.head, "")?.are_none();
     let (began, mut doubt) = (Instant::now(), None::<Error>);
     loop {
-        let error = match attempt(call, kept.as_ref(), &mut streamed).await {
+        let error = match attempt(call, kept, &mut streamed).await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
@@ -136,6 +154,9 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
         }
         (Relayed::Ended, Operation::CompleteMultipartUpload) => {
             Box::pin(complete::repeat(call, &call.shard().await?, body)).await
+        }
+        (Relayed::Check(subject), _) if precheck::subjects(operation).contains(&subject) => {
+            Box::pin(precheck::check_here(call, subject, body)).await
         }
         (Relayed::Whole, _) => Box::pin(operate(call, body)).await,
         _ => Err(Code::InvalidRequest.because("the task of a node does not belong to this request")),

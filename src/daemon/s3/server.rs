@@ -25,6 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use super::answer::empty;
 use super::call::Service;
 use super::exchange::{Exchange, claims_key};
+use super::long_answer::by_task;
 use super::places::{CONNECTIONS_MAX, Place, Places};
 use super::rules::Rules;
 use super::sender::{Connection, Sender};
@@ -186,7 +187,7 @@ impl Client {
             let busy = self.place.begin(claims_key(&request));
             let answering = match self.shared.service.peers.links.intercept(&request) {
                 Some(answer) => Either::Left(std::future::ready(Ok(answer))),
-                None => Either::Right(tokio::spawn(self.exchange().answer(request))),
+                None => Either::Right(by_task(self.exchange(), request)),
             };
             async {
                 let answer = answering.await.unwrap_or_else(|_| empty(StatusCode::INTERNAL_SERVER_ERROR));

@@ -16,6 +16,7 @@ use super::open_uploads::{OpenUpload, Part, is_in_bucket, new_id};
 use super::payload::Payload;
 use super::relay::{self, Content, Relayed};
 use super::wire::checksum::Algorithm;
+use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Result};
 use super::wire::metadata::Metadata;
 use super::wire::names::path_of;
@@ -44,7 +45,7 @@ pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
         Some("FULL_OBJECT") if algorithm.is_some_and(Algorithm::combines) => true,
         Some(_) => return Err(Code::InvalidRequest.because("the algorithm has no checksum of that type")),
     };
-    let id = new_id(call.service.engine.config().node, bucket);
+    let id = new_id(call.service.engine.config().node, bucket, &Conditions::of(head, "")?)?;
     call.service.uploads.add(OpenUpload {
         id: id.clone(),
         bucket: head.bucket.clone(),

@@ -1,5 +1,6 @@
 //! Client for S3 of a few lines, which shares no code with the endpoint.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
@@ -25,6 +26,8 @@ impl<'a> Request<'a> {
 
     pub fn send(self, body: &[u8]) -> Reply {
         exchange(self.address, &[self.head(body).as_bytes(), body].concat())
+            .settled()
+            .expect("a whole answer")
     }
 
     /// Sends the request as [`try_exchange`] does.
@@ -32,7 +35,8 @@ impl<'a> Request<'a> {
     /// # Errors
     /// No answer has come.
     pub fn try_send(self, body: &[u8], limit: Duration) -> Result<Reply, NoReply> {
-        try_exchange(self.address, &[self.head(body).as_bytes(), body].concat(), limit)
+        let reply = try_exchange(self.address, &[self.head(body).as_bytes(), body].concat(), limit)?;
+        reply.settled().ok_or(NoReply::Lost(ErrorKind::UnexpectedEof.into()))
     }
 
     /// Returns the signed head for a body.
@@ -73,6 +77,24 @@ impl<'a> Request<'a> {
 }
 
 impl Reply {
+    /// Reads an answer whose head has come early as an SDK does: an error inside the 200 decides the status. Returns
+    /// `None` if its end is missing.
+    fn settled(mut self) -> Option<Self> {
+        if self.header("transfer-encoding") != Some("chunked") {
+            return Some(self);
+        }
+        let text = self.text();
+        let chunks = text.strip_suffix("\r\n0\r\n\r\n")?.split("\r\n").skip(1).step_by(2);
+        self.body = String::from_iter(chunks).into_bytes();
+        match self.all("Code").concat().as_str() {
+            "InternalError" => self.status = 500,
+            "SlowDown" => self.status = 503,
+            // Some clients take any other error for a success, and so does this one.
+            _ => {}
+        }
+        Some(self)
+    }
+
     /// Returns the texts of all elements with this name.
     pub fn all(&self, name: &str) -> Vec<String> {
         let text = self.text();

@@ -3,6 +3,7 @@
 mod abandoned;
 mod access;
 mod certificates;
+mod completions;
 mod damage;
 mod elsewhere;
 mod habits;

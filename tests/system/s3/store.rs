@@ -61,6 +61,11 @@ impl Store {
 /// Begins an upload at a node, and sends its parts through the others, the last one first. Returns the completion.
 pub fn upload(store: &Store, node: u64, target: &str, parts: &[&[u8]]) -> (String, Vec<u8>) {
     let id = store.done(node, &format!("POST {target}?uploads="), b"").all("UploadId").concat();
+    send_parts(store, node, target, &id, parts)
+}
+
+/// Sends the parts of an upload that has begun at a node. Returns the completion.
+pub fn send_parts(store: &Store, node: u64, target: &str, id: &str, parts: &[&[u8]]) -> (String, Vec<u8>) {
     let mut listed = String::new();
     for (at, part) in parts.iter().enumerate().rev() {
         let (number, through) = (at + 1, (node + at as u64) % store.addresses.len() as u64 + 1);

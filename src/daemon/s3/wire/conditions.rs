@@ -54,6 +54,24 @@ impl Conditions {
         Self { matches: tag.map(str::to_owned), ..Self::default() }
     }
 
+    /// Returns the conditions of a write that has to meet both these and others.
+    pub(crate) fn and(self, other: Self) -> Self {
+        let matches = match (self.matches, other.matches) {
+            (Some(any), Some(tags)) if any == "*" => Some(tags),
+            (Some(own), Some(tags)) => {
+                let is_common =
+                    |tag: &&str| has_tag(&tags, tag.trim().trim_start_matches("W/").trim_matches('"'));
+                Some(Vec::from_iter(own.split(',').filter(is_common)).join(","))
+            }
+            (own, tags) => own.or(tags),
+        };
+        let none_matches = match (self.none_matches, other.none_matches) {
+            (Some(own), Some(tags)) if own != tags => Some(format!("{own},{tags}")),
+            (own, tags) => own.or(tags),
+        };
+        Self { matches, none_matches, ..self }
+    }
+
     /// Returns whether a write has no condition.
     pub(crate) fn are_none(&self) -> bool {
         self.matches.is_none() && self.none_matches.is_none()

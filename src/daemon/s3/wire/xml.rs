@@ -8,6 +8,8 @@ use quick_xml::events::Event;
 
 use super::error::{Code, Result};
 
+/// First line of every answer's document.
+pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
 /// Deepest nesting and most elements of a document. An ACL is deepest, and 10,000 parts have most.
 const DEPTH_MAX: usize = 5;
 const ELEMENTS_MAX: usize = 80_000;
@@ -32,7 +34,7 @@ struct Escaping<'a>(&'a mut String);
 impl Xml {
     pub(crate) fn new(root: &'static str) -> Self {
         let space = if root == "Error" { "" } else { " xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"" };
-        Self { text: format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root}{space}>"), root }
+        Self { text: format!("{DECLARATION}<{root}{space}>"), root }
     }
 
     /// Adds an element with other elements.

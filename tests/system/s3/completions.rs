@@ -1,0 +1,87 @@
+//! Tests the conditions of uploads, and completions and copies that take long.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use super::store::{Store, send_parts, upload};
+use crate::cluster::fleet::Fleet;
+use support::binary::content;
+use support::http::Reply;
+use support::wait::PATIENCE;
+
+/// Begins an upload of `/data/a` with a condition, and returns its completion.
+fn upload_if(store: &Store, name: &str, tags: &str, bytes: &[u8]) -> (String, Vec<u8>) {
+    let begun = store.request(1, "POST /data/a?uploads=").with(name, tags).send(b"").succeeded();
+    send_parts(store, 1, "/data/a", &begun.all("UploadId").concat(), &[bytes])
+}
+
+/// Regression test: minio-go sends its condition only with the beginning, which got 501. `Location` was a path.
+#[test]
+fn a_completion_meets_its_own_conditions_and_those_of_its_beginning() {
+    let store = &Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    let [first, second] = [b"1", b"2"].map(|bytes| upload_if(store, "if-none-match", "*", bytes));
+    for _repetition in 0..2 {
+        let url = format!("http://{}/data/a", store.addresses[0]);
+        assert_eq!(store.done(1, &first.0, &first.1).all("Location"), [url]);
+        assert_eq!(store.request(1, &second.0).send(&second.1).status, 412);
+    }
+    let reset = || store.done(1, "PUT /data/a", b"old").header("etag").expect("it has one").to_owned();
+    let both = format!("\"other\", {}", reset());
+    let conditions = [
+        ("if-match", "*", true),
+        ("if-match", &both, true),
+        ("if-match", "\"other\"", false),
+        ("if-none-match", "\"other\"", true),
+        ("if-none-match", &both, false),
+    ];
+    for (name, tags, holds_first) in conditions {
+        for (own_name, own_tags, holds) in conditions {
+            let (line, parts) = upload_if(store, name, tags, b"new");
+            reset();
+            let status = store.request(1, &line).with(own_name, own_tags).send(&parts).status;
+            let wanted = if holds_first && holds { 200 } else { 412 };
+            assert_eq!(status, wanted, "{name}: {tags}, then {own_name}: {own_tags}");
+        }
+    }
+}
+
+/// Regression test: pyarrow gave up on the silence of a completion, and its object appeared afterwards.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_repeated() {
+    let mut store = Store::prepare(Fleet::temporary(2), "2");
+    store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
+    store.fleet.found();
+    // These buckets are in different shards.
+    store.done(1, "PUT /data", b"");
+    store.done(1, "PUT /other", b"");
+    let check = |reply: Reply, root: &str| {
+        let text = reply.succeeded().text();
+        let (declaration, rest) = text.split_once('\n').expect("two lines");
+        assert!(declaration.starts_with("<?xml") && rest.starts_with(' '), "{text}");
+        assert!(rest.trim_start().starts_with(root), "{text}");
+    };
+    let bytes = content(1, 6 << 20);
+    let (line, parts) = upload(&store, 1, "/data/long", &[&bytes]);
+    check(store.request(2, &line).send(&parts), "<CompleteMultipartUploadResult");
+    let copy =
+        || store.request(1, "PUT /other/a").with("x-amz-copy-source", "data/long").with("if-none-match", "*");
+    copy().send(b"").succeeded();
+    assert!(copy().send(b"").head.contains(" 412 "));
+    assert!(store.done(2, "GET /other/a", b"").body == bytes);
+
+    let (line, parts) = upload_if(&store, "if-none-match", "*", &content(2, 8 << 20));
+    let mut stream = TcpStream::connect(store.addresses[1]).expect("it listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("set");
+    stream.write_all(&[store.request(2, &line).head(&parts).as_bytes(), &parts].concat()).expect("sent");
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).expect("a head");
+    assert_eq!(&status, b"HTTP/1.1 200");
+    store.done(1, "PUT /data/a", b"winner");
+    let rest = std::io::read_to_string(stream).expect("a body");
+    assert!(rest.contains("<Code>SlowDown</Code><Message>PreconditionFailed"), "{rest}");
+    assert!(store.request(2, &line).send(&parts).head.contains(" 412 "));
+    assert_eq!(store.done(2, "GET /data/a", b"").text(), "winner");
+}
