@@ -30,6 +30,9 @@ use super::{buckets, complete};
 const BEFORE: Duration = Duration::from_millis(750);
 /// Time after the checks. Work that has waited for the same election ends within it, with its own status.
 const AFTER: Duration = Duration::from_millis(250);
+/// Words in the `User-Agent` of clients that are better off with silence. The crate `object_store` ends each attempt
+/// after 30 s, and repeats only one that has got no head.
+const SILENT_FOR: [&str; 2] = ["object_store", "lance/"];
 
 /// Thing that a request depends on. Each one may be on another node.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,6 +58,10 @@ pub(super) fn subjects(operation: Operation) -> &'static [Subject] {
 
 /// Runs beside the work of a request, and lets the head go once all checks pass.
 pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> Infallible {
+    let agent = call.head.header("user-agent").unwrap_or_default();
+    if SILENT_FOR.iter().any(|word| agent.contains(word)) {
+        return pending().await;
+    }
     loop {
         sleep(BEFORE).await;
         if check_all(call, body).await.is_ok() {

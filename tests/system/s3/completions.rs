@@ -66,6 +66,9 @@ fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_r
     let bytes = content(1, 6 << 20);
     let (line, parts) = upload(&store, 1, "/data/long", &[&bytes]);
     check(store.request(2, &line).send(&parts), "<CompleteMultipartUploadResult");
+    let (line, parts) = upload(&store, 1, "/data/silent", &[&content(3, 3 << 20)]);
+    let silent = store.request(2, &line).with("user-agent", "object_store/0.14.2").send(&parts).succeeded();
+    assert!(silent.header("content-length").is_some(), "{}", silent.head);
     let copy =
         || store.request(1, "PUT /other/a").with("x-amz-copy-source", "data/long").with("if-none-match", "*");
     copy().send(b"").succeeded();
