@@ -128,18 +128,17 @@ impl Inner {
         Ok(Some(identity))
     }
 
-    /// Makes the folders of a file, so that the shard's directory and the file's own mode decide who reads it. Existing
-    /// folders are opened too, unless an engine may have made them for its own files. The name is locked.
+    /// Makes the folders of a file with attributes, so that the shard's directory and the file's own mode decide who
+    /// reads it. On a node without an engine, the folders of earlier files are opened too. The name is locked.
     pub(super) async fn make_open_folders(&self, path: &RelativePath) -> Result<(), DiskError> {
         let folder = path.folder();
         if folder.is_empty() || is_cut_file(path.as_str()) || self.leaves_folders.get() {
             return Ok(());
         }
         drop(self.folder_removal.lock(()).await);
-        let opens_existing = !self.may_have_engine() || self.is_for_owner(path);
         let is_closed = async |dir: &Dir| {
             let is_private = |stat: Stat| stat.mode & 0o777 == 0o700 || !self.has_owner(&stat);
-            Ok::<_, Errno>(opens_existing && is_private(dir.stat().await?))
+            Ok::<_, Errno>(!self.may_have_engine() && is_private(dir.stat().await?))
         };
         let make = async {
             let mut at = self.segments();

@@ -3,7 +3,7 @@
 //! Owner and mode are no part of a file's identity, and get no flush. Each start looks at them again.
 
 use crate::ids::SegmentId;
-use crate::uring::File;
+use crate::uring::{Dir, Errno, File, Stat};
 
 use super::disk_error::{DiskError, Doing, failed};
 use super::path::RelativePath;
@@ -37,7 +37,7 @@ impl Store {
         if !self.0.has_owner(&stat) || stat.mode & self.0.object_mode() != self.0.object_mode() {
             self.0.give_object(&file, path).await?;
         }
-        self.0.make_open_folders(path).await
+        self.0.give_folders(path).await
     }
 }
 
@@ -52,6 +52,34 @@ impl Inner {
     pub(super) async fn give_object(&self, file: &File, path: &RelativePath) -> Result<(), DiskError> {
         let given = file.give_to(self.attributes.owner.get(), self.object_mode()).await;
         given.map_err(failed(Doing::SetAttributes, path))
+    }
+
+    /// Gives the existing folders of such an object to the owner. Other users gain no right. The name is locked.
+    pub(super) async fn give_folders(&self, path: &RelativePath) -> Result<(), DiskError> {
+        let owner = self.attributes.owner.get();
+        let for_group = if owner.1.is_some() { 0o050 } else { 0 };
+        let is_given = |stat: &Stat| self.has_owner(stat) && stat.mode & for_group == for_group;
+        let give = async |folder: &Dir| match folder.stat().await? {
+            stat if is_given(&stat) => Ok(()),
+            stat => folder.set_attributes(owner, (stat.mode & 0o7777) | for_group).await,
+        };
+        let all = async {
+            // The walk goes downwards, so the last folder stands for all.
+            if is_given(&self.folder_of(path).await?.stat().await?) {
+                return Ok(());
+            }
+            let mut at = self.segments();
+            // The directory of another user is as that user wants it.
+            if self.has_owner(&at.stat().await?) {
+                give(&at).await?;
+            }
+            for name in path.folder().split_terminator('/') {
+                at = at.open_dir(name).await?;
+                give(&at).await?;
+            }
+            Ok::<_, Errno>(())
+        };
+        all.await.map_err(failed(Doing::SetAttributes, path.folder()))
     }
 
     fn object_mode(&self) -> u32 {

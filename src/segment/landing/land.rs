@@ -197,7 +197,7 @@ impl Inner {
     /// Opens every final folder once, and creates it if it is absent.
     async fn open_folders(&self, flights: &mut [&mut Flight]) {
         let mut open: BTreeMap<String, Result<Dir, DiskError>> = BTreeMap::new();
-        for flight in flights.iter().filter(|flight| flight.attributes.is_some() || flight.is_for_owner) {
+        for flight in flights.iter().filter(|flight| flight.attributes.is_some()) {
             let path = &flight.staging.want.path;
             if !open.contains_key(path.folder()) {
                 let make = async {
@@ -218,6 +218,16 @@ impl Inner {
         let others =
             stream::iter(others).map(async |name| (name.to_owned(), self.open_or_make_folder(name).await));
         open.extend(others.buffer_unordered(open_folders_max()).collect::<Vec<_>>().await);
+        let mut given = BTreeSet::new();
+        for flight in flights.iter().filter(|flight| flight.is_for_owner) {
+            // A folder that cannot be given away, such as another user's, must not cost a replica.
+            if open[flight.folder_name()].is_ok()
+                && given.insert(flight.folder_name())
+                && let Err(error) = Box::pin(self.give_folders(&flight.staging.want.path)).await
+            {
+                tracing::warn!(%error, "the configured owner has not got the folder of an object");
+            }
+        }
         for flight in flights {
             match &open[flight.folder_name()] {
                 Ok(dir) => flight.folder = Some(dir.clone()),

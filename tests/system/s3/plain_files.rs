@@ -31,7 +31,7 @@ fn the_configured_user_or_group_reads_earlier_and_new_objects_and_nothing_else()
     if chown(tempfile::NamedTempFile::new().expect("a file").path(), Some(READER), None).is_err() {
         return support::skip("root, to give files to another user");
     }
-    let mut store = Store::found(2, "1");
+    let mut store = Store::found(3, "1");
     let bytes = content(1, 40_000);
     let fill = |store: &Store, folder: &str| {
         store.done(1, &format!("PUT /data/{folder}/a/small"), &bytes[..9]);
@@ -43,7 +43,7 @@ fn the_configured_user_or_group_reads_earlier_and_new_objects_and_nothing_else()
     };
     store.done(1, "PUT /data", b"");
     fill(&store, "old");
-    for (node, owner) in [(1, format!("{READER}")), (2, format!(":{READER}"))] {
+    for (node, owner) in [(1, format!("{READER}")), (2, format!(":{READER}")), (3, format!("1:{READER}"))] {
         store.fleet.stop(node);
         add_config(&store.fleet.root, node, &format!("[owner]\n0 = '{owner}'\n"));
         let segments = store.fleet.segments(node);
@@ -53,7 +53,7 @@ fn the_configured_user_or_group_reads_earlier_and_new_objects_and_nothing_else()
     }
     store.fleet.all_ready();
     fill(&store, "new");
-    for (node, folder) in [(1, "old"), (1, "new"), (2, "old"), (2, "new")] {
+    for (node, folder) in (1..=3).flat_map(|node| [(node, "old"), (node, "new")]) {
         for (name, size) in [("a/small", 9), ("large", 40_000), ("copy", 40_000), ("parts", 30_000)] {
             let path = store.fleet.segments(node).join("data").join(folder).join(name);
             until(utf8(&path), || output_as(READER, "cat", &path, &[]) == bytes[..size]);
