@@ -32,3 +32,12 @@ impl WritersClock {
         UnixNanos(wall.0.max(fastest))
     }
 }
+
+/// Returns the time of a version that replaces one of this time.
+pub(super) fn following(replaced: UnixNanos, now: UnixNanos) -> UnixNanos {
+    if replaced.0 <= now.0.saturating_add(LEAD_MAX.0) {
+        return now.max(replaced);
+    }
+    // After a broken clock, all versions would have one time until that comes. Readers compare whole seconds.
+    UnixNanos(replaced.0.saturating_add(Nanos::SECOND.0))
+}

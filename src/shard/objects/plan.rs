@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::rc::Rc;
 
+use super::clock::following;
 use crate::growing::TAIL_LABEL;
 use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::journal::{Change, NewSegment};
@@ -144,7 +145,7 @@ impl Plan {
             let Some(object) = object else { continue };
             object.put_at = Some(match restored.binary_search_by_key(&(*step as usize), |(at, _)| *at) {
                 Ok(at) => restored[at].1,
-                Err(_) => state.by_path(change.path()).map_or(now, |replaced| now.max(replaced.sealed_at)),
+                Err(_) => state.by_path(change.path()).map_or(now, |old| following(old.sealed_at, now)),
             });
         }
     }

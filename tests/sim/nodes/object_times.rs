@@ -49,7 +49,7 @@ fn the_time_of_a_key_goes_on_at_nodes_with_slow_clocks_and_a_broken_clock_spoils
         cluster.sim.host(NodeId(1)).wall = 86_400 * SECOND as i64;
         let broken = put(&mut cluster, 1, "key")?;
         cluster.go_on(secs(1))?;
-        assert_eq!(put(&mut cluster, 2, "key")?, broken);
+        assert_eq!(put(&mut cluster, 2, "key")?, broken + SECOND);
         assert!(put(&mut cluster, 2, "other")? < last + 60 * SECOND);
         Ok(())
     });
