@@ -106,8 +106,7 @@ impl Links {
         self.keep(node, url, name);
         self.check(&answer)?;
         // An older node refuses the probe as an unsigned request, and does not tell its number.
-        let id = answer.headers().get("x-amz-request-id").and_then(|id| id.to_str().ok());
-        let is_node = answer.headers().contains_key(ANSWERER) || id.and_then(ClusterId::from_hex).is_some();
+        let is_node = answer.headers().contains_key(ANSWERER) || is_from_node(&answer);
         if is_node { Ok(()) } else { Err(Unreached::OtherProgram(answer.status())) }
     }
 
@@ -227,6 +226,12 @@ impl Unreached {
             }
         }
     }
+}
+
+/// Returns whether an answer has the id that a node of any version gives to a request.
+pub(super) fn is_from_node<B>(answer: &Response<B>) -> bool {
+    let id = answer.headers().get("x-amz-request-id").and_then(|id| id.to_str().ok());
+    id.and_then(ClusterId::from_hex).is_some()
 }
 
 fn is_plain(url: &str) -> bool {

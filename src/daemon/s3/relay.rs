@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 
 use super::answer::{Answer, Body, With, body_of};
 use super::call::Call;
-use super::links::{Links, Unreached};
+use super::links::{Links, Unreached, is_from_node};
 use super::precheck::Subject;
 use super::rules::{Key, Tls};
 use super::wire::error::{Code, Error, Result};
@@ -310,6 +310,14 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
         Either::Right((Either::Right(_), _)) => return Err(lost(&"the client has left")),
     };
     peers.links.check(&answer).map_err(unreached)?;
+    // A proxy may answer 200 for a host that it does not know, and 502 after the node has done the task.
+    if !is_from_node(&answer) {
+        let host = head.header("host").unwrap_or_default();
+        return Err(lost(&format!(
+            "a proxy at {url} has answered {} for the host {host:?}",
+            answer.status()
+        )));
+    }
     let Some(error) = answer.headers().get(ERROR) else { return Ok(answer) };
     let error = STANDARD.decode(error).ok().and_then(|error| serde_json::from_slice(&error).ok());
     Err(error.unwrap_or_else(|| lost(&"its error is not known here")))

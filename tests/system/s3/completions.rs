@@ -1,10 +1,12 @@
 //! Tests the conditions of uploads, and completions and copies that take long.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
+use std::thread;
 
 use super::store::{Store, send_parts, upload};
 use crate::cluster::fleet::Fleet;
+use crate::processes::add_config;
 use support::binary::content;
 use support::http::Reply;
 use support::wait::PATIENCE;
@@ -44,6 +46,25 @@ fn a_completion_meets_its_own_conditions_and_those_of_its_beginning() {
             assert_eq!(status, wanted, "{name}: {tags}, then {own_name}: {own_tags}");
         }
     }
+}
+
+/// Regression test: Caddy answers 200 for a host that it does not know, and the client took its object for stored.
+#[test]
+fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
+    let proxy = TcpListener::bind(support::ports::addresses(1)[0]).expect("the port is free");
+    let mut store = Store::prepare(Fleet::temporary(2), "1");
+    add_config(&store.fleet.root, 1, &format!("url = 'http://{}'\n", proxy.local_addr().expect("bound")));
+    thread::spawn(move || {
+        for mut stream in proxy.incoming().flatten() {
+            let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
+            let _may_have_left = stream.read(&mut [0; 8192]).and_then(|_| stream.write_all(answer));
+        }
+    });
+    store.fleet.found();
+    store.done(1, "PUT /data", b"");
+    let id = store.done(1, "POST /data/a?uploads=", b"").all("UploadId").concat();
+    let reply = store.request(2, &format!("PUT /data/a?partNumber=1&uploadId={id}")).send(b"");
+    assert!(reply.status == 500 && reply.text().contains("has answered 200 OK"), "{}", reply.text());
 }
 
 /// Regression test: pyarrow gave up on the silence of a completion, and its object appeared afterwards.
