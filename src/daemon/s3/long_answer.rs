@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::Request;
 use hyper::body::{Bytes, Frame, Incoming};
+use hyper::{Request, Version};
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::timeout;
@@ -31,7 +31,11 @@ pub(super) fn by_task(
     exchange: Exchange,
     request: Request<Incoming>,
 ) -> impl Future<Output = Result<Answer, JoinError>> {
-    let (early, is_due) = oneshot::channel();
+    let (early, mut is_due) = oneshot::channel();
+    // Without chunks, an answer that a node's death cuts off would look like a whole one without an error.
+    if request.version() < Version::HTTP_11 {
+        is_due.close();
+    }
     let task = tokio::spawn(exchange.answer(request, early));
     async {
         match select(task, is_due).await {

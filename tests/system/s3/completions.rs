@@ -8,7 +8,7 @@ use super::store::{Store, send_parts, upload};
 use crate::cluster::fleet::Fleet;
 use crate::processes::add_config;
 use support::binary::content;
-use support::http::Reply;
+use support::http::{Reply, exchange};
 use support::wait::PATIENCE;
 
 /// Begins an upload of `/data/a` with a condition, and returns its completion.
@@ -89,6 +89,10 @@ fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_r
     check(store.request(2, &line).send(&parts), "<CompleteMultipartUploadResult");
     let (line, parts) = upload(&store, 1, "/data/silent", &[&content(3, 3 << 20)]);
     let silent = store.request(2, &line).with("user-agent", "object_store/0.14.2").send(&parts).succeeded();
+    assert!(silent.header("content-length").is_some(), "{}", silent.head);
+    let (line, parts) = upload(&store, 1, "/data/silent", &[&content(4, 3 << 20)]);
+    let head = store.request(2, &line).head(&parts).replace("HTTP/1.1", "HTTP/1.0");
+    let silent = exchange(store.addresses[1], &[head.as_bytes(), &parts].concat()).succeeded();
     assert!(silent.header("content-length").is_some(), "{}", silent.head);
     let copy =
         || store.request(1, "PUT /other/a").with("x-amz-copy-source", "data/long").with("if-none-match", "*");
