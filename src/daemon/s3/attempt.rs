@@ -50,7 +50,8 @@ impl Attempt {
         asked: impl FnOnce() -> String,
     ) -> Self {
         let is_named = call.head.header(INVOCATION).is_some();
-        let needs_token = !conditions.are_none() || (is_named && call.relayed.is_some());
+        let needs_token =
+            !conditions.are_none() || (is_named && (call.relayed.is_some() || may_take_long(call)));
         let token = needs_token.then(|| {
             let of_path = digest_of(&[&call.name, path]);
             if !is_named {
@@ -96,6 +97,12 @@ impl Attempt {
             Some(Token::Later { token, .. }) => batch.once_as_attempt(token, None),
         }
     }
+}
+
+/// Returns whether a request copies from another bucket. Its repetition waits for it, and must not copy again.
+fn may_take_long(call: &Call) -> bool {
+    let source = call.head.header("x-amz-copy-source").map(|source| source.trim_start_matches('/'));
+    source.is_some_and(|source| source.split('/').next() != Some(&call.head.bucket))
 }
 
 /// Returns whether `amz-sdk-request` names a first attempt, as in `ttl=…; attempt=1; max=3`.

@@ -48,6 +48,21 @@ fn a_completion_meets_its_own_conditions_and_those_of_its_beginning() {
     }
 }
 
+/// Regression test: the repetition of a long copy waited for the first attempt, and then copied again.
+#[test]
+fn a_repeated_copy_between_buckets_happens_once() {
+    let store = &Store::found(1, "1");
+    ["PUT /data", "PUT /other", "PUT /other/a"].into_iter().for_each(|line| drop(store.done(1, line, b"")));
+    let copy = |attempt| {
+        let request = store.request(1, "PUT /data/a").with("x-amz-copy-source", "other/a");
+        request.with("amz-sdk-invocation-id", 1).with("amz-sdk-request", attempt).send(b"").succeeded()
+    };
+    copy("attempt=1");
+    store.done(1, "PUT /data/a", b"later");
+    copy("attempt=2");
+    assert_eq!(store.done(1, "GET /data/a", b"").text(), "later");
+}
+
 /// Regression test: Caddy answers 200 for a host that it does not know, and the client took its object for stored.
 #[test]
 fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
