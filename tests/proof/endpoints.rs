@@ -20,6 +20,8 @@ pub const ACCESS_KEY: (&str, &str) = ("proof", "secret of the proof");
 pub const SUCCEEDED: &str = "S3 calls succeeded";
 pub const DURING_FAULT: &str = "S3 calls sent or open during a fault";
 pub const UNKNOWN: &str = "S3 calls with an unknown outcome";
+/// Kind of call that an older program refuses.
+pub const BEGUN_WITH_CONDITION: &str = "upload begun with a condition";
 
 /// Request that may go to any node.
 #[derive(Clone, Default)]
@@ -28,6 +30,8 @@ pub struct Message {
     pub kind: String,
     pub line: String,
     pub headers: Vec<(&'static str, String)>,
+    /// Whether the request's upload has got the condition at its beginning.
+    pub has_condition: bool,
     pub body: Vec<u8>,
     /// Whether the bucket comes and goes, so that its state can explain a refusal.
     pub is_bucket_temporary: bool,
@@ -97,6 +101,9 @@ impl<'a> Endpoints<'a> {
             reply.header("content-length").is_some_and(|bytes| bytes != reply.body.len().to_string())
         };
         let (mut history, is_sent) = (self.history.lock(), !matches!(sent, Err(NoReply::NotSent(_))));
+        if sent.as_ref().is_ok_and(|reply| reply.header("transfer-encoding").is_some()) {
+            history.count("S3 answers whose head came early", 1);
+        }
         let (outcome, detail) = match sent {
             Err(NoReply::NotSent(_)) => (Outcome::Nothing, "no connection".to_owned()),
             Err(NoReply::Lost(_)) => (Outcome::Unknown, "no answer".to_owned()),
@@ -113,6 +120,7 @@ impl<'a> Endpoints<'a> {
                     {
                         Outcome::Declined(code.to_owned())
                     }
+                    (501, code) if kind == BEGUN_WITH_CONDITION => Outcome::Declined(code.to_owned()),
                     (400, "RequestTimeout") | (409 | 503, _) => Outcome::Nothing,
                     (500, _) => Outcome::Unknown,
                     _ => {

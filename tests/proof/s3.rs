@@ -16,7 +16,9 @@ use support::s3::hex;
 
 use crate::balancer::Balancer;
 use crate::clients::KEY_NANOS;
-use crate::endpoints::{DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted};
+use crate::endpoints::{
+    BEGUN_WITH_CONDITION, DURING_FAULT, Endpoints, Message, Outcome, SUCCEEDED, UNKNOWN, unquoted,
+};
 use crate::history::{Evidence, History};
 use crate::notes::{PART_BYTES, Swap, TWO_PARTS, file_bytes, now, object, object_path, sized};
 use support::chance::Chance;
@@ -32,7 +34,7 @@ const FIRST_KEY: u64 = 4_000_000_000_000_000_000;
 /// Size above which an endpoint streams a body, and cannot repeat its request.
 const STREAMED_BYTES: usize = 512 << 10;
 /// Kinds of call that have to succeed in each run.
-pub const KINDS: [&str; 10] = [
+pub const KINDS: [&str; 11] = [
     "put",
     "put with If-Match",
     "put with If-None-Match",
@@ -43,6 +45,7 @@ pub const KINDS: [&str; 10] = [
     "delete with If-Match",
     "copy",
     "completion",
+    BEGUN_WITH_CONDITION,
 ];
 
 /// Content of a key. The default means that the key has no object.
@@ -66,6 +69,16 @@ pub struct Client<'a> {
     doubts: Vec<u64>,
     /// Whether the outcome of the latest call is `Outcome::Declined`.
     was_declined: bool,
+}
+
+impl Version {
+    /// Returns the header that requires this version, its usual spelling, and its value.
+    fn condition(&self) -> (&'static str, &'static str, String) {
+        match self.value {
+            0 => ("if-none-match", "If-None-Match", "*".to_owned()),
+            _ => ("if-match", "If-Match", format!("\"{}\"", self.tag)),
+        }
+    }
 }
 
 impl<'a> Client<'a> {
@@ -165,12 +178,19 @@ impl Client<'_> {
         let target = self.endpoints.target(key);
         let uploads = &self.endpoints.uploads;
         uploads.lock().expect("no client panics with the lock").insert(self.id % 10, target.clone());
-        let begin = Message::new("upload begun", format!("POST {target}?uploads="), Vec::new());
+        let mut begin = Message::new("upload begun", format!("POST {target}?uploads="), Vec::new());
+        // minio-go sends its condition only with the beginning.
+        let early = expected.filter(|_| self.chance.below(2) == 0).map(Version::condition);
+        let has_condition = early.is_some();
+        if let Some((header, _, text)) = early {
+            begin.headers.push((header, text));
+            BEGUN_WITH_CONDITION.clone_into(&mut begin.kind);
+        }
         let done = loop {
             let began = now();
             let Outcome::Done(begun) = self.send(&begin) else { break None };
             let id = begun.all("UploadId").concat();
-            let done = self.complete(key, expected, value, &id);
+            let done = self.complete(key, expected, value, &id, has_condition);
             if done.is_some() {
                 break done;
             }
@@ -191,7 +211,14 @@ impl Client<'_> {
         self.send(&Message::new("upload aborted", format!("DELETE {target}?uploadId={id}"), Vec::new()));
     }
 
-    fn complete(&mut self, key: u64, expected: Option<&Version>, value: u64, id: &str) -> Option<Version> {
+    fn complete(
+        &mut self,
+        key: u64,
+        expected: Option<&Version>,
+        value: u64,
+        id: &str,
+        has_condition: bool,
+    ) -> Option<Version> {
         let (body, mut digests, mut listed) = (object(value), Vec::new(), String::new());
         for (part, number) in body.chunks(PART_BYTES).zip(1..) {
             self.change_node();
@@ -207,7 +234,8 @@ impl Client<'_> {
         let (version, line) =
             (self.announce(value, tag), format!("POST {}?uploadId={id}", self.endpoints.target(key)));
         let body = format!("<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>");
-        self.change(key, expected, Message::new("completion", line, body.into()), version)
+        let message = Message { has_condition, ..Message::new("completion", line, body.into()) };
+        self.change(key, expected, message, version)
     }
 
     /// Sends a request that gives a key a new version, if it has the expected one.
@@ -219,12 +247,8 @@ impl Client<'_> {
         new: Version,
     ) -> Option<Version> {
         let has_token = expected.is_some() || message.kind == "completion";
-        if let Some(Version { value, tag }) = expected {
-            let (header, name, text) = match value {
-                0 => ("if-none-match", "If-None-Match", "*".to_owned()),
-                _ => ("if-match", "If-Match", format!("\"{tag}\"")),
-            };
-            message.headers.push((header, text));
+        if let Some((header, name, text)) = expected.map(Version::condition) {
+            message.headers.extend((!message.has_condition).then_some((header, text)));
             message.kind += &format!(" with {name}");
         }
         let began = now();
