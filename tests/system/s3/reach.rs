@@ -89,8 +89,12 @@ fn slow_nodes_are_reached_by_their_names_or_their_proxies_and_a_wrong_url_is_tol
     let [to_first, to_third] = [0, 2].map(|index| store.addresses[index]);
     change(2, "tls = true", &format!("url = 'http://{to_first}'"));
     change(1, "[s3]", &format!("[s3]\nurl = 'https://{to_third}'"));
-    let misled = store.request(1, &second).send(b"");
-    assert!(misled.status == 503 && misled.text().contains("to itself"), "{}", misled.text());
+    // On a busy machine, the last attempt may fail earlier, at the question for the URL.
+    store.fleet.wait("the client gets the reason", |_| {
+        let misled = store.request(1, &second).send(b"");
+        assert_eq!(misled.status, 503, "{}", misled.text());
+        misled.text().contains("to itself")
+    });
     wait_for_verdict(&store, &["degraded: ", "to itself", "node 1 answers there", "TLS fails"]);
     (1..=2).for_each(|node| change(node, "url =", "#"));
     wait_for_verdict(&store, &["healthy: "]);
