@@ -426,16 +426,23 @@ fn start_core(
 }
 
 fn make_directories(config: &NodeConfig, owners: &FileOwners) -> Result<(), OpenError> {
-    let make = |path: &Path, mode_above| {
+    let owned = (0..config.shards).map(ShardId).filter(|shard| owners.of(*shard) != (None, None));
+    let owned = Vec::from_iter(owned.map(|shard| config.segments_dir(shard)));
+    // A configured owner has to get through the folders above its directory.
+    let mode_of = |path: &Path| match owned.iter().any(|one| one != path && one.starts_with(path)) {
+        true => 0o711,
+        false => 0o700,
+    };
+    let make = |path: &Path| {
         let is_full = |error: &io::Error| {
             matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         };
-        make_durably(path, 0o700, mode_above).map_err(|error| OpenError::root(path, is_full(&error), &error))
+        make_durably(path, &mode_of).map_err(|error| OpenError::root(path, is_full(&error), &error))
     };
-    make(&config.root, 0o700)?;
+    make(&config.root)?;
     let of_shard = |shard| {
-        make(&config.shard_dir(shard), 0o700)?;
-        make(&config.segments_dir(shard), if owners.of(shard) == (None, None) { 0o700 } else { 0o711 })
+        make(&config.shard_dir(shard))?;
+        make(&config.segments_dir(shard))
     };
     let mut errors: Vec<OpenError> =
         (0..config.shards).filter_map(|id| of_shard(ShardId(id)).err()).collect();
@@ -448,7 +455,7 @@ fn make_directories(config: &NodeConfig, owners: &FileOwners) -> Result<(), Open
 }
 
 /// Creates a directory and its missing parents. Each name is durable in its parent before the next one is created.
-fn make_durably(path: &Path, mode: u32, mode_above: u32) -> io::Result<()> {
+fn make_durably(path: &Path, mode_of: &dyn Fn(&Path) -> u32) -> io::Result<()> {
     let above = path.parent().filter(|above| !above.as_os_str().is_empty());
     if path.is_dir() {
         // An earlier start may have created the directory and then been killed, so that its name is in memory only.
@@ -460,9 +467,9 @@ fn make_durably(path: &Path, mode: u32, mode_above: u32) -> io::Result<()> {
         return synced.or_else(|error| if is_foreign(&error) { Ok(()) } else { Err(error) });
     }
     if let Some(above) = above {
-        make_durably(above, mode_above, mode_above)?;
+        make_durably(above, mode_of)?;
     }
-    match fs::DirBuilder::new().mode(mode).create(path) {
+    match fs::DirBuilder::new().mode(mode_of(path)).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         done => done?,
     }
@@ -477,7 +484,7 @@ mod tests {
     fn a_root_is_created_with_its_missing_parents_and_may_exist_already() {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path().join("a/b/c");
-        let make_durably = |path: &Path| make_durably(path, 0o700, 0o700);
+        let make_durably = |path: &Path| make_durably(path, &|_| 0o700);
         make_durably(&root).expect("made");
         make_durably(&root).expect("there");
         assert!(root.is_dir());
