@@ -100,7 +100,9 @@ impl From<ChangeError> for Error {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the library's error may grow")]
     fn from(error: ChangeError) -> Self {
         let code = match error {
-            ChangeError::Path { .. } | ChangeError::Refused { .. } => Code::InvalidArgument,
+            // A client knows nothing of the changes in a batch.
+            ChangeError::Refused { why, .. } => return Code::InvalidArgument.because(why),
+            ChangeError::Path { .. } => Code::InvalidArgument,
             ChangeError::ConditionFailed { .. } => Code::PreconditionFailed,
             ChangeError::NotFound { .. } => Code::NoSuchKey,
             ChangeError::DiskFull { .. } => Code::InsufficientStorage,

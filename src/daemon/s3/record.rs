@@ -45,6 +45,10 @@ struct Asked {
     is_by_host: bool,
     key: String,
     upload: String,
+    /// Source of a copy.
+    source: Option<String>,
+    /// Id that the request has at the node which has passed it on, or asks about it.
+    part_of: Option<String>,
 }
 
 impl Record {
@@ -70,6 +74,8 @@ impl Record {
             is_by_host: head.is_by_host,
             key: head.key.clone(),
             upload: head.parameter("uploadId").unwrap_or_default().to_owned(),
+            source: head.header("x-amz-copy-source").map(without_query),
+            part_of: head.header(relay::REQUEST).map(str::to_owned),
         };
     }
 
@@ -101,6 +107,8 @@ impl Record {
                 error = code.map(debug),
                 millis = self.began.elapsed().as_millis(),
                 id = self.id,
+                part_of = self.asked.part_of,
+                source = self.asked.source,
                 reason = error.map(|error| format!("{:.REASON_CHARS_MAX$}", error.message)),
                 "S3"
             );
@@ -121,4 +129,8 @@ impl Record {
         let mark = path.find("%3F").or(path.find("%3f"));
         mark.filter(|at| path[*at..].contains("Signature")).map_or(path, |at| &path[..at])
     }
+}
+
+fn without_query(address: &str) -> String {
+    address.split('?').next().unwrap_or_default().to_owned()
 }
