@@ -110,6 +110,11 @@ impl Links {
         if is_node { Ok(()) } else { Err(Unreached::OtherProgram(answer.status())) }
     }
 
+    /// Returns the URL at which a node was last dialled or probed.
+    pub(super) fn last_url(&self, node: NodeId) -> Option<String> {
+        self.lock().links.get(&node).map(|link| link.url.clone())
+    }
+
     /// Names the node that a request is for.
     pub(super) fn address(&self, request: &mut HeaderMap, node: NodeId) {
         let addressee = HeaderValue::try_from(format!("{} {node}", self.cluster));

@@ -228,8 +228,11 @@ impl Peers {
             return Ok(url.clone());
         }
         let report = self.report().await?;
-        let url =
-            report.member(node).map(|member| member.client_address.clone()).filter(|url| !url.is_empty());
+        let url = report.member(node).and_then(|member| match member.version {
+            // The report waits only a moment for a busy node.
+            None if member.is_available() => self.links.last_url(node),
+            _ => Some(member.client_address.clone()).filter(|url| !url.is_empty()),
+        });
         let url =
             url.ok_or_else(|| unavailable(format!("node {node} does not answer, or has no section `[s3]`")))?;
         self.lock().urls.insert(node, url.clone());

@@ -1,5 +1,8 @@
 //! Tests requests whose shard, writer or upload is on another node, and a restore into another cluster.
 
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
 use super::store::{Store, upload};
 use crate::processes::config;
 use support::binary::{content, errors, run};
@@ -86,4 +89,28 @@ fn slow_a_restore_brings_buckets_back_only_into_the_same_shards() {
             assert_eq!(after.header(name), before.header(name));
         }
     }
+}
+
+/// Regression test: a node that was busy for 300 ms had no address for the others, and its upload failed with 503.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_part_waits_for_the_node_of_its_upload_that_pauses_briefly() {
+    let store = Store::found(3, "1");
+    store.done(1, "PUT /data", b"");
+    let id = store.done(3, "POST /data/a?uploads=", b"").all("UploadId").concat();
+    let line = format!("PUT /data/a?partNumber=1&uploadId={id}");
+    // A node makes only one attempt with so many bytes.
+    let bytes = content(1, 600_000);
+    store.fleet.wait("a part is taken", |_| {
+        sleep(Duration::from_secs(2));
+        scope(|scope| {
+            store.fleet.signal(3, libc::SIGSTOP);
+            let request = store.request(2, &line);
+            let sent = scope.spawn(|| request.try_send(&bytes, support::wait::PATIENCE));
+            sleep(Duration::from_millis(1500));
+            store.fleet.signal(3, libc::SIGCONT);
+            sent.join().expect("it has ended").is_ok_and(|reply| reply.status == 200)
+        })
+    });
 }
