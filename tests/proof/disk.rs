@@ -42,7 +42,10 @@ impl Disk {
         File::create(&image).and_then(|image| image.set_len(IMAGE_BYTES)).expect("an image");
         let make = match format {
             Format::Ext4 => "mkfs.ext4 -q -b 4096 -N 65536",
-            Format::Ext4WithoutJournal => "mkfs.ext4 -q -b 4096 -N 65536 -O ^has_journal",
+            // With checksums of groups, e2fsck can overwrite flushed files (kernel-notes/fsync-and-rename.md).
+            Format::Ext4WithoutJournal => {
+                "mkfs.ext4 -q -b 4096 -N 65536 -O ^has_journal,^metadata_csum,^uninit_bg"
+            }
             Format::Xfs => "mkfs.xfs -q",
         };
         run(tool(make).arg(&image));
