@@ -39,6 +39,8 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
                 return history.lock().find(evidence, format!("{} to {format:?}, {why}", mover.name()));
             }
             fs::remove_dir_all(&one.dest).expect("the command has made the folder");
+            // The files that e2fsck has collected would fill the disk of a later command.
+            host::run(tool("find").arg(&disk.at).args(["-path", "*/lost+found/*", "-delete"]));
             host::run(tool("sync -f").arg(&disk.at));
             if format == Format::Ext4WithoutJournal {
                 disk.erase_free_blocks();
