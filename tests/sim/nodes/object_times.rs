@@ -30,10 +30,12 @@ fn the_time_of_a_key_goes_on_at_nodes_with_slow_clocks_and_a_broken_clock_spoils
         }
         put(&mut cluster, 1, "first")?;
         let mut last = put(&mut cluster, 1, "key")?;
-        for _ in 0..12 {
+        // The checkers take a second deletion of a path for a repetition.
+        let deleted_at = chance.below(12);
+        for step in 0..12 {
             let pause = chance.one_of(&[0, 2]);
             let node = chance.one_of(&[1, 2, 3]);
-            if chance.below(3) == 0 {
+            if step == deleted_at {
                 cluster
                     .answer_of(handle(&cluster, NodeId(node)).commit(Batch::new().delete("key")))?
                     .expect("a majority runs");
