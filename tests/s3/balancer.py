@@ -47,7 +47,7 @@ class Balancer:
 
 async def relay_answers(answers, client):
     with suppress(OSError):
-        while block := await answers.read(BLOCK_BYTES):
+        while (block := await answers.read(BLOCK_BYTES)) and not client.is_closing():
             client.write(block)
             await client.drain()
     client.close()
