@@ -346,6 +346,31 @@ fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
     });
 }
 
+/// A hand-over that met the first automatic grant was refused.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_hand_over_right_after_the_lease_was_switched_on_reaches_its_node() {
+    seeds::campaign(Seeds::one_of(1..=24), |seed| {
+        let mut run = Run::found(seed, 3, 1, None)?;
+        run.cluster.go_on(secs(2))?;
+        let engine = run.engine(NodeId(1 + run.draw(3)));
+        let to = NodeId(1 + run.draw(3));
+        let switched = engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5));
+        assert_eq!(run.cluster.answer_of(switched)?, Ok(()));
+        // The asked node learns of the grant only after the call has begun.
+        let asked = engine.config().node;
+        let others = Vec::from_iter(run.running().into_iter().filter(|node| *node != asked));
+        run.cluster.sim.partition(&[asked], &others);
+        run.cluster.go_on(millis(run.draw(400)))?;
+        let handed = engine.hand_lease_over(WRITER, Some(to), secs(8));
+        run.cluster.sim.heal();
+        assert_eq!(run.cluster.answer_of(handed)?, Ok(()));
+        assert_eq!(run.state().holder(WRITER), Some(to));
+        Ok(())
+    });
+}
+
 /// The queue's changes were dropped when the compactor lease left the writer, and when an engine did not stop for a
 /// hand-over.
 #[cfg(feature = "all-tests")]

@@ -95,6 +95,7 @@ async fn hand_over(
     if let Some(shard) = cut {
         return Box::pin(choose_writer(control, shard, to, until)).await;
     }
+    let is_named = to.is_some();
     let to = match to {
         Some(to) => to,
         None => match best_successors(&control.duties, &[lease], false).await.pop() {
@@ -105,8 +106,7 @@ async fn hand_over(
             None => return Err(DutyError::NoSuccessor),
         },
     };
-    let (seen, holder) = (machine.borrow().lease(lease).epoch, machine.borrow().holder(lease));
-    if holder == Some(to) {
+    if machine.borrow().holder(lease) == Some(to) {
         return Ok(());
     }
     let is_fit = machine.borrow().unfit(to, lease).is_none();
@@ -116,14 +116,49 @@ async fn hand_over(
             return Err(DutyError::Refused { why: format!("node {to} has not opened shard {shard}") });
         }
     }
-    let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
-    commit_current(&control.group, &|| lease_command(vec![change]), until).await?;
-    let is_done = || {
-        let state = machine.borrow();
-        let is_coming = |id| lease.shard.is_none() && state.successor(id) == Some(to);
-        (state.lease(lease).epoch > seen && !state.shard_leases(lease.kind).any(is_coming)).then_some(())
-    };
-    deadline(until, group.changed().until(is_done)).await.map_err(|_| DutyError::OutcomeUnknown)
+    loop {
+        let was_vacant = machine.borrow().holder(lease).is_none();
+        let seen = name_successor(control, lease, to, until).await?;
+        let next_holder = || {
+            let state = machine.borrow();
+            let holder = state.holder(lease);
+            let has_moved = state.lease(lease).epoch > seen || holder == Some(to);
+            let is_coming = |id| lease.shard.is_none() && state.successor(id) == Some(to);
+            (has_moved && !state.shard_leases(lease.kind).any(is_coming)).then_some(holder)
+        };
+        let holder = deadline(until, group.changed().until(next_holder)).await;
+        let holder = holder.map_err(|_| DutyError::OutcomeUnknown)?;
+        if holder == Some(to) || !is_named {
+            return Ok(());
+        }
+        // The first grant may have been on its way. Any other one follows a failure or another command.
+        if !was_vacant {
+            let why = format!("the lease has moved meanwhile, and node {to} does not have it; look again");
+            return Err(DutyError::Refused { why });
+        }
+    }
+}
+
+/// Names the next holder of a lease, also if the lease is granted meanwhile. Returns the epoch that is to end.
+async fn name_successor(
+    control: &Control,
+    lease: LeaseId,
+    to: NodeId,
+    until: Nanos,
+) -> Result<u64, DutyError> {
+    let group = &control.group;
+    let epoch = || group.machine().borrow().lease(lease).epoch;
+    loop {
+        let seen = epoch();
+        let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
+        let named = commit_current(group, &|| lease_command(vec![change]), until).await;
+        let is_outdated = matches!(named, Err(DutyError::Refused { .. }))
+            && group.read_barrier(until.since(Core::current().now())).await.is_ok()
+            && epoch() != seen;
+        if !is_outdated {
+            return named.map(|()| seen);
+        }
+    }
 }
 
 /// Names the writer of a shard with sections, and waits until it has the lease. Naming the holder ends a hand-over.
@@ -149,9 +184,7 @@ async fn choose_writer(
         return Err(refused(format!("node {to} does not answer")));
     }
     let _else_the_commit_fails = catch_up().await;
-    let seen = machine.borrow().lease(lease).epoch;
-    let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
-    commit_current(&control.group, &|| lease_command(vec![change]), until).await?;
+    name_successor(control, lease, to, until).await?;
     catch_up().await.map_err(|_| DutyError::OutcomeUnknown)?;
     let has_ended = || (machine.borrow().next_writer(shard) != Some(to)).then_some(());
     deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)?;
