@@ -52,7 +52,8 @@ def calls_of_aws2():
 def calls_of_obstore():
     from obstore.store import S3Store
 
-    store = S3Store(SOURCE)
+    # Polars and Lance replace the name of the library too.
+    store = S3Store(SOURCE, client_options={"user_agent": "an engine"})
     return {SOURCE: lambda: expect("ETag of the upload", store.put(KEY, Path(KEY))["e_tag"], store.head(KEY)["e_tag"])}
 
 

@@ -22,6 +22,7 @@ use super::long_answer::EarlyHead;
 use super::open_uploads::{conditions_of, node_of, unknown};
 use super::relay::{self, Relayed};
 use super::wire::error::{Code, Result};
+use super::wire::head::Head;
 use super::wire::names::path_of;
 use super::wire::operation::Operation;
 use super::{buckets, complete};
@@ -30,9 +31,6 @@ use super::{buckets, complete};
 const BEFORE: Duration = Duration::from_millis(750);
 /// Time after the checks. Work that has waited for the same election ends within it, with its own status.
 const AFTER: Duration = Duration::from_millis(250);
-/// Words in the `User-Agent` of clients that are better off with silence. The crate `object_store` ends each attempt
-/// after 30 s, and repeats only one that has got no head.
-const SILENT_FOR: [&str; 2] = ["object_store", "lance/"];
 
 /// Thing that a request depends on. Each one may be on another node.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,8 +56,7 @@ pub(super) fn subjects(operation: Operation) -> &'static [Subject] {
 
 /// Runs beside the work of a request, and lets the head go once all checks pass.
 pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> Infallible {
-    let agent = call.head.header("user-agent").unwrap_or_default();
-    if SILENT_FOR.iter().any(|word| agent.contains(word)) {
+    if needs_silence(&call.head) {
         return pending().await;
     }
     loop {
@@ -70,6 +67,14 @@ pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> Infa
             return pending().await;
         }
     }
+}
+
+/// Returns whether a request may be of the crate `object_store`, which ends each attempt after 30 s, and repeats only
+/// one that has got no head. Programs replace its `User-Agent`, so the other headers tell.
+fn needs_silence(head: &Head) -> bool {
+    head.header("accept") == Some("*/*")
+        && head.header("content-type").is_none()
+        && head.header("amz-sdk-invocation-id").is_none()
 }
 
 /// Has a node check a subject. Returns false if that node is too old to do so.

@@ -101,9 +101,11 @@ fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_r
     };
     let bytes = content(1, 6 << 20);
     let (line, parts) = upload(&store, 1, "/data/long", &[&bytes]);
-    check(store.request(2, &line).send(&parts), "<CompleteMultipartUploadResult");
+    let of_curl = store.request(2, &line).with("accept", "*/*").with("content-type", "application/xml");
+    check(of_curl.send(&parts), "<CompleteMultipartUploadResult");
     let (line, parts) = upload(&store, 1, "/data/silent", &[&content(3, 3 << 20)]);
-    let silent = store.request(2, &line).with("user-agent", "object_store/0.14.2").send(&parts).succeeded();
+    let of_object_store = store.request(2, &line).with("accept", "*/*").with("user-agent", "polars");
+    let silent = of_object_store.send(&parts).succeeded();
     assert!(silent.header("content-length").is_some(), "{}", silent.head);
     let (line, parts) = upload(&store, 1, "/data/silent", &[&content(4, 3 << 20)]);
     let head = store.request(2, &line).head(&parts).replace("HTTP/1.1", "HTTP/1.0");
