@@ -13,6 +13,7 @@ use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
 use super::file::hash::identity_of;
 use super::path::{RelativePath, is_cut_file};
+use super::readable_objects::Withheld;
 use super::store::{Inner, Store};
 
 /// Name of the label with a segment's [`Attributes`].
@@ -36,6 +37,7 @@ pub(super) struct AttributeSource {
     lookup: RefCell<Option<Lookup>>,
     pub(super) is_plain_object: RefCell<Option<PathTest>>,
     pub(super) owner: Cell<Owner>,
+    pub(super) withheld: Withheld,
     is_refused: Cell<bool>,
 }
 

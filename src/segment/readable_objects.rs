@@ -2,6 +2,8 @@
 //!
 //! Owner and mode are no part of a file's identity, and get no flush. Each start looks at them again.
 
+use std::cell::{Cell, RefCell};
+
 use crate::ids::SegmentId;
 use crate::uring::{Dir, Errno, File, Stat};
 
@@ -9,7 +11,39 @@ use super::disk_error::{DiskError, Doing, failed};
 use super::path::RelativePath;
 use super::store::{Inner, Store};
 
+/// Failures to give objects or their folders to the owner.
+#[derive(Default)]
+pub(crate) struct Withheld {
+    last: RefCell<Option<DiskError>>,
+    count: Cell<u64>,
+}
+
+impl Withheld {
+    pub(crate) fn note(&self, error: DiskError) {
+        self.last.replace(Some(error));
+        self.count.set(self.count.get() + 1);
+    }
+
+    /// Returns the last failure, unless the owner has got everything since.
+    pub(crate) fn last(&self) -> Option<DiskError> {
+        self.last.borrow().clone()
+    }
+
+    /// Runs a walk through all objects. Earlier failures are forgotten if neither the walk nor a landing adds one.
+    pub(crate) async fn mend_by(&self, walk: impl Future<Output = ()>) {
+        let before = self.count.get();
+        walk.await;
+        if self.count.get() == before {
+            self.last.take();
+        }
+    }
+}
+
 impl Store {
+    pub(crate) fn withheld(&self) -> &Withheld {
+        &self.0.attributes.withheld
+    }
+
     /// Sets the function that returns whether a path has an object without attributes. It takes no id, because a
     /// version may land after the next one is committed.
     pub(crate) fn find_plain_objects_by(&self, lookup: impl Fn(&str) -> bool + 'static) {

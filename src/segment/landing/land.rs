@@ -225,7 +225,7 @@ impl Inner {
                 && given.insert(flight.folder_name())
                 && let Err(error) = Box::pin(self.give_folders(&flight.staging.want.path)).await
             {
-                tracing::warn!(%error, "the configured owner has not got the folder of an object");
+                self.attributes.withheld.note(error);
             }
         }
         for flight in flights {

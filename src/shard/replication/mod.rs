@@ -25,6 +25,7 @@ mod inline;
 mod inline_memory;
 mod inline_queue;
 mod objects;
+mod owner;
 mod readiness;
 mod reconcile;
 mod removals;

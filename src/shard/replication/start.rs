@@ -11,7 +11,7 @@ use crate::replica::segment_want;
 use crate::segment::{ATTRIBUTES_LABEL, Attributes, DiskError, Want as SegmentWant};
 use crate::transfer::{Driver, Failure, Fetcher};
 use crate::transport::Peer;
-use crate::uring::{Priority, yield_now};
+use crate::uring::Priority;
 
 impl Replication {
     /// Settles the files that an earlier process has left. `kept` returns the removed segments that readers need.
@@ -72,7 +72,7 @@ impl Replication {
         self.replica.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).derive_forever());
         if self.replica.store.gives_files_away() {
-            self.replica.spawn(Priority::Bulk, Rc::clone(self).give_earlier_objects());
+            self.replica.spawn(Priority::Bulk, Rc::clone(self).give_objects_forever());
         }
     }
 
@@ -83,28 +83,6 @@ impl Replication {
         self.inline_due.notify();
         self.problems.clear();
         self.removals.wake.notify();
-    }
-
-    /// Gives the objects of earlier processes to the owner that is configured now.
-    async fn give_earlier_objects(self: Rc<Self>) {
-        let replica = &self.replica;
-        let Some((last, _)) = replica.store.last_and_count() else { return };
-        let mut failure = None;
-        let mut after = None;
-        while let Some(id) = replica.store.next_held(after).filter(|id| *id <= last) {
-            // Files may be ahead of the stored manifest, which tells whether they are objects.
-            let is_known = || replica.is_stopped() || replica.manifest().applied() >= id.index;
-            replica.changed.until(|| is_known().then_some(())).await;
-            if replica.is_stopped() {
-                return;
-            }
-            failure = replica.store.give_held_object(id).await.err().or(failure);
-            after = Some(id);
-            yield_now().await;
-        }
-        if let Some(error) = failure {
-            tracing::warn!(shard = %replica.id, %error, "the configured owner has not got all objects");
-        }
     }
 
     /// Returns the segments that the start has to settle, and the index of the manifest.

@@ -7,8 +7,9 @@ use std::path::Path;
 use std::process::Command;
 
 use super::store::{Store, upload};
+use crate::cluster::fleet::Fleet;
 use crate::processes::add_config;
-use support::binary::{chmod, content, utf8};
+use support::binary::{chmod, content, run, succeeded, utf8};
 use support::wait::until;
 
 const READER: u32 = 65_534;
@@ -26,12 +27,24 @@ fn output_as(id: u32, program: &str, path: &Path, more: &[&str]) -> Vec<u8> {
         .stdout
 }
 
+fn may_give_files_away() -> bool {
+    chown(tempfile::NamedTempFile::new().expect("a file").path(), Some(READER), None).is_ok()
+}
+
+/// Names the owner of shard 0 on a stopped node, and opens the way to its directory.
+fn set_owner(store: &Store, node: u64, owner: &str) {
+    add_config(&store.fleet.root, node, &format!("[owner]\n0 = '{owner}'\n"));
+    let segments = store.fleet.segments(node);
+    let above = segments.ancestors().skip(1).take_while(|above| *above != std::env::temp_dir());
+    above.for_each(|above| chmod(above, 0o755));
+}
+
 /// Regression test: objects stayed the node's, so a reader needed the user that has the cluster's secret.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_configured_user_or_group_reads_earlier_and_new_objects_and_nothing_else() {
-    if chown(tempfile::NamedTempFile::new().expect("a file").path(), Some(READER), None).is_err() {
+    if !may_give_files_away() {
         return support::skip("root, to give files to another user");
     }
     let mut store = Store::found(3, "1");
@@ -48,10 +61,7 @@ fn slow_the_configured_user_or_group_reads_earlier_and_new_objects_and_nothing_e
     fill(&store, "old");
     for (node, owner) in [(1, format!("{READER}")), (2, format!(":{READER}")), (3, format!("1:{READER}"))] {
         store.fleet.stop(node);
-        add_config(&store.fleet.root, node, &format!("[owner]\n0 = '{owner}'\n"));
-        let segments = store.fleet.segments(node);
-        let above = segments.ancestors().skip(1).take_while(|above| *above != std::env::temp_dir());
-        above.for_each(|above| chmod(above, 0o755));
+        set_owner(&store, node, &owner);
         store.fleet.start(node);
     }
     store.fleet.all_ready();
@@ -76,4 +86,61 @@ fn slow_the_configured_user_or_group_reads_earlier_and_new_objects_and_nothing_e
     for path in String::from_utf8_lossy(&readable).lines() {
         assert!(path.contains("/segments/") || path.ends_with(".toml") || path.contains("log"), "{path}");
     }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_owner_reads_what_a_recovery_a_backup_and_the_trash_bring_back_beside_a_watched_directory() {
+    if !may_give_files_away() {
+        return support::skip("root, to give files to another user");
+    }
+    let mut store = Store::prepare(Fleet::temporary(3), "2");
+    add_config(&store.fleet.root, 1, "[register.1]\nquiet_seconds = 1\n");
+    store.fleet.found();
+    let bytes = content(1, 40_000);
+    store.done(1, "PUT /data", b"");
+    store.done(1, "PUT /data/a/b", &bytes);
+    let backups = store.fleet.root.join("backups");
+    assert!(store.fleet.run(1, &["backup", "create", utf8(&backups)]).status.success());
+    (1..=3).for_each(|node| store.fleet.stop(node));
+    set_owner(&store, 1, &format!(":{READER}"));
+    let config = store.fleet.config(1);
+    succeeded(&run(&["recover", "--yes", "--config", utf8(&config)]));
+    store.fleet.start(1);
+    let path = store.fleet.segments(1).join("data/a/b");
+    let is_readable = || output_as(READER, "cat", &path, &[]) == bytes;
+    until("the recovered object is readable", || is_readable() && store.fleet.is_ready(1));
+    let from_backup = || run(&["backup", "restore", utf8(&backups), "--config", utf8(&config)]);
+    let from_trash = || store.fleet.run(1, &["trash", "restore", "--since", "1h"]);
+    // The trashes of the two lost nodes cannot be read, which is exit code 9.
+    for (restore, code) in [(&from_backup as &dyn Fn() -> _, 0), (&from_trash, 9)] {
+        store.done(1, "DELETE /data/a/b", b"");
+        until("the file goes", || !path.exists());
+        until("the restored object is readable", || restore().status.code() == Some(code) && is_readable());
+    }
+}
+
+/// Regression test: only the log told of such an object, and only the next start tried again.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_an_object_that_the_owner_cannot_get_is_a_problem_until_it_can() {
+    let mut store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    store.done(1, "PUT /data/a/b", b"one");
+    let folder = store.fleet.segments(1).join("data/a");
+    until("it has landed", || folder.join("b").exists());
+    store.fleet.stop(1);
+    let chattr = |flag| Command::new("chattr").arg(flag).arg(&folder).status().is_ok_and(|end| end.success());
+    if !may_give_files_away() || !chattr("+i") {
+        return support::skip("root, to give files to another user");
+    }
+    set_owner(&store, 1, &format!(":{READER}"));
+    store.fleet.start(1);
+    let is_told = || store.fleet.status(1).map(|status| status["problems"].to_string().contains("[owner]"));
+    until("status tells it", || is_told() == Some(true));
+    assert!(chattr("-i"));
+    until("the problem ends", || is_told() == Some(false));
+    assert_eq!(output_as(READER, "cat", &folder.join("b"), &[]), b"one");
 }
