@@ -11,7 +11,7 @@ use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{InvalidMessage, ServerConfig};
+use rustls::{CipherSuite, InvalidMessage, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
 use super::rules::Rules;
@@ -26,6 +26,7 @@ static FAILURES: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
 /// Certificates of the port. A client gets the first one that has the name that it asks for, or else the first one.
 #[derive(Debug)]
 struct Choice {
+    /// The public one, and then the node's.
     certificates: Vec<Arc<CertifiedKey>>,
     /// Host of the endpoint's URL, if that is an address. Clients and older nodes that dial an address ask for no name.
     address: Option<ServerName<'static>>,
@@ -34,9 +35,22 @@ struct Choice {
 impl ResolvesServerCert for Choice {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let asked = hello.server_name().map_or(self.address.clone(), |name| name.try_into().ok());
-        let fitting = asked.and_then(|name| self.certificates.iter().find(|one| has_name(one, &name)));
+        let fits = |one: &&Arc<CertifiedKey>| asked.as_ref().is_some_and(|name| has_name(one, name));
+        let mut fitting = self.certificates.iter().filter(fits);
+        let fitting = if is_of_older_node(&hello) { fitting.next_back() } else { fitting.next() };
         fitting.or(self.certificates.first()).cloned()
     }
+}
+
+/// Returns whether a greeting is that of a node of 5f2e76a0, which asks for the host of `s3.url` and trusts only the
+/// cluster's authority. Clients of S3 also offer TLS 1.2, another order of the suites, or a protocol.
+fn is_of_older_node(hello: &ClientHello<'_>) -> bool {
+    let suites = [
+        CipherSuite::TLS13_AES_256_GCM_SHA384,
+        CipherSuite::TLS13_AES_128_GCM_SHA256,
+        CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
+    ];
+    hello.cipher_suites() == suites && hello.alpn().is_none()
 }
 
 /// Returns the port's side of TLS, or `None` for a plain port.
