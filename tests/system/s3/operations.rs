@@ -178,6 +178,28 @@ fn slow_full_disks_refuse_puts_and_take_them_again_after_a_deletion() {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
+fn slow_a_completion_that_finds_the_replica_full_names_that_and_succeeds_once_there_is_room() {
+    let place = Place::new();
+    let Some(disk) = Disk::mount(&place.root.join("node-2"), 96) else { return };
+    let mut store = Store::prepare(Fleet::new(&place.root, &loopback(2)), "1");
+    store.fleet.found();
+    store.done(1, "PUT /data", b"");
+    let bytes = content(1, 24 << 20);
+    let (line, parts) = upload(&store, 1, "/data/a", &[&bytes]);
+    write(&place.root, "node-2/filler", &vec![1; 64 << 20]);
+    let refusal = store.request(1, &line).send(&parts).text();
+    assert!(refusal.contains("<Error") && refusal.contains("InsufficientStorage"), "{refusal}");
+    assert_eq!(store.request(1, "HEAD /data/a").send(b"").status, 404);
+    fs::remove_file(place.root.join("node-2/filler")).expect("removed");
+    store.fleet.wait("it completes", |_| !store.request(1, &line).send(&parts).all("ETag").is_empty());
+    assert!(store.done(2, "GET /data/a", b"").body == bytes);
+    (1..=2).for_each(|node| store.fleet.kill(node));
+    drop(disk);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
 fn slow_buckets_and_watched_directories_keep_to_their_shards_through_a_recovery() {
     let mut store = Store::prepare(Fleet::temporary(3), "3");
     let (first, watch) =
