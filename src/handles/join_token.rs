@@ -294,13 +294,13 @@ pub async fn invite_with(
 ) -> Result<String, JoinRefused> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let secrets = admin.engine.secrets();
-    let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
+    let current = secrets.first().ok_or(JoinRefused::NotReady)?;
     let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
     // The previous secret may have leaked, so its tokens never yield the current one.
-    let (request, secret, previous, is_current) = match (accept(secret), previous) {
-        (Err(JoinRefused::Foreign), Some(previous)) => (accept(previous)?, previous, None, false),
-        (accepted, _) => (accepted?, secret, previous, true),
-    };
+    let is_current = !matches!(accept(current), Err(JoinRefused::Foreign));
+    let secret = if is_current { current } else { secrets.get(1).ok_or(JoinRefused::Foreign)? };
+    let previous = secrets.get(1).filter(|_| is_current);
+    let request = accept(secret)?;
     let members = admin.members().await.map_err(|_| JoinRefused::NotReady)?;
     let members: BTreeMap<NodeId, SocketAddr> = members
         .iter()

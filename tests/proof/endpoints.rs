@@ -94,8 +94,11 @@ impl<'a> Endpoints<'a> {
 
     /// Sends a request to a node, and counts its outcome. An answer that no fault explains is a finding.
     pub fn send(&self, node: usize, message: &Message, limit: Duration) -> Outcome {
-        let (Message { kind, line, headers, body, .. }, began) = (message, now());
-        let (address, headers, time) = (self.addresses[node - 1], headers.clone(), SystemTime::now());
+        let Message { kind, line, headers, body, .. } = message;
+        let began = now();
+        let address = self.addresses[node - 1];
+        let headers = headers.clone();
+        let time = SystemTime::now();
         let sent = Request { address, line, headers, key: self.key, time }.try_send(body, limit);
         let is_cut_off = |reply: &Reply| {
             reply.header("content-length").is_some_and(|bytes| bytes != reply.body.len().to_string())

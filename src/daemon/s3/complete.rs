@@ -159,7 +159,8 @@ async fn store(
     audience: Arc<Audience>,
 ) -> Result<Answer> {
     let head = &call.head;
-    let (path, conditions) = (path_of(&head.bucket, &head.key)?, conditions_of(head)?);
+    let path = path_of(&head.bucket, &head.key)?;
+    let conditions = conditions_of(head)?;
     let bucket = buckets::id(shard, &head.bucket).await?;
     is_in_bucket(upload_id(head), bucket).then_some(()).ok_or_else(unknown)?;
     let mut change = change(call, shard, &path, &conditions, &metadata.etag);
