@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::answer::{Answer, Body, With, body_of, empty};
 use super::rules::Tls;
-use super::tls::provider;
+use super::tls::{OlderNodes, provider};
 
 /// Header of a request with the cluster and the node that it is for.
 const ADDRESSEE: &str = "x-ringway-addressee";
@@ -40,6 +40,7 @@ pub(super) struct Links {
     cluster: ClusterId,
     own: NodeId,
     state: Mutex<State>,
+    pub(super) older: OlderNodes,
 }
 
 struct State {
@@ -82,7 +83,12 @@ pub(super) enum Unreached {
 impl Links {
     pub(super) fn new(engine: &Engine, tls: Option<&Tls>) -> Self {
         let config = engine.config();
-        Self { cluster: config.cluster, own: config.node, state: Mutex::new(State::new(tls)) }
+        Self {
+            cluster: config.cluster,
+            own: config.node,
+            state: Mutex::new(State::new(tls)),
+            older: OlderNodes::default(),
+        }
     }
 
     pub(super) fn set_tls(&self, tls: Option<&Tls>) {
@@ -105,9 +111,15 @@ impl Links {
         let (name, answer) = self.greet(node, url).await?;
         self.keep(node, url, name);
         self.check(&answer)?;
-        // An older node refuses the probe as an unsigned request, and does not tell its number.
-        let is_node = answer.headers().contains_key(ANSWERER) || is_from_node(&answer);
-        if is_node { Ok(()) } else { Err(Unreached::OtherProgram(answer.status())) }
+        if answer.headers().contains_key(ANSWERER) {
+            self.older.lock().remove(&node);
+        } else if is_from_node(&answer) {
+            // An older node refuses the probe as an unsigned request, and does not tell its number.
+            self.older.lock().insert(node);
+        } else {
+            return Err(Unreached::OtherProgram(answer.status()));
+        }
+        Ok(())
     }
 
     /// Returns the URL at which a node was last dialled or probed.

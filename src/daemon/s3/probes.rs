@@ -50,6 +50,7 @@ pub(super) async fn run(service: Arc<Service>) {
         let results = join_all(probes).await;
         asked.into_iter().zip(results).for_each(|(member, result)| findings.note(member, result));
         findings.forget_absent(&report);
+        service.peers.links.older.lock().retain(|node| report.member(*node).is_some());
         let unreached = findings.0.keys().copied().filter(|node| findings.failure(*node).is_some());
         service.peers.avoid(unreached.map(NodeId).collect());
         let Ok(placed) = service.engine.admin().placement().await else { continue };

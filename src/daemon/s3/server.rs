@@ -82,7 +82,7 @@ impl Server {
         let shared = Arc::new(Shared {
             service: Arc::clone(&service),
             places: Places::new(),
-            tls: watch::Sender::new(tls::acceptor(&service.rules())),
+            tls: watch::Sender::new(tls::acceptor(&service.rules(), &service.peers.links.older)),
             is_stopping: watch::Sender::new(false),
         });
         let probing = runtime.spawn(Box::pin(probes::run(Arc::clone(&service))));
@@ -107,7 +107,7 @@ impl Server {
         if !*self.shared.is_stopping.borrow() {
             self.shared.service.engine.tell_client_address(&rules.settings.url);
         }
-        self.shared.tls.send_replace(tls::acceptor(&rules));
+        self.shared.tls.send_replace(tls::acceptor(&rules, &self.shared.service.peers.links.older));
         self.shared.service.set_rules(rules);
     }
 

@@ -21,27 +21,16 @@ pub fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Asks for `/-/ready` as a client with one authority and one version.
-fn ask(
+pub fn ask(
     at: SocketAddr,
     authority: &str,
     name: &'static str,
     version: &'static SupportedProtocolVersion,
 ) -> io::Result<()> {
-    ask_by(client(provider(), authority, version), at, name)
-}
-
-fn client(
-    provider: Arc<CryptoProvider>,
-    authority: &str,
-    version: &'static SupportedProtocolVersion,
-) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(Certificates::decode(authority.as_bytes()).expect("PEM"));
-    let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]);
-    config.expect("a version").with_root_certificates(roots).with_no_client_auth()
-}
-
-fn ask_by(config: ClientConfig, at: SocketAddr, name: &'static str) -> io::Result<()> {
+    let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version]);
+    let config = config.expect("a version").with_root_certificates(roots).with_no_client_auth();
     let client = ClientConnection::new(config.into(), name.try_into().expect("a name")).expect("made");
     let mut stream = StreamOwned::new(client, TcpStream::connect(at)?);
     stream.sock.set_read_timeout(Some(PATIENCE))?;
@@ -83,23 +72,6 @@ fn each_client_gets_the_certificate_for_its_name_by_both_versions_and_failures_a
     assert!(node.end(libc::SIGTERM).success());
     let log = issued.text("log");
     assert!((10..=20).contains(&log.matches("the client speaks no TLS").count()), "{log}");
-}
-
-/// During an upgrade, a node of 5f2e76a0 got the public certificate if both had the host of `s3.url`.
-#[test]
-fn an_older_node_gets_the_certificate_of_its_own_authority() {
-    let Some(issued) = Issued::new() else { return };
-    let at = add_section(&issued);
-    issued.shell(r#"sign own ca $NAMES,DNS:s3.test; echo 'url = "https://s3.test"' >>node.toml"#);
-    let _node = issued.start("node --config node.toml --bootstrap");
-    let mut of_older = CryptoProvider::clone(&provider());
-    of_older.cipher_suites.retain(|suite| suite.version() == &TLS13);
-    let of_older = Arc::new(of_older);
-    ask_by(client(Arc::clone(&of_older), &issued.text("ca.crt"), &TLS13), at, "s3.test").expect("a node");
-    let mut with_protocol = client(of_older, &issued.text("public.crt"), &TLS13);
-    with_protocol.alpn_protocols.push(b"http/1.1".into());
-    ask_by(with_protocol, at, "s3.test").expect("a client with ALPN");
-    ask(at, &issued.text("public.crt"), "s3.test", &TLS12).expect("a client with TLS 1.2");
 }
 
 #[cfg(feature = "all-tests")]
