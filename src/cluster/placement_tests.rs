@@ -333,8 +333,10 @@ fn the_cluster_group_has_five_voters_in_different_zones_and_three_of_few_nodes()
     assert_eq!((next.len(), next.intersection(&five).count()), (5, 4), "only the lost one is replaced");
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
-fn a_thousand_nodes_lose_a_zone_and_every_shard_has_its_copies_again() {
+#[ignore = "long tier"]
+fn long_a_thousand_nodes_lose_a_zone_and_every_shard_has_its_copies_again() {
     let mut model = Model::new(3, 256);
     model.rules(|rules| PlacementRules { copies: 3, moves: 64, ..rules });
     (4..=1000).for_each(|node| model.join(node));

@@ -218,8 +218,10 @@ fn whatever_happens_the_moves_end_and_begin_no_more_copies_than_were_planned() {
     }
 }
 
+#[cfg(feature = "all-tests")]
 #[test]
-fn with_1024_shards_on_64_nodes_a_join_or_a_loss_moves_one_share() {
+#[ignore = "long tier"]
+fn long_with_1024_shards_on_64_nodes_a_join_or_a_loss_moves_one_share() {
     let mut model = Model::placed(63, 1024, 3);
     model.rules(|rules| PlacementRules { moves: 1024, ..rules });
     assert_even(&model.loads());

@@ -220,13 +220,24 @@ fn any_list_of_leaves_gives_what_ring_gives() {
 }
 
 #[test]
-fn chunks_and_trees_are_the_same_by_every_kernel_around_every_boundary() {
+fn chunks_and_trees_are_the_same_by_every_kernel_around_a_leaf_and_a_chunk() {
+    compare_kernels_around(&[1, 16]);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "long tier"]
+fn long_chunks_and_trees_are_the_same_by_every_kernel_around_every_boundary() {
+    compare_kernels_around(&[1, 2, 9, 10, 15, 16, 17]);
+}
+
+fn compare_kernels_around(leaves: &[usize]) {
     let bytes = content(CHUNK_BYTES + 3 * LEAF_BYTES);
     let around = |at: usize| [at - 65, at - 64, at - 9, at - 8, at - 1, at, at + 1, at + 63, at + 64];
-    let places = [1, 2, 9, 10, 15, 16, 17].map(|leaves| leaves * LEAF_BYTES);
+    let places = leaves.iter().map(|count| count * LEAF_BYTES);
     let mut state = 0xfeed_face_cafe_beef;
     for kernel in kernels() {
-        for len in places.into_iter().flat_map(around) {
+        for len in places.clone().flat_map(around) {
             let content = &bytes[7..7 + len];
             let tree = |kernel, longest: usize, state: &mut u64| {
                 let (mut hasher, mut rest) = (TreeHasher::new(kernel), content);

@@ -499,12 +499,22 @@ mod tests {
 
     #[test]
     fn a_pin_stays_until_its_removal_whatever_records_change() {
+        check_pins_in_all_orders(4);
+    }
+
+    #[cfg(feature = "all-tests")]
+    #[test]
+    #[ignore = "long tier"]
+    fn long_a_pin_stays_through_any_five_changes() {
+        check_pins_in_all_orders(5);
+    }
+
+    fn check_pins_in_all_orders(length: u32) {
         let puts = [(1, "a", 7), (1, "b", 7), (1, "a", 8), (2, "a", 8), (3, "b", 7)];
         let puts = puts.map(|(index, path, root)| record(index, path, root));
         let versions = [puts[0].version(), puts[2].version(), puts[3].version()];
         let changes = puts.len() + 2;
         let all = changes + 2 * versions.len();
-        let length = 5;
         for case in 0..all.pow(length) {
             let (mut table, mut pins) = (Table::default(), BTreeSet::new());
             table.last_with_content(Digest::default(), None);
