@@ -12,7 +12,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(15);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(15);
+    pub const READ: Self = Self(16);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -49,6 +49,8 @@ impl Level {
     pub const KEPT_CUTS: Self = Self(14);
     /// Level from which on the cluster knows the shards for buckets.
     pub const BUCKETS: Self = Self(15);
+    /// Level from which on a put streams into drafts, and the parts of uploads are objects.
+    pub const STREAMS: Self = Self(16);
 }
 
 impl Default for Level {
