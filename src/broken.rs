@@ -30,6 +30,14 @@ pub enum Broken {
     AnswerForgotten,
     /// A manifest does not look at its receipts, so that a repeated change is judged as a new one.
     ReceiptIgnored,
+    /// A manifest performs an attempt after a later one of the same call.
+    LaterAttemptIgnored,
+    /// A manifest performs a batch whose drafts were confirmed below its floor.
+    FloorIgnored,
+    /// A change of the voters does not raise the floor.
+    FloorIgnoresVoters,
+    /// An object keeps its proposer's time, also if it replaces a newer one.
+    ObjectTimeFalls,
     /// A registrar does not ask for the outcome of proposals that an earlier process sent, and treats them as never
     /// applied.
     AskedAgain,

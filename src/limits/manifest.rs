@@ -56,6 +56,8 @@ pub const SESSIONS_MAX: usize = 4096;
 pub const SESSIONS_RETIRED_MAX: usize = 4096;
 /// Receipts of the latest batches with conditions or a token that a manifest keeps. Each has 48 bytes in a snapshot.
 pub const RECEIPTS_MAX: usize = 16_384;
+/// Repeated calls whose highest attempt a manifest keeps. Each has 32 bytes in a snapshot.
+pub const REPEATED_CALLS_MAX: usize = 16_384;
 /// Target size of one slice of a snapshot, in bytes. Writing a slice takes under a millisecond, after which other tasks
 /// run. A single entry may be larger.
 pub const SNAPSHOT_SLICE_BYTES: usize = 128 * 1024;
@@ -77,7 +79,7 @@ const SNAPSHOT_GROWING_BYTES_MAX: usize =
 /// all of them paths and labels. A snapshot that is announced as larger is invalid.
 pub const SNAPSHOT_BYTES_MAX: u64 = (ENTRIES_MAX * SNAPSHOT_ENTRY_BYTES_MAX
     + SESSIONS_MAX * SNAPSHOT_SESSION_BYTES_MAX
-    + (SESSIONS_RETIRED_MAX + RECEIPTS_MAX) * 64
+    + (SESSIONS_RETIRED_MAX + RECEIPTS_MAX + REPEATED_CALLS_MAX) * 64
     + SNAPSHOT_GROWING_BYTES_MAX
     + 2 * ENTRY_BYTES_MAX) as u64;
 /// Snapshot files of a group that are kept: the latest ones.
@@ -91,7 +93,7 @@ const _: () = assert!(SEGMENT_CHUNKS_MAX * 32 <= SNAPSHOT_ARCHIVE_BYTES_MAX as u
 const _: () = assert!((ENTRIES_MAX as u64).checked_mul(SEGMENT_BYTES_MAX).is_some());
 const _: () = assert!(ENTRIES_MAX * LABELS_MAX < u32::MAX as usize);
 const _: () = assert!(SNAPSHOT_SLICE_BYTES + ENTRY_BYTES_MAX < SNAPSHOT_ARCHIVE_BYTES_MAX);
-const _: () = assert!((SESSIONS_RETIRED_MAX + RECEIPTS_MAX) * 64 < ENTRY_BYTES_MAX);
+const _: () = assert!((SESSIONS_RETIRED_MAX + RECEIPTS_MAX + REPEATED_CALLS_MAX) * 64 < ENTRY_BYTES_MAX);
 const _: () = assert!(SNAPSHOT_GROWING_BYTES_MAX + ENTRY_BYTES_MAX < SNAPSHOT_ARCHIVE_BYTES_MAX);
 const _: () = assert!(PROPOSALS_IN_FLIGHT_MAX <= SESSION_OUTCOMES_MAX);
 const _: () =

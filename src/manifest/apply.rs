@@ -16,10 +16,11 @@ use super::conditional::ArchivedCondition;
 use super::entry::{Entry, Extras, NO_ORIGIN};
 use super::growing::Ticket;
 use super::outcome::{Outcome, Reason, Refusal};
-use super::path::SafePath;
+use super::path::{SafePath, is_below_puts, is_hidden};
 use super::session::Admission;
 use super::state::State;
 use super::validate::sorted;
+use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, SegmentId, UnixNanos};
 use crate::limits::ENTRIES_MAX;
 
@@ -29,6 +30,21 @@ pub(super) enum Rules {
     First,
     /// Rules of level 13, which `objects` lists.
     Objects,
+    /// Rules of level 16, which `streams` lists.
+    Streams {
+        restores: bool,
+    },
+}
+
+impl Rules {
+    /// Returns whether a change of this segment counts for `Condition::Unchanged`.
+    fn counts(self, entry: &Entry) -> bool {
+        match self {
+            Self::First => true,
+            Self::Objects => !is_hidden(&entry.path),
+            Self::Streams { .. } => !is_below_puts(&entry.path),
+        }
+    }
 }
 
 impl State {
@@ -102,11 +118,7 @@ impl State {
         let performed = batch.validate().and_then(|()| self.check(conditions));
         match performed.and_then(|()| self.perform(index, batch, rules)) {
             Ok(changes) => {
-                if changes
-                    .came()
-                    .chain(changes.went())
-                    .any(|entry| rules == Rules::First || !entry.is_hidden())
-                {
+                if changes.came().chain(changes.went()).any(|entry| rules.counts(entry)) {
                     self.last_change.iter_mut().for_each(|last| *last = index);
                 }
                 Effect::applied(index, changes)
@@ -199,15 +211,24 @@ impl State {
         let previous = match (self.by_path(&registration.path).map(Rc::clone), rules) {
             (Some(previous), _) => previous,
             (None, Rules::First) => return Err(Reason::NotFound),
-            (None, Rules::Objects) => return self.register(id, proposed_at, registration),
+            (None, Rules::Objects | Rules::Streams { .. }) => {
+                return self.register(id, proposed_at, registration);
+            }
         };
-        let is_object = rules == Rules::Objects && registration.origin.native() == NO_ORIGIN;
+        let is_object = rules != Rules::First && registration.origin.native() == NO_ORIGIN;
         let version = previous.version.saturating_add(1);
         if !is_object && previous.is_said_by(registration) {
             return Ok(Change::Unchanged { ordinal: id.ordinal, id: Some(previous.id) });
         }
         self.remove(&previous);
-        let entry = self.entry_of(id, proposed_at, registration, previous.shared_path(), version);
+        let mut entry = self.entry_of(id, proposed_at, registration, previous.shared_path(), version);
+        if is_object
+            && matches!(rules, Rules::Streams { restores: false })
+            && !broken::is(Broken::ObjectTimeFalls)
+        {
+            // The proposer may have dated the object before it knew of this version.
+            entry.sealed_at = entry.sealed_at.max(previous.sealed_at);
+        }
         let entry = Rc::new(entry);
         self.insert(Rc::clone(&entry));
         Ok(Change::Updated { entry, previous })

@@ -12,6 +12,7 @@ use rkyv::string::{ArchivedString, StringResolver};
 use rkyv::with::{ArchiveWith, DeserializeWith, SerializeWith};
 use rkyv::{Archive, Deserialize, Place, Serialize};
 
+use super::attempts::AttemptRecord;
 use super::entry::Entry;
 use super::fence::FenceRecord;
 use super::growing::GrowingRecord;
@@ -36,6 +37,9 @@ pub const HEAD_VERSION_WITH_RECEIPTS: u16 = 4;
 
 /// Version of the head of a snapshot whose state has had a growing file.
 pub const HEAD_VERSION_WITH_GROWING: u16 = 5;
+
+/// Version of the head of a snapshot whose state has a floor.
+pub const HEAD_VERSION_WITH_FLOOR: u16 = 6;
 
 /// Payload of one archive. A snapshot has a head, then sessions, then entries; the last archive's header is marked.
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -86,6 +90,15 @@ pub(super) struct HeadWithReceipts {
 pub(super) struct HeadWithGrowing {
     pub(super) rest: HeadWithReceipts,
     pub(super) growing: GrowingRecord,
+}
+
+/// Payload of a head of version `HEAD_VERSION_WITH_FLOOR`.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct HeadWithFloor {
+    pub(super) rest: HeadWithReceipts,
+    pub(super) growing: Option<GrowingRecord>,
+    pub(super) floor: LogIndex,
+    pub(super) attempts: Vec<AttemptRecord>,
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]

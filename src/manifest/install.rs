@@ -12,6 +12,7 @@ use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
+use super::attempts::Attempts;
 use super::command::Tier;
 use super::entry::{Entry, Extras};
 use super::fence::Fence;
@@ -19,11 +20,11 @@ use super::format::{
     ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
 };
 use super::format::{
-    ArchivedHeadWithChange, ArchivedHeadWithFence, ArchivedHeadWithGrowing, ArchivedHeadWithReceipts,
-    HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS,
-    SNAPSHOT_VERSION, SessionRecord,
+    ArchivedHeadWithChange, ArchivedHeadWithFence, ArchivedHeadWithFloor, ArchivedHeadWithGrowing,
+    ArchivedHeadWithReceipts, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR,
+    HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS, SNAPSHOT_VERSION, SessionRecord,
 };
-use super::growing::Growing;
+use super::growing::{ArchivedGrowingRecord, Growing};
 use super::keys::{ById, ByPath};
 use super::labels::{Carriers, LabelIndex, LabelRef};
 use super::path::{PathError, SafePath};
@@ -113,6 +114,8 @@ pub struct Installer {
     found: Totals,
     sessions: Sessions,
     receipts: Receipts,
+    attempts: Attempts,
+    floor: Option<LogIndex>,
     growing: Growing,
     labels: LabelIndex,
     carriers: Carriers,
@@ -185,6 +188,8 @@ impl Installer {
             found: Totals::default(),
             sessions: Sessions::default(),
             receipts: Receipts::default(),
+            attempts: Attempts::default(),
+            floor: None,
             growing: Growing::default(),
             labels: LabelIndex::default(),
             carriers: Carriers::default(),
@@ -203,7 +208,7 @@ impl Installer {
         let mut scratch = std::mem::take(&mut self.scratch);
         let (header, payload) = match open(SNAPSHOT_VERSION) {
             Err(ArchiveError::Version {
-                found: found @ HEAD_VERSION_WITH_CHANGE..=HEAD_VERSION_WITH_GROWING,
+                found: found @ HEAD_VERSION_WITH_CHANGE..=HEAD_VERSION_WITH_FLOOR,
                 ..
             }) => {
                 let (header, payload) = open(found).map_err(SnapshotError::Archive)?;
@@ -248,7 +253,7 @@ impl Installer {
         let by_id: BTreeSet<_> = of_ids.into_iter().map(|(_, entry)| ById(entry)).collect();
         check("distinct segment ids", self.found.entries, by_id.len() as u64)?;
         let by_path = self.entries.into_iter().map(ByPath).collect();
-        Ok(State {
+        let mut state = State {
             applied: self.index,
             last_change: self.last_change,
             fence: self.fence.0,
@@ -259,10 +264,15 @@ impl Installer {
             bytes_total: self.found.bytes,
             sessions: self.sessions,
             receipts: self.receipts,
+            attempts: self.attempts,
             growing: self.growing,
             sum: ManifestSum::without_entries_to(self.index),
             ..State::default()
-        })
+        };
+        if let Some(floor) = self.floor {
+            state.raise_floor(floor);
+        }
+        Ok(state)
     }
 
     fn check_sequence(&self, header: &ArchiveHeader, part: PartKind) -> Result<(), SnapshotError> {
@@ -293,11 +303,21 @@ impl Installer {
                 let later = access::<ArchivedHeadWithReceipts>(header, payload)?;
                 (&later.head, later.last_change.as_ref(), later.fence.as_ref(), &later.receipts[..])
             }
-            _ => {
+            HEAD_VERSION_WITH_GROWING => {
                 let ArchivedHeadWithGrowing { rest, growing } = access(header, payload)?;
-                let why = "its growing files break a rule".to_owned();
-                let growing = Growing::restore(growing, LogIndex(header.index));
-                self.growing = growing.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
+                self.take_growing(header, growing)?;
+                (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
+            }
+            _ => {
+                let ArchivedHeadWithFloor { rest, growing, floor, attempts } = access(header, payload)?;
+                if let Some(growing) = growing.as_ref() {
+                    self.take_growing(header, growing)?;
+                }
+                bounded("the floor", floor.native().0, header.index)?;
+                self.floor = Some(floor.native());
+                let why = "its attempts break a rule".to_owned();
+                let attempts = Attempts::restore(attempts, LogIndex(header.index));
+                self.attempts = attempts.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
                 (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }
         };
@@ -311,6 +331,17 @@ impl Installer {
         let receipts = Receipts::restore(receipts, self.index);
         self.receipts =
             receipts.ok_or_else(|| SnapshotError::Payload { part: header.ordinal, why: why() })?;
+        Ok(())
+    }
+
+    fn take_growing(
+        &mut self,
+        header: &ArchiveHeader,
+        record: &ArchivedGrowingRecord,
+    ) -> Result<(), SnapshotError> {
+        let why = "its growing files break a rule".to_owned();
+        let growing = Growing::restore(record, LogIndex(header.index));
+        self.growing = growing.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
         Ok(())
     }
 

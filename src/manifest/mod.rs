@@ -13,6 +13,7 @@
 //! `command`, `outcome` and `format` fix the bytes on disk and on the wire.
 
 mod apply;
+mod attempts;
 mod changes;
 mod command;
 mod conditional;
@@ -35,11 +36,13 @@ mod retired;
 mod session;
 mod snapshot;
 mod state;
+mod streams;
 mod sum;
 #[cfg(test)]
 mod tests;
 mod validate;
 
+pub use attempts::CallAttempt;
 pub use changes::{Change, Changes, Effect};
 pub use command::{
     ArchivedBatch, ArchivedCommand, ArchivedOperation, Batch, Command, Label, Operation, Registration, Tier,
@@ -54,11 +57,12 @@ pub use inline::{CommandV7, InlineFile};
 pub use install::{Installer, SnapshotError};
 pub use objects::{CommandV13, RENAME_REASON};
 pub use outcome::{Outcome, Reason, Refusal};
-pub use path::{PUTS_FOLDER, PathError, RESERVED_COMPONENT, SafePath, hidden_path, is_hidden};
+pub use path::{PUTS_FOLDER, PathError, RESERVED_COMPONENT, SafePath, hidden_path, is_below_puts, is_hidden};
 pub use receipt::{BatchName, CommandV9};
 pub use retired::ReadableVersion;
 pub use session::Session;
 pub use snapshot::{Replaced, SnapshotWriter};
 pub use state::{Page, State};
+pub use streams::{CommandV16, Terms};
 pub use sum::ManifestMark;
 pub use validate::check_labels;

@@ -17,7 +17,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::apply::Rules;
 use super::changes::{Change, Changes, Effect};
-use super::command::{self, ArchivedOperation};
+use super::command::{self, ArchivedBatch, ArchivedOperation};
 use super::entry::{Entry, NO_ORIGIN};
 use super::inline::{ArchivedCommandV7, CommandV7, InlineFile};
 use super::outcome::Outcome;
@@ -61,13 +61,10 @@ impl CommandV13 {
     /// The bytes are not a command of this format, or there are too many.
     pub fn proposer(bytes: &[u8], sender: NodeId) -> Result<Option<NodeId>, DecodeError> {
         let mut scratch = ValueBytes::new();
-        let batch = match access_value::<ArchivedCommandV13>(bytes, &mut scratch)? {
-            ArchivedCommandV13::Batch { command, .. } => &command.batch,
-            ArchivedCommandV13::Discard(_) => return Ok(Some(sender)),
-        };
-        let node = batch.session.native().node();
-        let is_own = |operation: &ArchivedOperation| operation.is_of(node) || operation.is_of(NO_ORIGIN);
-        Ok(batch.operations.iter().all(is_own).then_some(node))
+        Ok(match access_value::<ArchivedCommandV13>(bytes, &mut scratch)? {
+            ArchivedCommandV13::Batch { command, .. } => command.batch.proposer_of_objects(),
+            ArchivedCommandV13::Discard(_) => Some(sender),
+        })
     }
 
     /// Returns the changed paths that are not hidden. Returns `None` if there are none.
@@ -96,6 +93,15 @@ impl CommandV13 {
     }
 }
 
+impl ArchivedBatch {
+    /// Returns the owner of the session, if no segment in the batch has another node as its origin.
+    pub(super) fn proposer_of_objects(&self) -> Option<NodeId> {
+        let node = self.session.native().node();
+        let is_own = |operation: &ArchivedOperation| operation.is_of(node) || operation.is_of(NO_ORIGIN);
+        self.operations.iter().all(is_own).then_some(node)
+    }
+}
+
 impl State {
     /// Applies a command of level 13 that the log carries at `index`. If the bytes are not a command, only the index
     /// advances.
@@ -110,15 +116,15 @@ impl State {
             Ok(ArchivedCommandV13::Batch { name, command }) => {
                 // The conditions need the index of the last change, as in `apply_v3`.
                 self.last_change.get_or_insert(index);
+                let perform = |state: &mut Self| {
+                    state.perform_if(index, &command.batch, &command.conditions, Rules::Objects)
+                };
                 self.admit_batch(index, &command.batch, |state| match name.as_ref() {
-                    Some(name) => state.perform_named(index, name, command, Rules::Objects),
-                    None => state.perform_if(index, &command.batch, &command.conditions, Rules::Objects),
+                    Some(name) => state.perform_named(index, name, perform),
+                    None => perform(state),
                 })
             }
-            Ok(ArchivedCommandV13::Discard(ids)) => {
-                let changes = ids.iter().filter_map(|id| self.discard(id.native()));
-                Effect::applied(index, Changes(changes.collect()))
-            }
+            Ok(ArchivedCommandV13::Discard(ids)) => self.discard(index, ids, is_hidden),
         }
     }
 
@@ -128,11 +134,20 @@ impl State {
         near.filter(|entry| entry.is_hidden())
     }
 
-    fn discard(&mut self, id: SegmentId) -> Option<Change> {
-        let entry = Rc::clone(self.entry(&id).filter(|entry| entry.is_hidden())?);
-        self.remove(&entry);
-        self.watches.went(&entry);
-        Some(Change::Deleted { entry, reason: "abandoned".into() })
+    /// Deletes those of the segments whose paths `may_go`.
+    pub(super) fn discard(
+        &mut self,
+        index: LogIndex,
+        ids: &[rkyv::Archived<SegmentId>],
+        may_go: fn(&str) -> bool,
+    ) -> Effect {
+        let changes = ids.iter().filter_map(|id| {
+            let entry = Rc::clone(self.entry(&id.native()).filter(|entry| may_go(&entry.path))?);
+            self.remove(&entry);
+            self.watches.went(&entry);
+            Some(Change::Deleted { entry, reason: "abandoned".into() })
+        });
+        Effect::applied(index, Changes(changes.collect()))
     }
 }
 

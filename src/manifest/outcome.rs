@@ -134,6 +134,15 @@ pub enum Refusal {
     /// The limit on growing files is reached.
     #[error("the shard has {TAILS_MAX} growing files and takes no more")]
     GrowingFull,
+    /// The drafts of the batch need new confirmations. Exists from level 16 on, like the refusal below.
+    #[error("the contents were confirmed before log entry {floor}, and may be gone; put them again")]
+    BelowFloor {
+        /// Floor of the manifest.
+        floor: LogIndex,
+    },
+    /// The client has given this attempt up, and has made a later one.
+    #[error("a later attempt of this call has reached the log; give a new call a new id")]
+    Superseded,
 }
 
 /// Reason why an operation failed.
@@ -248,6 +257,8 @@ mod tests {
             Refusal::NotThere { condition: 3 },
             Refusal::TokenUsed { at: LogIndex(4) },
             Refusal::Outdated,
+            Refusal::BelowFloor { floor: LogIndex(5) },
+            Refusal::Superseded,
             Refusal::Operation { ordinal: 1, reason: Reason::Growing },
             Refusal::Fenced { epoch: u64::MAX, holder: NodeId(7) },
         ];

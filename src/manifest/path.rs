@@ -155,6 +155,12 @@ impl fmt::Display for SafePath<'_> {
     }
 }
 
+/// Returns whether a path lies in `PUTS_FOLDER`, at any depth.
+#[must_use]
+pub fn is_below_puts(path: &str) -> bool {
+    path.strip_prefix(PUTS_FOLDER).is_some_and(|rest| rest.starts_with('/'))
+}
+
 /// Returns the hidden path for these random bytes.
 #[must_use]
 pub fn hidden_path(random: [u8; 16]) -> String {

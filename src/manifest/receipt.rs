@@ -16,7 +16,7 @@ use super::apply::Rules;
 use super::changes::Effect;
 use super::command::{self, Operation};
 use super::conditional::Condition;
-use super::inline::{ArchivedCommandV7, CommandV7, InlineFile};
+use super::inline::{CommandV7, InlineFile};
 use super::outcome::{Outcome, Refusal};
 use super::state::State;
 use crate::broken::{self, Broken};
@@ -25,7 +25,7 @@ use crate::limits::RECEIPTS_MAX;
 use crate::wire::{DecodeError, ValueBytes, access_value, encode_value};
 
 /// First half of a SHA-256.
-type Key = [u8; 16];
+pub(super) type Key = [u8; 16];
 /// First bytes of the digest of a batch's operations, which depend on its paths alone. A repetition whose files are
 /// gone can still compare these.
 const PATHS_BYTES: usize = 8;
@@ -174,7 +174,9 @@ impl State {
         // The conditions need the index of the last change, as in `apply_v3`.
         self.last_change.get_or_insert(index);
         self.admit_batch(index, &command.batch, |state| {
-            state.perform_named(index, name, command, Rules::First)
+            state.perform_named(index, name, |state| {
+                state.perform_if(index, &command.batch, &command.conditions, Rules::First)
+            })
         })
     }
 
@@ -183,14 +185,13 @@ impl State {
         &mut self,
         index: LogIndex,
         name: &ArchivedBatchName,
-        command: &ArchivedCommandV7,
-        rules: Rules,
+        perform: impl FnOnce(&mut Self) -> Effect,
     ) -> Effect {
         let earlier = self.receipts.get(&name.key).filter(|_| !broken::is(Broken::ReceiptIgnored));
         if let Some(earlier) = earlier.filter(|_| name.is_token) {
             return earlier.answer(name);
         }
-        let effect = self.perform_if(index, &command.batch, &command.conditions, rules);
+        let effect = perform(self);
         let Outcome::Applied { changed, unchanged, .. } = effect.outcome else {
             return earlier.map_or(effect, |earlier| earlier.answer(name));
         };
@@ -295,7 +296,7 @@ impl Fields {
     }
 }
 
-fn token_key(token: &str) -> Key {
+pub(super) fn token_key(token: &str) -> Key {
     let mut fields = Fields::new("token");
     fields.add(token.as_bytes(), &[]);
     fields.finish()

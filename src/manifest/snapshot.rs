@@ -18,12 +18,13 @@ use rkyv::api::high::to_bytes_in;
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
+use super::attempts::AttemptRecord;
 use super::entry::Entry;
 use super::fence::{Fence, FenceRecord};
 use super::format::{
-    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_GROWING,
-    HEAD_VERSION_WITH_RECEIPTS, Head, HeadWithChange, HeadWithFence, HeadWithGrowing, HeadWithReceipts,
-    LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
+    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR,
+    HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS, Head, HeadWithChange, HeadWithFence,
+    HeadWithFloor, HeadWithGrowing, HeadWithReceipts, LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
 };
 use super::growing::GrowingRecord;
 use super::labels::LabelRef;
@@ -74,6 +75,8 @@ pub struct SnapshotWriter {
     sessions: Sessions,
     receipts: Vec<Receipt>,
     growing: Option<GrowingRecord>,
+    floor: Option<LogIndex>,
+    attempts: Vec<AttemptRecord>,
     gone: Rc<RefCell<Gone>>,
     step: Step,
     ordinal: u32,
@@ -109,6 +112,8 @@ impl State {
             sessions: self.sessions.clone(),
             receipts: self.receipts.records(),
             growing: self.growing.record(),
+            floor: self.floor,
+            attempts: self.attempts.records(),
             gone,
             step: Step::Head,
             ordinal: 0,
@@ -201,7 +206,9 @@ impl SnapshotWriter {
     fn seal(&mut self, part: Part) -> AlignedVec<ARCHIVE_ALIGNMENT> {
         let buffer = archive_buffer(SNAPSHOT_SLICE_BYTES);
         let (version, bytes) = match (part, self.last_change, self.fence) {
-            (Part::Head(head), last_change, fence) if !self.receipts.is_empty() || self.growing.is_some() => {
+            (Part::Head(head), last_change, fence)
+                if !self.receipts.is_empty() || self.growing.is_some() || self.floor.is_some() =>
+            {
                 let fence = fence.map(|(fence, at)| FenceRecord { fence, at });
                 let head = HeadWithReceipts {
                     head,
@@ -209,12 +216,19 @@ impl SnapshotWriter {
                     fence,
                     receipts: std::mem::take(&mut self.receipts),
                 };
-                match self.growing.take() {
-                    Some(growing) => {
+                match (self.floor, self.growing.take()) {
+                    (Some(floor), growing) => {
+                        let attempts = std::mem::take(&mut self.attempts);
+                        let head = HeadWithFloor { rest: head, growing, floor, attempts };
+                        (HEAD_VERSION_WITH_FLOOR, to_bytes_in::<_, rancor::Error>(&head, buffer))
+                    }
+                    (None, Some(growing)) => {
                         let head = HeadWithGrowing { rest: head, growing };
                         (HEAD_VERSION_WITH_GROWING, to_bytes_in::<_, rancor::Error>(&head, buffer))
                     }
-                    None => (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in::<_, rancor::Error>(&head, buffer)),
+                    (None, None) => {
+                        (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in::<_, rancor::Error>(&head, buffer))
+                    }
                 }
             }
             (Part::Head(head), last_change, Some((fence, at))) => {

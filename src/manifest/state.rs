@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::Rc;
 
+use super::attempts::Attempts;
 use super::entry::Entry;
 use super::fence::Fence;
 use super::growing::Growing;
@@ -40,6 +41,8 @@ pub struct State {
     /// Sessions that a fence has ended, with their outcomes. No snapshot has them, so no command depends on them.
     pub(super) fenced_sessions: Vec<(SessionId, Session)>,
     pub(super) receipts: Receipts,
+    pub(super) attempts: Attempts,
+    pub(super) floor: Option<LogIndex>,
     pub(super) growing: Growing,
     pub(super) watches: Watches,
     pub(super) sum: ManifestSum,

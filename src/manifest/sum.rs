@@ -24,7 +24,7 @@ const MARKS_MAX: usize = 16;
 pub struct ManifestMark {
     /// Log index of the last applied entry.
     pub index: LogIndex,
-    /// Digest of all segments at that index.
+    /// Digest of all segments and of the floor at that index.
     pub digest: Digest,
 }
 
@@ -76,6 +76,11 @@ impl ManifestSum {
         }
         let removed = lanes(entry, &mut self.scratch);
         self.lanes.iter_mut().zip(removed).for_each(|(lane, removed)| *lane = lane.wrapping_sub(removed));
+    }
+
+    /// Counts a rise of the floor. Replicas with different floors would decide later batches differently.
+    pub(super) fn add_to_floor(&mut self, entries: u64) {
+        self.lanes[0] = self.lanes[0].wrapping_add(entries);
     }
 
     /// Remembers the digest if `index` is one of those that nodes compare.

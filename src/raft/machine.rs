@@ -42,6 +42,9 @@ pub trait Machine: Sized + fmt::Debug + 'static {
     /// Advances the state past an entry without a command.
     fn pass(&mut self, index: LogIndex);
 
+    /// Notes that the members of the group have changed at the last applied index.
+    fn change_members(&mut self) {}
+
     /// Returns the index of the last applied entry.
     fn applied(&self) -> LogIndex;
 
@@ -122,6 +125,7 @@ impl Machine for State {
             CommandFormat::V9 | CommandFormat::V9Inline => self.apply_v9(index, command),
             CommandFormat::V10 => self.apply_v10(index, command),
             CommandFormat::V13 | CommandFormat::V13Inline => self.apply_v13(index, command),
+            CommandFormat::V16 | CommandFormat::V16Inline => self.apply_v16(index, command),
         }
     }
 
@@ -131,6 +135,10 @@ impl Machine for State {
 
     fn pass(&mut self, index: LogIndex) {
         Self::pass(self, index);
+    }
+
+    fn change_members(&mut self) {
+        Self::change_members(self);
     }
 
     fn applied(&self) -> LogIndex {
@@ -195,13 +203,15 @@ impl Machine for ClusterState {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
             CommandFormat::V2 => self.apply_v2(index, command),
-            // Levels 3, 7, 10 and 13 have no command for the cluster. No bytes are no command, which is refused.
+            // Levels 3, 7, 10, 13 and 16 have no command for the cluster. No bytes are no command, which is refused.
             CommandFormat::V3
             | CommandFormat::V7
             | CommandFormat::V9Inline
             | CommandFormat::V10
             | CommandFormat::V13
-            | CommandFormat::V13Inline => self.apply_v2(index, &[]),
+            | CommandFormat::V13Inline
+            | CommandFormat::V16
+            | CommandFormat::V16Inline => self.apply_v2(index, &[]),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
             CommandFormat::V9 => self.apply_v9(index, command),

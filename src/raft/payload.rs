@@ -45,13 +45,17 @@ pub enum CommandFormat {
     V13,
     /// Command of level 13 with the content of small files.
     V13Inline,
+    /// Command that exists from level 16 of the cluster on.
+    V16,
+    /// Command of level 16 with the content of small files.
+    V16Inline,
 }
 
 impl CommandFormat {
     /// Returns whether a command of this format has the content of small files.
     #[must_use]
     pub fn has_files(self) -> bool {
-        matches!(self, Self::V7 | Self::V9Inline | Self::V13Inline)
+        matches!(self, Self::V7 | Self::V9Inline | Self::V13Inline | Self::V16Inline)
     }
 }
 

@@ -1,6 +1,7 @@
 //! openraft's state machine storage: applies committed entries, writes snapshots and installs them.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::pin::Pin;
@@ -11,7 +12,7 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
 use crate::broken::{self, Broken};
-use crate::ids::GroupId;
+use crate::ids::{GroupId, NodeId};
 use crate::limits::APPEND_ENTRIES_MAX;
 use crate::uring::{Core, Dir, File, Notify, Priority, WriteScheduler, yield_now};
 
@@ -133,6 +134,13 @@ impl<M: Machine> StateMachineStore<M> {
         self.0.members.borrow().membership().clone()
     }
 
+    /// Returns the sets of voters in that membership.
+    pub(super) fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
+        let members = self.0.members.borrow();
+        let sets = members.membership().get_joint_config().iter();
+        sets.map(|set| set.iter().map(|id| (*id).into()).collect()).collect()
+    }
+
     /// Returns the position and the size in bytes of the latest snapshot.
     pub(super) fn snapshot(&self) -> Option<(LogPosition, u64)> {
         self.0.current.borrow().as_ref().map(|file| (file.head.point, file.bytes))
@@ -235,12 +243,15 @@ impl<M: Machine> StateMachineStore<M> {
             EntryPayload::Normal(command) if !broken::passes_command() => {
                 return self.command(point, &command);
             }
-            EntryPayload::Normal(_) | EntryPayload::Blank => {}
+            EntryPayload::Normal(_) | EntryPayload::Blank => self.0.machine.borrow_mut().pass(point.index),
             EntryPayload::Membership(members) => {
                 *self.0.members.borrow_mut() = StoredMembership::new(Some(entry.log_id), members);
+                let mut machine = self.0.machine.borrow_mut();
+                machine.pass(point.index);
+                machine.change_members();
             }
         }
-        self.pass(point);
+        self.report_passed(point);
         OutcomeBytes::default()
     }
 
@@ -250,6 +261,7 @@ impl<M: Machine> StateMachineStore<M> {
         if at.index > self.0.machine.borrow().applied() {
             self.0.machine.borrow_mut().pass(at.index);
         }
+        self.0.machine.borrow_mut().change_members();
         self.0.applied.set(at);
         *self.0.members.borrow_mut() = StoredMembership::new(at.log_id(), members);
     }
@@ -270,8 +282,7 @@ impl<M: Machine> StateMachineStore<M> {
         outcome
     }
 
-    fn pass(&self, point: LogPosition) {
-        self.0.machine.borrow_mut().pass(point.index);
+    fn report_passed(&self, point: LogPosition) {
         self.0.applied.set(point);
         if let Some(hook) = &*self.0.hook.borrow() {
             hook(Applied::Passed { index: point.index });

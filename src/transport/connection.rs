@@ -510,6 +510,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::ProposeV9
         | Kind::ProposeV10
         | Kind::ProposeV13
+        | Kind::ProposeV16
         | Kind::ListPage
         | Kind::ListReply
         | Kind::Fetch

@@ -9,7 +9,7 @@ use super::content::{Content, PutContent};
 use crate::ids::{Digest, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::limits::BATCH_OPERATIONS_MAX;
-use crate::manifest::Refusal;
+use crate::manifest::{CallAttempt, Refusal};
 
 /// Reason why an empty token is refused.
 pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a token of its own";
@@ -35,6 +35,7 @@ pub struct Batch {
     pub(crate) token: Option<String>,
     /// Mark by which the token's receipt tells the attempt that has left it.
     pub(crate) mark: Option<u64>,
+    pub(crate) attempt: Option<CallAttempt>,
     pub(crate) caller: Option<Caller>,
     pub(crate) compacts: bool,
     /// Durability to wait for after the commit. `None` is a majority.
@@ -149,6 +150,14 @@ impl Batch {
     pub fn once_as_attempt(mut self, token: impl Into<String>, first: Option<u64>) -> Self {
         self.mark = Some(first.map_or(LATER_ATTEMPT, |number| number | 1));
         self.once(token)
+    }
+
+    /// Names the batch as an attempt of a call, counted from 1. From level 16 on, it is refused once a higher attempt
+    /// has succeeded. Unlike with [`once`](Self::once), several attempts may be performed, in their order.
+    #[doc(hidden)]
+    pub fn attempt_of(mut self, call: &str, number: u32) -> Self {
+        self.attempt = Some(CallAttempt::new(call, number));
+        self
     }
 
     /// Sends the batch to no leader once `has_left` returns true. The commit then fails with `Refused`, or with

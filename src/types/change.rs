@@ -276,6 +276,13 @@ impl ChangeError {
         Self::Refused { ordinal: None, why: refusal.to_string() }
     }
 
+    /// Returns whether the change was refused because of a later attempt of its call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        *self == Self::refused(Refusal::Superseded)
+    }
+
     /// Returns whether the same change may succeed later without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {

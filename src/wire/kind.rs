@@ -6,8 +6,8 @@ use crate::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::wire::body::{
     Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
     ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply,
-    Welcome,
+    ProposeV10, ProposeV13, ProposeV16, RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail,
+    TailReply, Welcome,
 };
 use crate::wire::codec::{CodecError, Reader, Writer};
 
@@ -212,6 +212,8 @@ kinds! {
     ProposeV10(ProposeV10<'a>) = 53, "propose_v10", 0;
     /// Proposal of a command that exists from level 13 on.
     ProposeV13(ProposeV13<'a>) = 54, "propose_v13", 0;
+    /// Proposal of a command that exists from level 16 on.
+    ProposeV16(ProposeV16<'a>) = 55, "propose_v16", 0;
 
     /// Requests one page of the list of a source's files.
     ListPage(ListPage<'a>) = 64, "list_page", 0;

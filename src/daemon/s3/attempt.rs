@@ -17,6 +17,8 @@ pub(super) const INVOCATION: &str = "amz-sdk-invocation-id";
 #[derive(Clone)]
 pub(super) struct Attempt {
     pub(super) token: Option<Token>,
+    /// Token of a plain write, and the number of this attempt. Lower numbers do not commit after it.
+    pub(super) turn: Option<(String, u32)>,
     /// Function that returns whether no sender waits for the commit any more.
     pub(super) has_left: Arc<dyn Fn() -> bool + Send + Sync>,
 }
@@ -36,36 +38,37 @@ impl Attempt {
     /// Returns the terms of a change without a token.
     pub(super) fn plain(call: &Call) -> Self {
         let sender = Arc::clone(&call.sender);
-        Self { token: None, has_left: Arc::new(move || sender.has_left()) }
+        Self { token: None, turn: None, has_left: Arc::new(move || sender.has_left()) }
     }
 
     /// Returns the terms of a change of a path. `asked` describes its content or its source.
     ///
-    /// A plain write that comes straight from its client has no token, so that small ones share entries of the log.
-    /// Neither has one that no client can repeat by name.
+    /// A plain write that comes straight from its client leaves no receipt, so that such writes share entries of the
+    /// log. Neither does one that no client can repeat by name.
     pub(super) fn of(
         call: &Call,
         path: &str,
         conditions: &Conditions,
         asked: impl FnOnce() -> String,
     ) -> Self {
-        let is_named = call.head.header(INVOCATION).is_some();
-        let needs_token =
-            !conditions.are_none() || (is_named && (call.relayed.is_some() || may_take_long(call)));
-        let token = needs_token.then(|| {
-            let of_path = digest_of(&[&call.name, path]);
-            if !is_named {
-                return Token::Unique(of_path);
-            }
-            let tags =
-                [&conditions.matches, &conditions.none_matches].map(|tag| tag.as_deref().unwrap_or_default());
-            let token = digest_of(&[&of_path, call.head.method.as_str(), tags[0], tags[1], &asked()]);
-            match call.head.header("amz-sdk-request").is_some_and(is_first) {
-                true => Token::First(token, number_of(&call.request)),
-                false => Token::Later { token, former: of_path },
-            }
+        let of_path = || digest_of(&[&call.name, path]);
+        let is_plain = conditions.are_none();
+        if call.head.header(INVOCATION).is_none() {
+            return Self { token: (!is_plain).then(|| Token::Unique(of_path())), ..Self::plain(call) };
+        }
+        let former = of_path();
+        let tags =
+            [&conditions.matches, &conditions.none_matches].map(|tag| tag.as_deref().unwrap_or_default());
+        let token = digest_of(&[&former, call.head.method.as_str(), tags[0], tags[1], &asked()]);
+        let number = call.head.header("amz-sdk-request").and_then(attempt_in);
+        // A relayed attempt has its turn too, because the other attempts of its call may come straight.
+        let turn = number.filter(|_| is_plain).map(|number| (token.clone(), number));
+        let needs_receipt = !is_plain || call.relayed.is_some() || may_take_long(call);
+        let token = needs_receipt.then(|| match number {
+            Some(1) => Token::First(token, number_of(&call.request)),
+            _ => Token::Later { token, former },
         });
-        Self { token, ..Self::plain(call) }
+        Self { token, turn, ..Self::plain(call) }
     }
 
     /// Commits a batch, and repeats it for as long as that is safe.
@@ -81,6 +84,8 @@ impl Attempt {
             }
             match shard.commit(self.bind(make().await?)).await {
                 Err(error @ ChangeError::OutcomeUnknown) if self.token.is_none() => Ok(Err(error)),
+                // A client that still waits shares its id with another process. Its next attempts get through.
+                Err(error) if error.is_superseded() => Ok(Err(ChangeError::TooMany)),
                 done => done.map(|_| Ok(())),
             }
         };
@@ -89,7 +94,10 @@ impl Attempt {
 
     /// Puts a batch under these terms.
     pub(super) fn bind(&self, batch: Batch) -> Batch {
-        let batch = batch.unless_left(Arc::clone(&self.has_left));
+        let mut batch = batch.unless_left(Arc::clone(&self.has_left));
+        if let Some((call, number)) = &self.turn {
+            batch = batch.attempt_of(call, *number);
+        }
         match &self.token {
             None => batch,
             Some(Token::Unique(token)) => batch.once(token),
@@ -105,9 +113,9 @@ fn may_take_long(call: &Call) -> bool {
     source.is_some_and(|source| source.split('/').next() != Some(&call.head.bucket))
 }
 
-/// Returns whether `amz-sdk-request` names a first attempt, as in `ttl=…; attempt=1; max=3`.
-fn is_first(fields: &str) -> bool {
-    fields.split(';').any(|field| field.trim() == "attempt=1")
+/// Returns the number of the attempt in `amz-sdk-request`, as in `ttl=…; attempt=1; max=3`.
+fn attempt_in(fields: &str) -> Option<u32> {
+    fields.split(';').find_map(|field| field.trim().strip_prefix("attempt=")?.parse().ok())
 }
 
 fn number_of(request: &str) -> u64 {

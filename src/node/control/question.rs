@@ -259,7 +259,9 @@ async fn ask_leader(
         | CommandFormat::V9Inline
         | CommandFormat::V10
         | CommandFormat::V13
-        | CommandFormat::V13Inline => Question::Propose(command.to_vec()),
+        | CommandFormat::V13Inline
+        | CommandFormat::V16
+        | CommandFormat::V16Inline => Question::Propose(command.to_vec()),
     };
     let question = question.encode();
     match group.ask((leader, &member), question, ANSWER_TIMEOUT).await {

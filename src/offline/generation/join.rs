@@ -16,7 +16,7 @@ use crate::cluster::{Generation, Lineage, TakenLog};
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, LogIndex, ShardId};
 use crate::journal::LogMark;
-use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
+use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, CommandV16, State};
 use crate::offline::growing::{StoppedCopy, StoppedShard};
 use crate::offline::stopped_root::{RootError, disk, group_aside, group_error, open_if_there};
 use crate::raft::{CommandBytes, CommandFormat, LogPosition, StoppedGroup, commands_after};
@@ -212,6 +212,7 @@ fn changed_paths(command: &CommandBytes) -> Option<Vec<String>> {
         CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::changed_paths(command),
         CommandFormat::V10 => CommandV10::changed_paths(command),
         CommandFormat::V13 | CommandFormat::V13Inline => CommandV13::changed_paths(command),
+        CommandFormat::V16 | CommandFormat::V16Inline => CommandV16::changed_paths(command),
     }
 }
 

@@ -99,6 +99,12 @@ impl<M: Machine> Group<M> {
         sets.map(|set| set.iter().map(|id| (*id).into()).collect()).collect()
     }
 
+    /// Returns the sets of voters as of the last applied entry.
+    #[must_use]
+    pub fn applied_voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
+        self.state_store().voter_sets()
+    }
+
     /// Completes a change of the voters that an earlier leader left half done. Until then, every decision takes a
     /// majority of the old voters and one of the new voters.
     ///

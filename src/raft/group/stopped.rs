@@ -67,8 +67,7 @@ impl<M: Machine> StoppedGroup<M> {
     /// Returns the sets of voters in the latest membership. A decision takes a majority of each.
     #[must_use]
     pub fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
-        let members = self.state_store.members();
-        members.get_joint_config().iter().map(|set| set.iter().map(|id| (*id).into()).collect()).collect()
+        self.state_store.voter_sets()
     }
 }
 

@@ -88,10 +88,14 @@ pub(in crate::raft) enum Kind {
     CommandV13,
     /// Entry with a command of level 13 and small files.
     CommandV13Inline,
+    /// Entry with a command that exists from level 16 of the cluster on.
+    CommandV16,
+    /// Entry with a command of level 16 and small files.
+    CommandV16Inline,
 }
 
 impl Kind {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 25] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -115,6 +119,8 @@ impl Kind {
         Self::CommandV11,
         Self::CommandV13,
         Self::CommandV13Inline,
+        Self::CommandV16,
+        Self::CommandV16Inline,
     ];
 
     fn number(self) -> u8 {
@@ -142,12 +148,17 @@ impl Kind {
             Self::CommandV11 => 21,
             Self::CommandV13 => 22,
             Self::CommandV13Inline => 23,
+            Self::CommandV16 => 24,
+            Self::CommandV16Inline => 25,
         }
     }
 
     /// Returns whether an entry of this kind has the content of small files.
     pub(super) fn has_files(self) -> bool {
-        matches!(self, Self::CommandV7 | Self::CommandV9Inline | Self::CommandV13Inline)
+        matches!(
+            self,
+            Self::CommandV7 | Self::CommandV9Inline | Self::CommandV13Inline | Self::CommandV16Inline
+        )
     }
 
     fn of_number(number: u8) -> Option<Self> {

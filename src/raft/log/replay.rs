@@ -147,6 +147,8 @@ impl Replay {
             | Kind::CommandV11
             | Kind::CommandV13
             | Kind::CommandV13Inline
+            | Kind::CommandV16
+            | Kind::CommandV16Inline
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {

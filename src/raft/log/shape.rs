@@ -41,6 +41,8 @@ impl Shape {
                     CommandFormat::V11 => Kind::CommandV11,
                     CommandFormat::V13 => Kind::CommandV13,
                     CommandFormat::V13Inline => Kind::CommandV13Inline,
+                    CommandFormat::V16 => Kind::CommandV16,
+                    CommandFormat::V16Inline => Kind::CommandV16Inline,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -86,6 +88,10 @@ pub(in crate::raft) fn entry_of(
         Kind::CommandV13 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V13)),
         Kind::CommandV13Inline => {
             EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V13Inline))
+        }
+        Kind::CommandV16 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V16)),
+        Kind::CommandV16Inline => {
+            EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V16Inline))
         }
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);

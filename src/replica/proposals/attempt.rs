@@ -1,7 +1,7 @@
 //! Result of one attempt at a proposal, and its bytes in the leader's reply.
 
 use crate::ids::{LogIndex, NodeId};
-use crate::manifest::{CommandV9, CommandV13};
+use crate::manifest::{CommandV9, CommandV13, CommandV16};
 use crate::raft::{CommandBytes, CommandFormat, ProposeError};
 use crate::wire::ProposeReply;
 
@@ -44,6 +44,12 @@ impl<'a> Encoded<'a> {
     /// Returns the bytes of a `CommandV13`.
     pub(crate) fn v13(bytes: &'a [u8]) -> Self {
         let format = if CommandV13::has_files(bytes) { CommandFormat::V13Inline } else { CommandFormat::V13 };
+        Self { bytes, format }
+    }
+
+    /// Returns the bytes of a `CommandV16`.
+    pub(super) fn v16(bytes: &'a [u8]) -> Self {
+        let format = if CommandV16::has_files(bytes) { CommandFormat::V16Inline } else { CommandFormat::V16 };
         Self { bytes, format }
     }
 

@@ -12,13 +12,14 @@ use super::attempt::{Attempt, Encoded};
 use super::state::Proposals;
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
-use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
+use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, CommandV16, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
 use crate::transport::{Stream, StreamError, StreamReceiver, StreamSender};
 use crate::types::caller::Caller;
 use crate::uring::{Core, Notify, OneshotSender, Priority, Semaphore, oneshot};
 use crate::wire::{
-    Body, Class, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, Purpose,
+    Body, Class, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16,
+    Purpose,
 };
 
 impl Proposals {
@@ -95,6 +96,7 @@ impl Proposals {
                 Ok(Body::ProposeV9(propose)) => (propose.id, Encoded::v9(propose.bytes)),
                 Ok(Body::ProposeV10(propose)) => (propose.id, Encoded::v10(propose.bytes)),
                 Ok(Body::ProposeV13(propose)) => (propose.id, Encoded::v13(propose.bytes)),
+                Ok(Body::ProposeV16(propose)) => (propose.id, Encoded::v16(propose.bytes)),
                 Ok(_) | Err(_) => return,
             };
             let (this, sender, command) = (Rc::clone(&self), Rc::clone(&sender), command.to_command());
@@ -130,6 +132,7 @@ impl Proposals {
             CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::proposer(&command),
             CommandFormat::V10 => CommandV10::proposer(&command, peer),
             CommandFormat::V13 | CommandFormat::V13Inline => CommandV13::proposer(&command, peer),
+            CommandFormat::V16 | CommandFormat::V16Inline => CommandV16::proposer(&command, peer),
             CommandFormat::V1
             | CommandFormat::V2
             | CommandFormat::V5
@@ -196,6 +199,7 @@ impl Forwarder {
             CommandFormat::V9 | CommandFormat::V9Inline => self.sender.send(ProposeV9 { id, bytes }).await,
             CommandFormat::V10 => self.sender.send(ProposeV10 { id, bytes }).await,
             CommandFormat::V13 | CommandFormat::V13Inline => self.sender.send(ProposeV13 { id, bytes }).await,
+            CommandFormat::V16 | CommandFormat::V16Inline => self.sender.send(ProposeV16 { id, bytes }).await,
             CommandFormat::V1
             | CommandFormat::V2
             | CommandFormat::V5

@@ -4,6 +4,7 @@
 //! - `shared_entry` lets small batches share an entry, and `repetition` recognises one that its caller repeats.
 //! - `attempt` and `forward_to_leader` make one attempt, here or on the leader's node.
 //! - `session` and `session_numbers` see to it that each proposal is applied at most once.
+//! - `sessionless` has the commands that any member may propose at any time.
 //! - `fencing` refuses the changes of a node that has lost its lease.
 
 mod attempt;
@@ -14,6 +15,7 @@ mod propose;
 mod repetition;
 mod session;
 mod session_numbers;
+mod sessionless;
 mod shared_entry;
 mod state;
 

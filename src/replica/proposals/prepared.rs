@@ -1,12 +1,13 @@
-//! The one form in which a batch goes to the log, and its bytes in the oldest format that can express it.
+//! The one form in which a batch goes to the log, and its bytes in a format that all members read.
 
 use std::mem::take;
 
 use super::repetition::Recognition;
 use super::session_numbers::ProposalId;
-use crate::ids::UnixNanos;
+use crate::ids::{LogIndex, UnixNanos};
 use crate::manifest::{
-    Batch, BatchName, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, InlineFile, Operation,
+    Batch, BatchName, CallAttempt, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13,
+    CommandV16, InlineFile, Operation, Terms,
 };
 use crate::raft::CommandFormat;
 use crate::types::caller::Caller;
@@ -33,6 +34,12 @@ pub(crate) struct Prepared {
     pub(crate) identities: Vec<FileIdentity>,
     /// Position and source of each copy.
     pub(crate) copies: Vec<(usize, String)>,
+    /// Index for which a majority has confirmed the drafts, if the batch makes objects from any.
+    pub(crate) since: Option<LogIndex>,
+    /// Attempts of the calls that the batch performs. Below level 16 they have no effect.
+    pub(crate) attempts: Vec<CallAttempt>,
+    /// Whether the objects may be older than the versions that they replace.
+    pub(crate) restores: bool,
 }
 
 /// Rules by which the manifest applies a batch.
@@ -52,9 +59,15 @@ pub(crate) type FileIdentity = (u64, UnixNanos);
 
 impl Prepared {
     /// Returns the bytes of one attempt. The operations and files are lent to the command, which saves their copy.
-    pub(crate) fn encode(&mut self, id: ProposalId, name: Option<BatchName>) -> (ValueBytes, CommandFormat) {
+    pub(crate) fn encode(
+        &mut self,
+        id: ProposalId,
+        name: Option<BatchName>,
+        has_streams: bool,
+    ) -> (ValueBytes, CommandFormat) {
         debug_assert!(self.files.is_sorted_by(|one, next| one.ordinal < next.ordinal));
         debug_assert!(self.files.last().is_none_or(|file| (file.ordinal as usize) < self.operations.len()));
+        assert!(self.since.is_none() || self.rules == Rules::Objects, "only objects are made from drafts");
         let (ProposalId { session, number, low_water }, proposed_at) = (id, Core::current().wall());
         let batch = Batch { session, number, low_water, proposed_at, operations: take(&mut self.operations) };
         let conditions = self.conditions.iter().cloned().map(Into::into).collect();
@@ -68,6 +81,14 @@ impl Prepared {
                     CommandFormat::V10,
                     command,
                 )
+            }
+            (Rules::Objects, name) if has_streams || self.since.is_some() => {
+                let terms =
+                    Terms { since: self.since, attempts: self.attempts.clone(), restores: self.restores };
+                let whole = CommandV16::Batch { name, terms, command };
+                let bytes = whole.encode();
+                let CommandV16::Batch { command, .. } = whole else { unreachable!("it was made as one") };
+                (bytes, if has_files { CommandFormat::V16Inline } else { CommandFormat::V16 }, command)
             }
             (Rules::Objects, name) => {
                 let whole = CommandV13::Batch { name, command };

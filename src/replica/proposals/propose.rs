@@ -79,7 +79,7 @@ impl Proposals {
         let (begun, mut name) = (Core::current().now(), self.name_of(batch));
         loop {
             let id = self.ticket_for(batch.compacts, until).await?;
-            let (bytes, format) = batch.encode(id, name);
+            let (bytes, format) = batch.encode(id, name, self.has_streams());
             let is_taken = |index| match &batch.recognition {
                 Recognition::Files(caller) => !self.winners.claim(index, caller),
                 Recognition::Results | Recognition::Token(_) => false,

@@ -1,6 +1,6 @@
-//! Small registrations and puts that are ready at the same moment share one entry of the log. A call waits for others
-//! only while many are ahead of it. The entry is an ordinary batch: if the manifest refuses one of its files, each call
-//! is proposed alone.
+//! Small registrations and plain puts that are ready at the same moment share one entry of the log. A call waits for
+//! others only while many are ahead of it. The entry is an ordinary batch: if the manifest refuses the file, the drafts
+//! or the attempt of one call, each call is proposed alone.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use super::propose::{Decision, Performed};
 use super::repetition::Recognition;
 use super::state::Proposals;
 use crate::ids::Nanos;
-use crate::limits::INLINE_CHANGES_MAX;
+use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::{InlineFile, NO_ORIGIN, Operation, Refusal};
 use crate::types::caller::Caller;
 use crate::types::change::ChangeError;
@@ -79,16 +79,22 @@ pub(super) enum Shared {
 }
 
 impl Prepared {
-    /// Returns the path if the batch is one plain registration or put whose file travels in the log, or is an empty
-    /// object.
-    fn small_path(&self) -> Option<&str> {
-        let is_plain =
-            self.conditions.is_empty() && !self.compacts && matches!(self.recognition, Recognition::Results);
+    /// Returns the path if the batch is one plain registration or put whose file travels in the log, is empty, or
+    /// has been streamed.
+    fn shared_path(&self) -> Option<&str> {
+        let is_plain = self.conditions.is_empty()
+            && !self.compacts
+            && !self.restores
+            && matches!(self.recognition, Recognition::Results);
         match (&self.operations[..], &self.files[..]) {
             _ if !is_plain => None,
             ([Operation::Register(new)], [_]) => Some(&new.path),
             ([Operation::Update(new)], [_]) if self.rules == Rules::Objects => Some(&new.path),
             ([Operation::Update(new)], []) if new.bytes == 0 && new.origin == NO_ORIGIN => Some(&new.path),
+            // A small file of an entry with files is looked for in the log first.
+            ([Operation::Update(new)], []) if self.since.is_some() && new.bytes > INLINE_FILE_BYTES_MAX => {
+                Some(&new.path)
+            }
             _ => None,
         }
     }
@@ -99,7 +105,7 @@ impl Proposals {
     pub(super) async fn share_entry(self: &Rc<Self>, prepared: Prepared, until: Nanos) -> Shared {
         // A put reads no file, so it does not count among the batches in progress.
         let is_put = prepared.identities.is_empty();
-        if prepared.small_path().is_none() || !(is_put || self.has_many_batches()) {
+        if prepared.shared_path().is_none() || !(is_put || self.has_many_batches()) {
             return Shared::Alone(prepared);
         }
         let ((answer, answered), waiting) = (oneshot(), &self.sharing.waiting);
@@ -120,7 +126,7 @@ impl Proposals {
             while let Some(next) = waiting.next_if(|next| {
                 calls.len() < CALLS_MAX
                     && times.contains(&next.until)
-                    && calls.iter().all(|call| call.prepared.small_path() != next.prepared.small_path())
+                    && calls.iter().all(|call| call.prepared.shared_path() != next.prepared.shared_path())
             }) {
                 calls.push(next);
             }
@@ -154,10 +160,17 @@ impl Proposals {
             all.operations.append(&mut prepared.operations);
             all.files.append(&mut prepared.files);
             all.callers.extend_from_slice(&prepared.callers);
+            all.attempts.extend_from_slice(&prepared.attempts);
+            all.since = all.since.into_iter().chain(prepared.since).min();
         }
         let until = calls.iter().map(|call| call.until).max()?;
         match self.propose_alone(&mut all, until).await {
-            Ok(Err(Refusal::Operation { .. } | Refusal::EntryTooLong { .. })) => {}
+            Ok(Err(
+                Refusal::Operation { .. }
+                | Refusal::EntryTooLong { .. }
+                | Refusal::BelowFloor { .. }
+                | Refusal::Superseded,
+            )) => {}
             Err(error) if error == Caller::refusal() => {}
             Ok(Ok(performed)) => {
                 (1..calls.len()).for_each(|_| self.count_commit(begun));

@@ -42,6 +42,9 @@ impl Objects {
             other => other,
         };
         self.remove_private(take(&mut batch.contents)).await;
+        if let Some(attempt) = batch.attempt.filter(|_| committed.is_ok()) {
+            self.proposals.supersede(attempt, Core::current().now().plus(timeout)).await?;
+        }
         self.wait_durable(&batch, committed?, timeout).await
     }
 
@@ -132,10 +135,16 @@ impl Objects {
         plan.date(&batch.times, now, &self.replica.manifest());
         let prepared = Prepared {
             conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),
-            rules: if batch.has_files() { Rules::Objects } else { Rules::Files },
+            rules: if batch.has_files() || self.proposals.has_streams() {
+                Rules::Objects
+            } else {
+                Rules::Files
+            },
             compacts: batch.compacts,
             recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
             mark: batch.mark,
+            attempts: Vec::from_iter(batch.attempt),
+            restores: !batch.times.is_empty(),
             callers: Vec::from_iter(batch.caller.clone()),
             ..Prepared::default()
         };

@@ -14,7 +14,7 @@ use crate::config::Work;
 use crate::digest::{Kernel, TreeHasher};
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
-use crate::manifest::{CommandV7, CommandV9, CommandV13, Entry, InlineFile};
+use crate::manifest::{CommandV7, CommandV9, CommandV13, CommandV16, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::replica::segment_want;
 use crate::segment::Want;
@@ -321,8 +321,10 @@ fn visit_files(command: &CommandBytes, look: &mut dyn FnMut(u32, &[u8])) {
         CommandV7::visit_files
     } else if command.format() == CommandFormat::V9Inline {
         CommandV9::visit_files
-    } else {
+    } else if command.format() == CommandFormat::V13Inline {
         CommandV13::visit_files
+    } else {
+        CommandV16::visit_files
     };
     visit(command, look);
 }
@@ -333,8 +335,10 @@ pub(super) fn files_in(command: &CommandBytes) -> BTreeMap<u32, InlineFile> {
         CommandV7::files
     } else if command.format() == CommandFormat::V9Inline {
         CommandV9::files
-    } else {
+    } else if command.format() == CommandFormat::V13Inline {
         CommandV13::files
+    } else {
+        CommandV16::files
     };
     files(command).into_iter().map(|file| (file.ordinal, file)).collect()
 }

@@ -6,8 +6,8 @@ use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, Se
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch,
     FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
-    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, Purpose, RaftRequest, RaftResponse, Ready,
-    Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
+    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, RaftRequest, RaftResponse,
+    Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
 /// Frame with the payload after it.
@@ -107,6 +107,7 @@ fn agreement() -> Vec<Sample> {
         sample(5, 1, 8, ProposeV9 { id: 11, bytes: b"batch" }),
         sample(5, 1, 8, ProposeV10 { id: 11, bytes: b"batch" }),
         sample(5, 1, 8, ProposeV13 { id: 11, bytes: b"batch" }),
+        sample(5, 1, 8, ProposeV16 { id: 11, bytes: b"batch" }),
     ]
 }
 

@@ -6,8 +6,8 @@ use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, Se
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused,
     Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3,
-    ProposeV7, ProposeV9, ProposeV10, ProposeV13, Purpose, RaftRequest, RaftResponse, Ready, Refusal,
-    Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
+    ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, RaftRequest, RaftResponse, Ready,
+    Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
 use support::chance::Chance;
@@ -59,6 +59,7 @@ impl Bodies {
             Kind::ProposeV9 => ProposeV9 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV10 => ProposeV10 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV13 => ProposeV13 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
+            Kind::ProposeV16 => ProposeV16 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeReply => {
                 ProposeReply { id: chance.u64(), status: chance.byte(), bytes: self.bytes(chance) }.into()
             }
