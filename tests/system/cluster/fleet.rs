@@ -27,6 +27,8 @@ pub struct Fleet {
     processes: Vec<Option<Running>>,
     /// Directory around the root, if it goes with the fleet.
     place: Option<Place>,
+    /// Highest level of the nodes that start from now on, instead of that of the build.
+    pub level: Option<u32>,
 }
 
 impl Deref for Fleet {
@@ -88,7 +90,19 @@ impl Fleet {
             admin.push(at);
         }
         let asked = Arc::new(Asked::new(root, secret_file, admin, spaces));
-        Self { asked, listen: listen.to_vec(), processes: listen.iter().map(|_| None).collect(), place: None }
+        Self {
+            asked,
+            listen: listen.to_vec(),
+            processes: listen.iter().map(|_| None).collect(),
+            place: None,
+            level: None,
+        }
+    }
+
+    /// Lets the nodes act as builds of a level.
+    pub fn at_level(mut self, level: u32) -> Self {
+        self.level = Some(level);
+        self
     }
 
     /// Sends all later requests to the address that `front` returns for each admin endpoint.
@@ -182,6 +196,7 @@ impl Fleet {
 
     fn spawn(&mut self, number: u64, command: &mut Command) -> &mut Running {
         ports::until_free(self.listen[index(number)]);
+        command.envs(self.level.map(|level| ("RINGWAY_LEVEL", level.to_string())));
         let process = &mut self.processes[index(number)];
         assert!(process.is_none(), "node {number} runs already");
         process.insert(Running::spawn(command))

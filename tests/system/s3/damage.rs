@@ -34,7 +34,7 @@ fn assert_fails(store: &Store, line: &str, parts: &[u8]) {
 
 #[test]
 fn a_put_fails_if_its_first_bytes_change_while_the_last_ones_arrive() {
-    let store = Store::found(1, "1");
+    let store = Store::found_at(15, 1, "1");
     store.done(1, "PUT /data", b"");
     let bytes = content(1, 1_200_000);
     let (most, last) = bytes.split_at(bytes.len() - 1);
@@ -54,7 +54,7 @@ fn a_put_fails_if_its_first_bytes_change_while_the_last_ones_arrive() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_upload_ends_if_a_part_has_changed_and_was_not_sent_again() {
-    let store = Store::found(1, "1");
+    let store = Store::found_at(15, 1, "1");
     store.done(1, "PUT /data", b"");
     let bytes = content(1, 5 << 20);
     for parts in [&[&bytes[..9]][..], &[&bytes[..100_000]], &[&bytes[..], &bytes[..9]]] {
@@ -79,7 +79,7 @@ fn slow_an_upload_ends_if_a_part_has_changed_and_was_not_sent_again() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_next_writer_gets_no_changed_part() {
-    let store = Store::found(3, "1");
+    let store = Store::found_at(15, 3, "1");
     store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.retry_line(2, "cluster hand-over writer --to 1");
     store.done(1, "PUT /data", b"");
