@@ -181,6 +181,26 @@ pub enum Broken {
     ObjectSourceDropped,
     /// A snapshot from the leader replaces a log whose puts have not landed.
     SnapshotDropsPuts,
+    /// A draft is confirmed without a flush of its content.
+    DraftUnflushed,
+    /// A draft is confirmed without a flush of its folder.
+    DraftNameUnflushed,
+    /// A draft is confirmed although its flush has failed.
+    DraftFlushErrorIgnored,
+    /// A draft of an earlier process lands without a flush.
+    FoundDraftUnflushed,
+    /// A confirmed draft goes with its stream, without a sweep.
+    DraftDroppedUnswept,
+    /// A released draft goes before the node has applied its entry.
+    DraftReleasedEarly,
+    /// The drafts of an earlier process count as never confirmed.
+    DraftsDroppedAtStart,
+    /// A draft goes although an unlanded version has its root.
+    AwaitedDraftDropped,
+    /// A sweep deletes the drafts whose entries a recovery has dropped.
+    RecoveryDeletesDrafts,
+    /// A version that is removed before it lands is kept for neither the trash nor its readers.
+    UnlandedVersionDropped,
     /// No node keeps a version for a reader on another node.
     VersionNotKept,
     /// A range of a local file is returned without a check of its digest.

@@ -66,6 +66,9 @@ impl Store {
             let Ok(chunks) = list.verify(want.root) else { return Ok(None) };
             return Ok(Some(self.begin(want.clone(), chunks).await?));
         }
+        if let Some(landing) = self.stage_draft(want).await? {
+            return Ok(Some(landing));
+        }
         self.list_pins().await?;
         let (mut before, mut unread) = (None, None);
         // The newest file has had the least time to rot.
@@ -82,6 +85,11 @@ impl Store {
             && let Some(source) = self.0.open_pin(name, want).await?
         {
             return Ok(Some(self.stage_source(want, draft.chunks, source).await?.0));
+        }
+        if self.may_have_draft(want.root, want.len)
+            && let Some(landing) = Box::pin(self.copy_draft(want)).await?
+        {
+            return Ok(Some(landing));
         }
         unread.map_or(Ok(None), Err)
     }

@@ -10,6 +10,7 @@
 //!    final name.
 //! 4. This node already holds the same content. [`Store::link_existing`] and [`Store::link_spare`] share that content
 //!    instead of fetching it. [`Store::stage_from_content`] does so after a copy or a rename in the manifest.
+//! 5. The stream of a put writes it into a [`Draft`], which [`Store::stage_from_content`] finds by its root.
 //!
 //! [`Store::open_segment`] reads a held segment, and [`Store::partial`] one that is still being staged.
 //! [`Store::remove`] and [`Store::quarantine`] end a segment. A store with a [`Trash`] moves removed files there.
@@ -28,6 +29,7 @@ mod archive;
 mod attributes;
 mod disk;
 mod disk_error;
+mod drafts;
 mod file;
 mod grown;
 mod handover;
@@ -55,6 +57,8 @@ mod trash;
 pub use attributes::{ATTRIBUTES_LABEL, Attributes};
 pub use disk::identity::Identity;
 pub use disk_error::{DiskError, Doing};
+pub use drafts::Draft;
+pub(crate) use drafts::{Applied, Arrival, DRAFTS_FOLDER, Demand, Needs, mark_drafts_recovered};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
 pub use file::reader::{ReadError, Reader};
 pub use file::version::VersionFile;

@@ -19,6 +19,7 @@ use super::attributes::AttributeSource;
 use super::disk::folder_sync::FolderSync;
 use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
+use super::drafts::DraftFolder;
 use super::file::chunked::is_resident;
 use super::file::lanes::Lanes;
 use super::file::stat::absent;
@@ -129,6 +130,8 @@ pub(super) struct Inner {
     pub(super) draft_names: RefCell<BTreeMap<String, Option<RelativePath>>>,
     /// Engine files that were digested and have no segment yet.
     pub(super) drafts: RefCell<BTreeMap<(RelativePath, Digest), Drafts>>,
+    /// Drafts of streamed puts.
+    pub(super) streamed: DraftFolder,
     /// Staging files that cannot be trusted after a failed fsync, and that could not be removed.
     pub(super) distrusted: RefCell<BTreeSet<SegmentVersion>>,
     /// Records of files that are durable under their final names but could not be recorded. Only the record is missing.

@@ -45,7 +45,9 @@ const UNSAFE_ROOMS: [&str; 7] = [
     "src/digest/lanes_avx512.rs",
     "src/digest/lanes_sha_ni.rs",
 ];
-const PURE: [&str; 7] = [
+const PURE: [&str; 9] = [
+    "src/segment/drafts/rule.rs",
+    "src/segment/drafts/table.rs",
     "src/wire/",
     "src/digest/",
     "src/manifest/",

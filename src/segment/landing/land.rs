@@ -175,6 +175,7 @@ impl Inner {
         let path = &flight.staging.want.path;
         let synced = match flight.attributes {
             Some(_) => flight.staging.file.sync_with_attributes().await,
+            None if flight.staging.is_flushed => Ok(()),
             None => flight.staging.file.sync_segment().await,
         };
         if let Err(errno) = synced {

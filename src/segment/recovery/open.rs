@@ -14,6 +14,7 @@ use crate::uring::{Convoy, Dir, Errno, File, Notify, OpenOptions, sleep};
 use crate::segment::attributes::AttributeSource;
 use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::drafts::{DRAFTS_FOLDER, DraftFolder};
 use crate::segment::file::lanes::Lanes;
 use crate::segment::file::stat::Folders;
 use crate::segment::handover::Handover;
@@ -123,6 +124,7 @@ impl LockedStore {
             draft_names: RefCell::default(),
             occupied: RefCell::default(),
             drafts: RefCell::new(BTreeMap::new()),
+            streamed: DraftFolder::default(),
             distrusted: RefCell::default(),
             unrecorded: RefCell::default(),
             claims: Locks::default(),
@@ -159,6 +161,9 @@ impl LockedStore {
             store.find_pins(&mut recovery).await?;
         }
         store.empty_checkpoints(&mut recovery).await?;
+        recovery
+            .strangers
+            .extend(store.0.list_drafts().await?.iter().map(|name| stranger(DRAFTS_FOLDER, name)));
         store.0.settle_intents().await?;
         store.look_at_records(&mut recovery).await?;
         Ok((store, recovery))

@@ -34,6 +34,8 @@ pub struct Staging {
     pub(in crate::segment) direct: bool,
     /// Whether the file was created without a name.
     pub(in crate::segment) is_unnamed: bool,
+    /// Whether the content was durable before it was staged.
+    pub(in crate::segment) is_flushed: bool,
     pub(in crate::segment) state: RefCell<Progress>,
     pub(in crate::segment) is_ruined: Cell<bool>,
     /// Whether the fully written file has exactly the segment's length, so that it needs no truncation.
@@ -88,6 +90,7 @@ impl Staging {
             file,
             direct,
             is_unnamed: false,
+            is_flushed: false,
             state: RefCell::new(Progress { written, writing: Vec::new(), kept: Some(0) }),
             is_ruined: Cell::new(false),
             is_exact: Cell::new(false),

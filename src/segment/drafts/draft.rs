@@ -1,0 +1,357 @@
+//! Writes the content of one stream into a draft, and makes it durable by one flush.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::table::{DraftName, Links, Phase, Whole};
+use crate::broken::{self, Broken};
+use crate::digest::VerifiedChunks;
+use crate::ids::LogIndex;
+use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
+use crate::segment::disk::identity::Identity;
+use crate::segment::disk_error::{DiskError, Doing};
+use crate::segment::holes::content_of;
+use crate::segment::locks::Locks;
+use crate::segment::store::Store;
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Priority, Reach, Room, Task};
+
+/// Most bytes that are allocated ahead of a stream, which never gets more than it has sent. Direct writes that extend a
+/// file run one at a time, and on a worker (kernel-notes/direct-io.md).
+const AHEAD_BYTES_MAX: u64 = 16 << 20;
+
+/// File that takes the content of one stream. Dropping the value ends the stream.
+pub struct Draft {
+    pub(super) store: Store,
+    name: DraftName,
+    expected_bytes: Option<u64>,
+    /// Identity of the private file that the draft is a link to.
+    adopted: Option<Identity>,
+    /// Open file, until `finish` begins.
+    file: RefCell<Option<File>>,
+    /// Flush of the draft's name.
+    named: Cell<Option<Task<Result<(), Errno>>>>,
+    /// Length up to which the file has its room.
+    allocated: Cell<u64>,
+    allocating: Locks<()>,
+    /// End of the furthest piece. The file is shorter if it ends in a hole.
+    end: Cell<u64>,
+    has_holes: Cell<bool>,
+    /// Offsets of the writes that have begun and have not succeeded.
+    unwritten: RefCell<BTreeSet<u64>>,
+}
+
+impl Store {
+    /// Creates an empty draft, and begins to flush its name.
+    ///
+    /// # Errors
+    /// The disk is full, or a disk operation fails.
+    pub async fn create_draft(&self, expected_bytes: Option<u64>) -> Result<Draft, DiskError> {
+        self.begin_draft(expected_bytes, None).await
+    }
+
+    /// Makes a private file a draft, and returns its length too. The private name stays the caller's.
+    ///
+    /// # Errors
+    /// A disk operation fails, or a flush of this file has failed before.
+    pub async fn adopt_draft(&self, private_name: &str) -> Result<(Draft, u64), DiskError> {
+        let draft = self.begin_draft(None, Some(private_name.to_owned())).await?;
+        let bytes = draft.adopted.map_or(0, |identity| identity.bytes);
+        Ok((draft, bytes))
+    }
+
+    async fn begin_draft(
+        &self,
+        expected_bytes: Option<u64>,
+        private: Option<String>,
+    ) -> Result<Draft, DiskError> {
+        let name = self.0.streamed.table.borrow_mut().begin(expected_bytes, Core::current().now());
+        let draft = Draft {
+            store: self.clone(),
+            name,
+            expected_bytes,
+            adopted: None,
+            file: RefCell::default(),
+            named: Cell::default(),
+            allocated: Cell::default(),
+            allocating: Locks::default(),
+            end: Cell::default(),
+            has_holes: Cell::default(),
+            unwritten: RefCell::default(),
+        };
+        // The task ends even if the caller gives up, so that the removal comes after the creation.
+        let opened = Core::current().spawn(Priority::Urgent, draft.open(private)).await;
+        opened.unwrap_or(Err(Errno::CANCELED)).map_err(self.0.failed_draft(Doing::Create, name))
+    }
+}
+
+impl Draft {
+    /// Writes the buffer's content at an aligned offset. The buffer has zeros up to the next aligned length.
+    ///
+    /// # Errors
+    /// The disk is full, or a disk operation fails. `finish` fails unless such a write, or a dropped one, is repeated.
+    pub async fn write(&self, offset: u64, buffer: Buffer) -> Result<(), DiskError> {
+        let file = self.file()?;
+        let failed = |errno| DiskError { offset, ..self.failed(Doing::Write)(errno) };
+        let unit = if file.is_direct() { IO_ALIGNMENT } else { 1 };
+        let span = buffer.filled().len().next_multiple_of(unit);
+        let end = offset + span as u64;
+        let part = self.part_to_write(offset, buffer.filled(), span);
+        if part.is_empty() {
+            self.note_progress();
+            return Ok(());
+        }
+        self.unwritten.borrow_mut().insert(offset);
+        if file.is_direct() && end > self.allocated.get() && end >= CHUNK_BYTES as u64 {
+            Box::pin(self.allocate_ahead(&file, offset, end)).await;
+        }
+        let _room = match end > self.allocated.get() {
+            true => self.store.grant(Room::of_bytes(span as u64), Reach::ToReserve).await.map_err(failed)?,
+            false => None,
+        };
+        let _permit = self.store.0.options.scheduler.bulk(part.len()).await;
+        let at = offset + part.start as u64;
+        file.write_at(buffer, part, at).await.0.map_err(failed)?;
+        self.unwritten.borrow_mut().remove(&offset);
+        self.note_progress();
+        Ok(())
+    }
+
+    /// Makes the draft durable as the content that these chunks describe. All writes have to have ended.
+    ///
+    /// # Errors
+    /// A write is missing, or a disk operation fails. The draft is destroyed then.
+    pub async fn finish(&self, chunks: VerifiedChunks) -> Result<(), DiskError> {
+        let streamed = &self.store.0.streamed;
+        let root = chunks.root();
+        // A second flush would not report the error of the first one, whose caller may have given up.
+        let Some(file) = self.file.take() else {
+            let is_finished = self.whole().is_some_and(|whole| whole.chunks.root() == root);
+            return if is_finished { Ok(()) } else { Err(self.failed(Doing::SyncData)(Errno::CANCELED)) };
+        };
+        streamed.table.borrow_mut().note_progress(self.name, None);
+        let identity = match self.flush(file, chunks.len()).await {
+            Ok(identity) => identity,
+            Err(error) => {
+                let _tried_again = Box::pin(self.store.0.remove_draft(self.name)).await;
+                return Err(error);
+            }
+        };
+        let whole = Rc::new(Whole { name: self.name, chunks, identity, is_flushed: true });
+        streamed.table.borrow_mut().change(self.name, |row| {
+            if matches!(row.phase, Phase::Arriving(_)) {
+                row.phase = Phase::Whole(whole);
+            }
+        });
+        streamed.changed.notify();
+        if let Some(offer) = &*streamed.on_finished.borrow() {
+            offer(root);
+        }
+        Ok(())
+    }
+
+    /// Promises to keep the draft for an entry with this `since`. Returns false if it is unfinished or damaged.
+    #[must_use]
+    pub fn confirm(&self, since: LogIndex) -> bool {
+        let is_whole = self.whole().is_some();
+        if is_whole {
+            self.store.0.streamed.table.borrow_mut().change(self.name, |row| row.promise.confirm(since));
+        }
+        is_whole
+    }
+
+    /// Notes that the proposer has no entry for this stream after an index, and proposes no more.
+    pub fn release(&self, decided_by: LogIndex) {
+        self.store.0.streamed.table.borrow_mut().change(self.name, |row| row.promise.release(decided_by));
+    }
+
+    /// Returns so many bytes from an aligned offset on, or fewer if the file ends. They are not verified.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn read(&self, offset: u64, bytes: usize) -> Result<Buffer, DiskError> {
+        let inner = &self.store.0;
+        let open = self.file.borrow().clone();
+        let file = match open {
+            Some(file) => file,
+            None => inner.open_streamed(self.name, self.expected_bytes.unwrap_or(u64::MAX)).await?,
+        };
+        let span = if file.is_direct() { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
+        let (read, mut buffer) = file.read_at(Buffer::scratch(span), 0..span, offset).await;
+        let count = read.map_err(|errno| DiskError { offset, ..self.failed(Doing::Read)(errno) })?.min(bytes);
+        let filled = count.max(self.end.get().saturating_sub(offset).min(bytes as u64) as usize);
+        buffer.memory_mut()[count..filled.next_multiple_of(IO_ALIGNMENT)].fill(0);
+        buffer.set_filled(filled);
+        Ok(buffer)
+    }
+
+    /// Returns the file of a draft that is not finished.
+    pub(super) fn file(&self) -> Result<File, DiskError> {
+        self.file.borrow().clone().ok_or_else(|| self.failed(Doing::Write)(Errno::CANCELED))
+    }
+
+    /// Notes that bytes have arrived, so that an object of this length is not fetched yet.
+    pub(super) fn note_progress(&self) {
+        self.store.0.streamed.table.borrow_mut().note_progress(self.name, Some(Core::current().now()));
+    }
+
+    pub(super) fn failed(&self, doing: Doing) -> impl FnOnce(Errno) -> DiskError {
+        self.store.0.failed_draft(doing, self.name)
+    }
+
+    /// Returns the draft if it is finished, and still known to have the content of its stream.
+    fn whole(&self) -> Option<Rc<Whole>> {
+        let table = self.store.0.streamed.table.borrow();
+        match &table.row(self.name).filter(|row| !row.is_doubted)?.phase {
+            Phase::Whole(whole) => Some(Rc::clone(whole)),
+            Phase::Arriving(_) | Phase::Unhashed(_) | Phase::Void => None,
+        }
+    }
+
+    async fn open(mut self, private: Option<String>) -> Result<Self, Errno> {
+        let (dir, sync) = self.store.0.make_drafts_folder().await?;
+        let opened = match private {
+            Some(private) => self.link(&dir, &private).await,
+            None => self.create(&dir).await,
+        };
+        if matches!(opened, Err(Errno::NOT_FOUND)) && dir.stat().await.is_ok_and(|stat| stat.links == 0) {
+            // Somebody has removed the folder. The next draft makes another one.
+            self.store.0.streamed.open.take();
+        }
+        self.file.replace(Some(opened?));
+        if !broken::is(Broken::DraftNameUnflushed) {
+            self.named.set(Some(Core::current().spawn(Priority::Urgent, async move { sync.sync().await })));
+        }
+        Ok(self)
+    }
+
+    async fn create(&self, dir: &Dir) -> Result<File, Errno> {
+        let name = self.name.to_string();
+        let is_direct = self.store.0.goes_direct(self.expected_bytes.unwrap_or(u64::MAX));
+        let small = self.expected_bytes.filter(|bytes| is_direct && *bytes <= CHUNK_BYTES as u64);
+        let room = small.unwrap_or(0).next_multiple_of(IO_ALIGNMENT as u64);
+        let _room = self.store.grant(Room::of_file(room), Reach::ToReserve).await?;
+        if is_direct {
+            match dir.create(&name, true, room).await {
+                Err(Errno::INVALID) => self.store.0.note_direct_refused(),
+                created => return created.inspect(|_| self.allocated.set(room)),
+            }
+        }
+        dir.create(&name, false, 0).await
+    }
+
+    async fn link(&mut self, dir: &Dir, private: &str) -> Result<File, Errno> {
+        let inner = &self.store.0;
+        let name = self.name.to_string();
+        inner.folders.checkpoints.link(private, dir, &name).await?;
+        let (file, stat) = dir.open_with_stat(&name, OpenOptions::default()).await?;
+        if inner.streamed.unflushed.borrow().get(&stat.inode) == Some(&stat.into()) {
+            return Err(Errno::IO);
+        }
+        inner.streamed.table.borrow_mut().change(self.name, |row| {
+            if let Phase::Arriving(arrival) = &mut row.phase {
+                arrival.expected_bytes = Some(stat.bytes);
+            }
+        });
+        self.expected_bytes = Some(stat.bytes);
+        self.adopted = Some(stat.into());
+        Ok(file)
+    }
+
+    /// Returns the part of a piece that is written. From its first piece of zeros on, a large draft keeps holes.
+    fn part_to_write(&self, offset: u64, content: &[u8], span: usize) -> Range<usize> {
+        let is_new = offset >= self.end.get();
+        self.end.set(self.end.get().max(offset + content.len() as u64));
+        if !is_new || self.expected_bytes.is_some_and(|bytes| bytes <= CHUNK_BYTES as u64) {
+            return 0..span;
+        }
+        let part = content_of(content, span);
+        self.has_holes.set(self.has_holes.get() || part.is_empty());
+        if self.has_holes.get() { part } else { 0..span }
+    }
+
+    /// Allocates room beyond a write. If the disk refuses that, the write asks for its own room.
+    async fn allocate_ahead(&self, file: &File, offset: u64, end: u64) {
+        let _one = self.allocating.lock(()).await;
+        let ahead = (end + end.min(AHEAD_BYTES_MAX)).min(self.expected_bytes.unwrap_or(u64::MAX));
+        let to = ahead.next_multiple_of(IO_ALIGNMENT as u64);
+        if end <= self.allocated.get() || to <= end || self.has_holes.get() {
+            return;
+        }
+        // The trash does not give way to bytes that may never come.
+        let _room = match self.store.0.reserve.get() {
+            Some(reserve) => match reserve.grant(Room::of_bytes(to - offset), Reach::ToReserve).await {
+                None => return,
+                granted => granted,
+            },
+            None => None,
+        };
+        if file.allocate(to).await.is_ok() {
+            self.allocated.set(to);
+        }
+    }
+
+    /// Cuts the padding off, and makes content and name durable.
+    async fn flush(&self, file: File, bytes: u64) -> Result<Identity, DiskError> {
+        let mut stat = file.stat().await.map_err(self.failed(Doing::Stat))?;
+        let has_changed =
+            self.adopted.is_some_and(|adopted| adopted != stat.into() || adopted.bytes != bytes);
+        if stat.bytes.max(self.end.get()) < bytes || has_changed || !self.unwritten.borrow().is_empty() {
+            return Err(self.failed(Doing::Write)(Errno::IO));
+        }
+        if stat.bytes != bytes {
+            file.truncate(bytes).await.map_err(self.failed(Doing::Truncate))?;
+            stat = file.stat().await.map_err(self.failed(Doing::Stat))?;
+        }
+        let synced = match self.adopted {
+            _ if broken::is(Broken::DraftUnflushed) => Ok(()),
+            Some(identity) => self.flush_adopted(file, identity).await,
+            None => file.sync_segment().await,
+        };
+        if !broken::is(Broken::DraftFlushErrorIgnored) {
+            synced.map_err(self.failed(Doing::SyncData))?;
+        }
+        if let Some(named) = self.named.take() {
+            named.await.unwrap_or(Err(Errno::CANCELED)).map_err(self.failed(Doing::SyncFolder))?;
+        }
+        if stat.links > 2 {
+            // The private file is the draft of another stream too, or has landed already.
+            self.store.0.streamed.table.borrow_mut().change(self.name, |row| row.links = Links::Unknown);
+        }
+        Ok(stat.into())
+    }
+
+    /// Flushes a file that outlives the draft. A failure is remembered even if the caller gives up.
+    async fn flush_adopted(&self, file: File, identity: Identity) -> Result<(), Errno> {
+        let store = self.store.clone();
+        let flush = async move {
+            let note =
+                |_: &Errno| _ = store.0.streamed.unflushed.borrow_mut().insert(identity.inode, identity);
+            file.sync_segment().await.inspect_err(note)
+        };
+        Core::current().spawn(Priority::Urgent, flush).await.unwrap_or(Err(Errno::CANCELED))
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        let name = self.name;
+        let is_unfinished = self.store.0.streamed.table.borrow_mut().change(name, |row| {
+            row.has_stream = false;
+            matches!(row.phase, Phase::Arriving(_))
+        });
+        if let Some(core) = Core::try_current().filter(|_| is_unfinished == Some(true)) {
+            let store = self.store.clone();
+            drop(core.spawn(Priority::Bulk, async move { store.0.remove_draft(name).await }));
+        }
+        self.store.0.streamed.changed.notify();
+    }
+}
+
+impl fmt::Debug for Draft {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Draft({})", self.name)
+    }
+}

@@ -1,0 +1,237 @@
+//! Keeps the folder `drafts/`: creates it for the first draft, lists it at a start, and removes drafts from it.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use futures_util::stream::{self, StreamExt};
+
+use super::rule::Applied;
+use super::table::{Arrival, DraftName, Due, Links, Needs, Phase, Table};
+use crate::broken::{self, Broken};
+use crate::ids::{Digest, Nanos};
+use crate::limits::STORE_OPERATIONS_MAX;
+use crate::segment::disk::folder_sync::FolderSync;
+use crate::segment::disk::identity::Identity;
+use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::locks::Locks;
+use crate::segment::path::PRIVATE_FOLDER;
+use crate::segment::quarantine::Why;
+use crate::segment::store::{Inner, Store};
+use crate::uring::{Core, Dir, Errno, FileKind, Notify};
+
+/// Name of the folder in the private folder.
+pub(crate) const DRAFTS_FOLDER: &str = "drafts";
+/// Pause before the disk is asked again for a draft that it has refused to read or to remove.
+const REST: Nanos = Nanos::from_secs(2);
+
+type OnFinished = Box<dyn Fn(Digest)>;
+
+/// State of a store's drafts.
+#[derive(Default)]
+pub(in crate::segment) struct DraftFolder {
+    pub(super) table: RefCell<Table>,
+    pub(super) open: RefCell<Option<(Dir, FolderSync)>>,
+    creating: Locks<()>,
+    /// Locks that let one task at a time hash the drafts of a length.
+    pub(super) hashing: Locks<u64>,
+    /// Time and error of the last attempt, for each draft that cannot be read or removed.
+    refused: RefCell<BTreeMap<DraftName, (Nanos, DiskError)>>,
+    /// Adopted files whose flush has failed, by their inodes. A second flush would report no error.
+    pub(super) unflushed: RefCell<BTreeMap<u64, Identity>>,
+    pub(super) on_finished: RefCell<Option<OnFinished>>,
+    /// Notified when a draft is finished, and when a stream ends.
+    pub(super) changed: Notify,
+}
+
+impl DraftFolder {
+    /// Returns the folder of a draft that exists.
+    pub(super) fn dir(&self) -> Result<Dir, Errno> {
+        self.open.borrow().as_ref().map(|(dir, _)| dir.clone()).ok_or(Errno::NOT_FOUND)
+    }
+
+    /// Runs an operation on a draft, unless the last one has failed a moment ago. Its error is returned then.
+    pub(super) async fn attempt(
+        &self,
+        name: DraftName,
+        work: impl Future<Output = Result<(), DiskError>>,
+    ) -> Result<(), DiskError> {
+        let last = self.refused.borrow().get(&name).cloned();
+        if let Some((_, error)) = last.filter(|(at, _)| Core::current().now().since(*at) < REST) {
+            return Err(error);
+        }
+        let done = work.await;
+        let mut refused = self.refused.borrow_mut();
+        match &done {
+            Err(error) if self.table.borrow().row(name).is_some() => {
+                if refused.insert(name, (Core::current().now(), error.clone())).is_none() {
+                    tracing::warn!(%error, "the disk refuses the draft of a put; the node tries again");
+                }
+            }
+            Ok(()) | Err(_) => drop(refused.remove(&name)),
+        }
+        done
+    }
+}
+
+impl Store {
+    /// Sets the function that learns the root of each draft that a stream has finished.
+    pub(crate) fn offer_drafts_to(&self, offer: impl Fn(Digest) + 'static) {
+        self.0.streamed.on_finished.replace(Some(Box::new(offer)));
+    }
+
+    /// Decides at once which drafts may go. The future removes them, and hashes those whose roots decide.
+    pub(crate) fn remove_drafts(&self, needs: &Needs<'_>) -> impl Future<Output = ()> + use<> {
+        let Due { removals, hashes } = self.0.streamed.table.borrow_mut().take_due(needs);
+        let store = self.clone();
+        async move {
+            let remove = async |name| drop(store.0.remove_draft(name).await);
+            stream::iter(removals).for_each_concurrent(STORE_OPERATIONS_MAX, remove).await;
+            for bytes in hashes {
+                let _told_by_draft_error = Box::pin(store.0.hash_drafts(bytes, None)).await;
+            }
+        }
+    }
+
+    /// Removes every draft, because the node gives its copy of the shard up.
+    pub(crate) async fn remove_all_drafts(&self) -> Result<(), DiskError> {
+        let names = Vec::from_iter(self.0.streamed.table.borrow().names());
+        for name in names {
+            self.0.remove_draft(name).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the number of drafts.
+    #[must_use]
+    pub fn draft_count(&self) -> usize {
+        self.0.streamed.table.borrow().names().len()
+    }
+
+    /// Returns the notification of finished drafts and ended streams.
+    pub(crate) fn drafts_changed(&self) -> &Notify {
+        &self.0.streamed.changed
+    }
+
+    /// Returns whether a draft has outlived its stream.
+    pub(crate) fn has_ended_drafts(&self) -> bool {
+        self.0.streamed.table.borrow().ended().next().is_some()
+    }
+
+    /// Returns the number of drafts that only a sweep can free.
+    pub(crate) fn orphan_count(&self, applied: Applied) -> usize {
+        self.0.streamed.table.borrow().ended().filter(|row| row.promise.needs_sweep(applied)).count()
+    }
+
+    /// Returns the streams whose drafts are not finished.
+    pub(crate) fn arrivals(&self) -> Vec<Arrival> {
+        self.0.streamed.table.borrow().arrivals().collect()
+    }
+
+    /// Returns the error of a draft that cannot be read or removed.
+    pub(crate) fn draft_error(&self) -> Option<DiskError> {
+        self.0.streamed.refused.borrow().values().next().map(|(_, error)| error.clone())
+    }
+}
+
+impl Inner {
+    /// Notes the drafts of earlier processes. Returns the names that Ringway did not choose.
+    pub(in crate::segment) async fn list_drafts(&self) -> Result<Vec<Vec<u8>>, DiskError> {
+        let Some(dir) = open_drafts(&self.folders.private).await? else { return Ok(Vec::new()) };
+        let mut strangers = Vec::new();
+        for found in dir.list().await.map_err(failed(Doing::List, DRAFTS_FOLDER))? {
+            let Some(name) = DraftName::parse(&found.bytes) else {
+                strangers.push(found.bytes);
+                continue;
+            };
+            let stat =
+                dir.stat_name(&name.to_string()).await.map_err(self.failed_draft(Doing::Stat, name))?;
+            if stat.kind == FileKind::Regular {
+                let links = if stat.links == 1 { Links::None } else { Links::Unknown };
+                self.streamed.table.borrow_mut().inherit(name, stat.bytes, links);
+            } else {
+                strangers.push(found.bytes);
+            }
+        }
+        self.streamed.open.replace(Some((dir.clone(), FolderSync::new(dir))));
+        Ok(strangers)
+    }
+
+    /// Returns the folder, whose own name is durable.
+    pub(super) async fn make_drafts_folder(&self) -> Result<(Dir, FolderSync), Errno> {
+        let _one = self.streamed.creating.lock(()).await;
+        if let Some(open) = self.streamed.open.borrow().clone() {
+            return Ok(open);
+        }
+        let dir = self.folders.private.make_dir(DRAFTS_FOLDER).await?;
+        self.folders.private.sync().await?;
+        Ok(self.streamed.open.borrow_mut().insert((dir.clone(), FolderSync::new(dir))).clone())
+    }
+
+    /// Removes a draft. After an error it stays void, and `remove_drafts` tries again.
+    pub(super) async fn remove_draft(&self, name: DraftName) -> Result<(), DiskError> {
+        let links = self.streamed.table.borrow_mut().change(name, |row| {
+            row.phase = Phase::Void;
+            row.links
+        });
+        let Some(links) = links else { return Ok(()) };
+        let remove = async {
+            let Ok(dir) = self.streamed.dir() else { return Ok(()) };
+            let has_served = matches!(links, Links::Plain(_) | Links::Sole(_));
+            if name.is_recovered && !has_served {
+                Box::pin(self.quarantine_draft(&dir, name)).await?;
+            }
+            dir.remove(&name.to_string()).await.map_err(self.failed_draft(Doing::Unlink, name))
+        };
+        self.streamed.attempt(name, remove).await?;
+        self.streamed.table.borrow_mut().remove(name);
+        Ok(())
+    }
+
+    /// Returns a function for `map_err` that names a draft by its absolute path.
+    pub(super) fn failed_draft(&self, doing: Doing, name: DraftName) -> impl FnOnce(Errno) -> DiskError {
+        move |errno| failed(doing, self.draft_path(name))(errno)
+    }
+
+    pub(super) fn draft_path(&self, name: DraftName) -> String {
+        format!("{}/{PRIVATE_FOLDER}/{DRAFTS_FOLDER}/{name}", self.options.private)
+    }
+
+    /// Moves a draft to the quarantine, unless its file has another name.
+    async fn quarantine_draft(&self, dir: &Dir, name: DraftName) -> Result<(), DiskError> {
+        let found = match dir.stat_name(&name.to_string()).await {
+            Ok(stat) if stat.links == 1 && stat.bytes > 0 => Identity::from(stat),
+            Ok(_) | Err(Errno::NOT_FOUND) => return Ok(()),
+            Err(errno) => return Err(self.failed_draft(Doing::Stat, name)(errno)),
+        };
+        let whence = "the content of a put that the recovered shard does not list";
+        self.set_aside_from(dir, &name.to_string(), whence, &found, &Why::Unknown(found)).await
+    }
+}
+
+/// Marks the drafts in a private folder before a recovery replaces their log, which may lose acknowledged entries. The
+/// drafts still serve the objects of the new log. A sweep moves the others to the quarantine.
+pub(crate) async fn mark_drafts_recovered(private: &Dir) -> Result<(), DiskError> {
+    let dir = open_drafts(private).await?.filter(|_| !broken::is(Broken::RecoveryDeletesDrafts));
+    let Some(dir) = dir else { return Ok(()) };
+    let names = dir.list().await.map_err(failed(Doing::List, DRAFTS_FOLDER))?;
+    let names = names.iter().filter_map(|found| DraftName::parse(&found.bytes));
+    for name in names.filter(|name| !name.is_recovered) {
+        match dir.link(&name.to_string(), &dir, &name.recovered().to_string()).await {
+            Ok(()) | Err(Errno::EXISTS) => {
+                dir.sync().await.map_err(failed(Doing::SyncFolder, DRAFTS_FOLDER))?;
+                dir.remove(&name.to_string()).await
+            }
+            Err(_) => dir.rename(&name.to_string(), &dir, &name.recovered().to_string()).await,
+        }
+        .map_err(failed(Doing::Rename, name))?;
+    }
+    dir.sync().await.map_err(failed(Doing::SyncFolder, DRAFTS_FOLDER))
+}
+
+/// Opens the folder of drafts in a private folder, if it exists.
+pub(super) async fn open_drafts(private: &Dir) -> Result<Option<Dir>, DiskError> {
+    match private.open_dir(DRAFTS_FOLDER).await {
+        Err(Errno::NOT_FOUND) => Ok(None),
+        opened => opened.map(Some).map_err(failed(Doing::Open, DRAFTS_FOLDER)),
+    }
+}
