@@ -2,13 +2,16 @@
 # Compares Ringway's endpoint for S3 with MinIO, SeaweedFS and Garage, each on three nodes on loopback.
 #
 #   scripts/bench-s3.sh [--stores "ringway minio seaweedfs garage"] [--cells "PATTERN ..."] [--seconds 5] [--rounds 3]
-#                       [--baseline BINARY] [--keys 10000] [--dir DIR] [--space-gb 13] [--plot FILE.svg]
+#                       [--baseline BINARY] [--keys 10000] [--dir DIR] [--space-gb 18] [--plot FILE.svg]
+#                       [--file-system xfs|ext4|ext4-no-journal]
 #
 # A cell is an operation, a size and a number of clients, such as put-4k-64. --help names the cells and explains the
 # options. The stores take turns in each round of each cell, and the output explains its columns.
+# Flushes and bytes are those of a whole disk, so they need a quiet machine or --file-system.
 #
 # The script needs Python 3.11, and takes minio, weed and garage from PATH. conda-forge has them as minio-server,
 # seaweedfs and garage. RINGWAY and S3_LOAD name binaries of Ringway and of benches/s3-load, instead of release builds.
+# The cell `upload`, an upload in parts, needs boto3. PYTHON names another interpreter than python3.
 #
 # The exit code is 1 if a request has failed or a store did not start.
 set -euo pipefail
@@ -21,4 +24,4 @@ if [[ " $* " != *' --help '* ]]; then
 fi
 export RINGWAY=${RINGWAY:-$target/release/ringway} S3_LOAD=${S3_LOAD:-$target/release/s3-load}
 export PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1
-exec python3 "$root/scripts/bench_s3/main.py" "$@"
+exec "${PYTHON:-python3}" "$root/scripts/bench_s3/main.py" "$@"

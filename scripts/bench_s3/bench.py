@@ -4,6 +4,7 @@ The other stores keep running, because a frozen cluster would hold elections whe
 all stores are quiet, and is repeated once if the others do not stay so.
 """
 
+import json
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +13,7 @@ from functools import partial
 from statistics import median
 from typing import NamedTuple
 
-from cells import KIB, LARGE_PUT, MIB, READ_SETS, Cell, Row, Sample
+from cells import KIB, LARGE_PUT, MIB, READ_SETS, UPLOAD, Cell, Row, Sample
 from machine import Disk
 from processes import Failure, Processes
 from stores import Store
@@ -29,6 +30,12 @@ AFTER_SECONDS_MAX, FILLED_SECONDS_MAX = 8, 60
 PUT_BYTES_MIN = 384 * MIB
 # Estimate of the space that a copy takes beside its content.
 OVERHEAD_BYTES = 8 * KIB
+
+
+def room_needed(cell: Cell, copies: float) -> float:
+    """Returns the bytes that each store needs for a round, if all stores together keep so many copies."""
+    # One store at a time may have three copies of the parts beside the object.
+    return cell.size * (1 + 3 / copies) if cell == UPLOAD else PUT_BYTES_MIN
 
 
 class Objects(NamedTuple):
@@ -96,7 +103,7 @@ class Bench:
         self.disk.free_space()
         for name, store in self.stores.items():
             self.clusters[name] = Cluster(store, Processes(self.disk.folder / f"{name}-{self._starts}"))
-        sets = sorted({self._read_set(cell) for cell in cells if cell.operation != "put"})
+        sets = sorted({self._read_set(cell) for cell in cells if not cell.writes})
         self._used_bytes = sum(one.objects * (one.size + OVERHEAD_BYTES) for one in sets) * self._copies()
 
         def fill(cluster: Cluster) -> None:
@@ -122,17 +129,17 @@ class Bench:
         names = list(self.stores)
         rows = {name: Row() for name in names + ["disk"] * (cell == LARGE_PUT)}
         for turn in range(rounds):
-            if cell.operation == "put" and self._room() < PUT_BYTES_MIN:
+            if cell.writes and self._room() < room_needed(cell, self._copies()):
                 self.start([])
             # All stores of a round get the same limit. A repeated measurement shares it with the first one.
-            requests = int(self._room() // (cell.size + OVERHEAD_BYTES))
+            requests = 1 if cell == UPLOAD else int(self._room() // (cell.size + OVERHEAD_BYTES))
             for name in names[turn % len(names) :] + names[: turn % len(names)]:
                 try:
                     if not rows[name].failure:
                         self._add_round(name, cell, rows[name], requests)
                 except Failure as failure:
                     rows[name].failure = str(failure)
-                    self._used_bytes += self._room() * self.stores[name].copies * (cell.operation == "put")
+                    self._used_bytes += self._room() * self.stores[name].copies * cell.writes
                     self._settle(AFTER_SECONDS_MAX)
             if cell == LARGE_PUT:
                 rows["disk"].samples.append(self._sample_disk(cell))
@@ -140,11 +147,11 @@ class Bench:
 
     def _add_round(self, name: str, cell: Cell, row: Row, requests: int) -> None:
         cluster = self.clusters[name]
-        for step in "start", "" if cell.operation == "put" else self._read_set(cell).prefix:
+        for step in "start", "" if cell.writes else self._read_set(cell).prefix:
             if step in cluster.failures:
                 raise Failure(f"{step}: {cluster.failures[step]}")
         sample, done = self._sample(name, cell, row, requests)
-        if sample.others_cores > DISTURBING_CORES and (cell.operation != "put" or 2 * done <= requests):
+        if sample.others_cores > DISTURBING_CORES and (not cell.writes or 2 * done <= requests):
             sample, _ = self._sample(name, cell, row, requests - done)
         if sample.others_cores > DISTURBING_CORES:
             row.notes.add("(disturbed)")
@@ -152,28 +159,29 @@ class Bench:
 
     def _sample(self, name: str, cell: Cell, row: Row, requests: int) -> tuple[Sample, int]:
         """Measures once, and leaves the stores quiet. Returns the number of requests too."""
-        cluster, is_put = self.clusters[name], cell.operation == "put"
-        if is_put:
-            self._puts += 1
-            options = {"prefix": f"put-{self._puts}", "requests": requests}
-        else:
-            options = {"prefix": self._read_set(cell).prefix, "objects": self._read_set(cell).objects}
+        cluster = self.clusters[name]
+        self._puts += cell.writes
+        prefix = f"put-{self._puts}" if cell.writes else self._read_set(cell).prefix
+        counts = self._counts(cluster)
         before, flushes, began = self._cpu_seconds(), self.disk.flushes(), time.monotonic()
-        figures = cluster.load(cell.operation, bytes=cell.size, clients=cell.clients, seconds=self.seconds, **options)
+        figures = self._load(cluster, cell, prefix, requests)
         others = sum(now - before[other] for other, now in self._cpu_seconds().items() if other != name)
         others /= time.monotonic() - began
-        after = self._until_quiet([name], AFTER_SECONDS_MAX, looks=2 if is_put else 1)
+        after = self._until_quiet([name], AFTER_SECONDS_MAX, looks=2 if cell.writes else 1)
         cluster.processes.check_servers()
         cpu, flushes = self._cpu_seconds()[name] - before[name], self.disk.flushes() - flushes
         done = int(figures["done"])
         if after >= AFTER_SECONDS_MAX:
             row.notes.add("(did not get quiet)")
-        if is_put:
+        if cell.writes:
             self._used_bytes += done * (cell.size + OVERHEAD_BYTES) * cluster.store.copies
-            if done == requests:
+            if done == requests and cell != UPLOAD:
                 row.notes.add("(ended early for --space-gb)")
         # The next store must not pay for bytes that this one has left in the page cache.
         self.disk.flush()
+        counts = {count: (now - counts[count]) / done for count, now in self._counts(cluster).items()}
+        if cell == UPLOAD:
+            cluster.processes.upload("check", cluster.endpoints[1], prefix, cell.size)
         if others > DISTURBING_CORES or after >= AFTER_SECONDS_MAX:
             self._settle(AFTER_SECONDS_MAX)
         sample = Sample(
@@ -186,8 +194,21 @@ class Bench:
             whole_seconds=(figures["seconds"] + after) / done,
             client_cpu_millis=figures["cpu_seconds"] / done * 1e3,
             others_cores=others,
+            complete_seconds=figures.get("complete_seconds", 0),
+            **counts,
         )
         return sample, done
+
+    def _load(self, cluster: Cluster, cell: Cell, prefix: str, requests: int) -> dict[str, float]:
+        if cell == UPLOAD:
+            return dict(json.loads(cluster.processes.upload("send", cluster.endpoints[0], prefix, cell.size)))
+        options = {"prefix": prefix, "bytes": cell.size, "clients": cell.clients, "seconds": self.seconds}
+        options |= {"requests": requests} if cell.writes else {"objects": self._read_set(cell).objects}
+        return cluster.load(cell.operation, **options)
+
+    def _counts(self, cluster: Cluster) -> dict[str, float]:
+        entries = cluster.store.entries(cluster.processes)
+        return {"entries": entries, "read_bytes": self.disk.read_bytes(), "written_bytes": self.disk.written_bytes()}
 
     def _sample_disk(self, cell: Cell) -> Sample:
         seconds = self.disk.write_copies(cell.clients, 3, cell.size)

@@ -6,11 +6,19 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 PIECE_BYTES = 4 << 20
+# The kernel counts in this unit, whatever the disk's sectors are.
+SECTOR_BYTES = 512
+# ext4 would otherwise write its tables in the background, during the measurements.
+MAKE_EXT4 = ["mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0"]
+FILE_SYSTEMS = {"xfs": ["mkfs.xfs", "-q"], "ext4": MAKE_EXT4, "ext4-no-journal": [*MAKE_EXT4, "-O", "^has_journal"]}
 
 
 def processors() -> str:
@@ -18,6 +26,27 @@ def processors() -> str:
     model = re.search(r"model name\s*: (.*)", info)
     sha = "with" if re.search(r"\b(sha_ni|sha2)\b", info) else "without"
     return f"{len(os.sched_getaffinity(0))} cores of {model[1] if model else os.uname().machine} {sha} SHA instructions"
+
+
+@contextmanager
+def own_file_system(kind: str, parent: Path, size: int) -> Iterator[Path]:
+    """Mounts a new file system on a loop device with direct I/O. Its counters show no other program's work."""
+    with tempfile.TemporaryDirectory(prefix="bench-s3.", dir=parent) as folder:
+        with tempfile.NamedTemporaryFile(dir=parent) as image:
+            image.truncate(size)
+            attach = ["losetup", "--find", "--show", "--direct-io=on", image.name]
+            device = subprocess.check_output(attach, text=True).strip()
+        try:
+            subprocess.run([*FILE_SYSTEMS[kind], device], check=True)
+            subprocess.run(["mount", device, folder], check=True)
+        finally:
+            # A mounted device and its file last until the unmount.
+            subprocess.run(["losetup", "--detach", device], check=True)
+        try:
+            yield Path(folder)
+        finally:
+            # The kernel closes the files of a killed node's rings a little later.
+            subprocess.run(["umount", "--lazy", folder], check=True)
 
 
 class Disk:
@@ -34,7 +63,7 @@ class Disk:
         journal = Path("/sys/fs/ext4") / self._own.name / "journal_task"
         if journal.exists():
             name += " without a journal" if "none" in journal.read_text() else " with a journal"
-        return name
+        return name + " on a loop device" * (self._own / "loop").exists()
 
     def cache(self) -> str:
         mode = self._whole / "queue/write_cache"
@@ -42,6 +71,12 @@ class Disk:
 
     def flushes(self) -> int:
         return self._counter(16)
+
+    def read_bytes(self) -> int:
+        return self._counter(3) * SECTOR_BYTES
+
+    def written_bytes(self) -> int:
+        return self._counter(7) * SECTOR_BYTES
 
     def busy_seconds(self) -> float:
         return self._counter(10) / 1000

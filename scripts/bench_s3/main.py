@@ -4,32 +4,37 @@ import argparse
 import os
 import shutil
 import signal
+import subprocess
 import sys
 import tempfile
 import time
 from dataclasses import replace
 from fnmatch import fnmatch
+from importlib.util import find_spec
 from pathlib import Path
 
 import plot
-from bench import PUT_BYTES_MIN, Bench
+from bench import Bench, room_needed
 from cells import (
     CELLS,
     COLUMNS,
     LARGE_PUT,
     LEGEND,
     READ_SETS,
+    UPLOAD,
     Cell,
     Row,
     line,
     size_text,
     table_line,
 )
-from machine import Disk, processors
+from machine import FILE_SYSTEMS, Disk, own_file_system, processors
 from processes import Failure, Processes
 from stores import STORES, Store, version
 
 SIGNALS = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
+# Space beside the stores' data, for their logs and reserves.
+SPARE_GB = 3
 
 
 def words(text: str) -> list[str]:
@@ -46,7 +51,8 @@ def parse() -> argparse.Namespace:
     add("--baseline", metavar="BINARY", help="second binary of Ringway, which runs as one more store")
     add("--keys", type=int, default=10_000, help="keys of the list (10000)")
     add("--dir", type=Path, default=Path(tempfile.gettempdir()), help="folder on the disk to measure")
-    add("--space-gb", type=float, default=13, help="limit of the stores' data, at which all start again empty (13)")
+    add("--file-system", choices=FILE_SYSTEMS, help="makes one on a loop device in --dir, as root, and measures that")
+    add("--space-gb", type=float, default=18, help="limit of the stores' data, at which all start again empty (18)")
     add("--plot", type=Path, metavar="FILE.svg", help="file for a picture of the rates")
     options = parser.parse_args()
 
@@ -61,6 +67,11 @@ def parse() -> argparse.Namespace:
     for folder in options.dir, *([options.plot.parent] if options.plot else []):
         if not folder.is_dir():
             parser.error(f"no such folder: {folder}")
+    if UPLOAD in options.cells and not find_spec("boto3"):
+        if UPLOAD.name in patterns or options.cells == [UPLOAD]:
+            parser.error("the cell `upload` needs boto3; install it, or let PYTHON name an interpreter that has it")
+        print("# not installed: boto3, which the cell `upload` needs")
+        options.cells.remove(UPLOAD)
     return options
 
 
@@ -94,11 +105,12 @@ def choose(options: argparse.Namespace) -> dict[str, Store]:
 
 
 def check_space(options: argparse.Namespace, stores: dict[str, Store]) -> None:
-    needed = PUT_BYTES_MIN * sum(store.copies for store in stores.values()) / 1e9
+    copies = sum(store.copies for store in stores.values())
+    needed = max(room_needed(cell, copies) for cell in options.cells) * copies / 1e9
     if options.space_gb < needed:
         raise Failure(f"these stores need --space-gb {needed + 0.05:.1f} or more")
-    if shutil.disk_usage(options.dir).free / 1e9 < options.space_gb + 2:
-        raise Failure(f"{options.dir} has less than {options.space_gb + 2:g} GB free; lower --space-gb, or use --dir")
+    if shutil.disk_usage(options.dir).free / 1e9 < (free := options.space_gb + SPARE_GB):
+        raise Failure(f"{options.dir} has less than {free:g} GB free; lower --space-gb, or use --dir")
 
 
 def describe(options: argparse.Namespace, stores: dict[str, Store], disk: Disk) -> list[str]:
@@ -125,6 +137,11 @@ def print_rows(cell: Cell, rows: dict[str, Row]) -> None:
         times = ", ".join(f"{name} {row.median('whole_seconds') / limit:.2f}" for name, row in stores.items())
         print(f"# disk: three flushed copies of an object by direct writes, without a store, take {limit:.3f} s")
         print(f"# multiples of that time, until the store is quiet: {times}")
+    if cell == UPLOAD:
+        print(f"# boto3's upload_file of {size_text(cell.size)} with its defaults, at one node, once in each round")
+        stores = {name: row for name, row in rows.items() if not row.failure}
+        times = ", ".join(f"{name} {row.median('complete_seconds'):.2f}" for name, row in stores.items())
+        print(f"# seconds of its CompleteMultipartUpload: {times}")
 
 
 def run(options: argparse.Namespace, bench: Bench) -> bool:
@@ -151,7 +168,14 @@ def main() -> int:
     check_space(options, stores)
     for one in SIGNALS:
         signal.signal(one, signal.default_int_handler)
-    folder = Path(tempfile.mkdtemp(prefix="bench-s3.", dir=options.dir)).resolve()
+    if not options.file_system:
+        return run_in(options.dir, options, stores)
+    with own_file_system(options.file_system, options.dir, int((options.space_gb + SPARE_GB) * 1e9) & -4096) as mounted:
+        return run_in(mounted, options, stores)
+
+
+def run_in(parent: Path, options: argparse.Namespace, stores: dict[str, Store]) -> int:
+    folder = Path(tempfile.mkdtemp(prefix="bench-s3.", dir=parent)).resolve()
     bench = Bench(stores, Disk(folder), options.seconds, options.keys, options.space_gb * 1e9)
     try:
         return 0 if run(options, bench) else 1
@@ -165,7 +189,7 @@ def main() -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except Failure as failure:
+    except (Failure, FileNotFoundError, subprocess.CalledProcessError) as failure:
         sys.exit(f"bench-s3: {failure}")
     except KeyboardInterrupt:
         sys.exit(130)

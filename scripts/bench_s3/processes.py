@@ -6,6 +6,7 @@ import random
 import signal
 import socket
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -95,6 +96,11 @@ class Processes:
         output = self.run(os.environ["S3_LOAD"], operation, "--endpoints", ",".join(endpoints), *flags)
         figures: dict[str, float] = json.loads(output)
         return figures
+
+    def upload(self, action: str, endpoint: str, key: str, size: int) -> str:
+        """Runs upload.py with the packages of this interpreter, and returns its output."""
+        python = ["env", f"PYTHONPATH={os.pathsep.join(sys.path)}", sys.executable]
+        return self.run(*python, str(Path(__file__).with_name("upload.py")), action, endpoint, key, str(size))
 
     def until(self, attempt: Callable[[], T]) -> T:
         """Repeats a step of the start until it succeeds."""

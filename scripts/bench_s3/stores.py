@@ -5,9 +5,12 @@ Each rival has the fastest settings that give the durability in its description.
 
 import json
 import re
+import tomllib
 from collections.abc import Callable
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
+from http.client import HTTPConnection
 from pathlib import Path
 
 from processes import KEY_ID, REGION, SECRET, Failure, Processes, free_ports
@@ -26,6 +29,8 @@ class Store:
     copies: float
     # The copies, and what is flushed before the answer to a PUT.
     durability: str
+    # Counts the committed entries of all logs.
+    entries: Callable[[Processes], int] = lambda _: 0
 
 
 def addresses(ports: list[int]) -> list[str]:
@@ -43,6 +48,17 @@ def start_ringway(processes: Processes, program: str) -> list[str]:
         return found[1].strip("'").split(",")
 
     return processes.until(endpoints)
+
+
+def ringway_entries(processes: Processes) -> int:
+    admin = tomllib.loads((processes.folder / "root/node-1/node.toml").read_text())["admin"]
+    try:
+        with closing(HTTPConnection(admin, timeout=60)) as connection:
+            connection.request("GET", "/metrics")
+            metrics = connection.getresponse().read().decode()
+    except OSError as error:
+        raise Failure(f"cannot read the metrics at {admin}: {error}") from error
+    return sum(map(int, re.findall(r"(?m)^ringway_group_committed_index\S* (\d+)", metrics)))
 
 
 def start_minio(processes: Processes, program: str) -> list[str]:
@@ -138,7 +154,7 @@ SEAWEEDFS = "3 copies; flushes neither data nor names; the other nodes learn a n
 GARAGE = "3 copies; a majority has flushed data and name before the answer, except for LMDB's meta page"
 
 STORES = {
-    "ringway": Store("Ringway", "ringway", "--version", start_ringway, 3, RINGWAY),
+    "ringway": Store("Ringway", "ringway", "--version", start_ringway, 3, RINGWAY, ringway_entries),
     "minio": Store("MinIO", "minio", "--version", start_minio, 1.5, MINIO),
     "seaweedfs": Store("SeaweedFS", "weed", "version", start_seaweedfs, 3, SEAWEEDFS),
     "garage": Store("Garage", "garage", "--version", start_garage, 3, GARAGE),
