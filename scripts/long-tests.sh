@@ -113,6 +113,7 @@ run_part() {
             ;;
         proxies)
             each scripts/s3-clients.sh --proxies
+            each scripts/s3-clients.sh --uploads
             each scripts/s3-clients.sh --long-answers
             each scripts/s3-clients.sh --migration
             ;;

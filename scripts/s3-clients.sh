@@ -3,6 +3,7 @@
 #
 #   scripts/s3-clients.sh [--binary FILE] [CLIENT...]
 #   scripts/s3-clients.sh [--binary FILE] --faults [--seconds 50] [deltalake] [pylance]
+#   scripts/s3-clients.sh [--binary FILE] --uploads [aws2] [clickhouse]
 #   scripts/s3-clients.sh [--binary FILE] --proxies [nginx] [haproxy] [caddy]
 #   scripts/s3-clients.sh [--binary FILE] --long-answers [PROXY...] [pyarrow] [boto3] [aws2] [obstore] [mc] [javascript]
 #   scripts/s3-clients.sh [--binary FILE] --migration | --model
@@ -18,6 +19,7 @@
 #                   version may have two winners. Doubled rows are only counted, because an engine may repeat a commit
 #                   whose answer was lost
 #   --seconds       time after which no further fault begins, once each kind has happened
+#   --uploads       each client uploads a pipe in parts through HAProxy, while the node that began the upload is killed
 #   --proxies       runs the recipes of docs/proxies.md, also while a node is drained, stopped or killed
 #   --long-answers  completions and copies take more than 30 s. Each client asks a node, and pyarrow asks each proxy
 #   --migration     runs the commands of docs/from-minio.md on a real MinIO
@@ -39,7 +41,7 @@ while [ $# -gt 0 ]; do
     case $1 in
         --binary) binary=$(realpath -e "${2:?--binary needs a path}"); shift ;;
         --seconds) flags+=("$1" "${2:?--seconds needs a number}"); shift ;;
-        --faults | --proxies | --migration | --model) program=${1#--} ;;
+        --faults | --uploads | --proxies | --migration | --model) program=${1#--} ;;
         --long-answers) program=long_answers; pypi+=(pyarrow==27.0.0) ;;
         *) named+=("$1") ;;
     esac
@@ -51,12 +53,14 @@ case $program in
         clients+=(aws2 mc s3cmd s3fs mountpoint tensorstore clickhouse pyiceberg javascript old-botocore)
         ;;
     faults) clients=(deltalake pylance) ;;
+    uploads) clients=(aws2 clickhouse) ;;
     proxies) clients=(nginx haproxy caddy) ;;
     long_answers) clients=(nginx haproxy caddy pyarrow boto3 aws2 obstore mc javascript) ;;
     migration) clients=(minio mc rclone); [ ${#named[@]} -eq 0 ] || usage ;;
     model) clients=(); [ ${#named[@]} -eq 0 ] || usage ;;
 esac
 [ ${#named[@]} -eq 0 ] || clients=("${named[@]}")
+[ "$program" != uploads ] || clients+=(haproxy)
 
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
