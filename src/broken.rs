@@ -205,6 +205,8 @@ pub enum Broken {
     VersionNotKept,
     /// A range of a local file is returned without a check of its digest.
     RangesUnverified,
+    /// A join copies the parts of an upload without a look at their digests.
+    PartsUnverified,
     /// New data may take the last byte of a disk.
     ReserveIgnored,
     /// A copy goes although those that stay were not read.

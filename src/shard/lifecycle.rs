@@ -24,6 +24,7 @@ use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::{Events, open_events};
 use crate::shard::health::{Health, load_times};
+use crate::shard::join::Joiner;
 use crate::shard::objects::Objects;
 use crate::shard::readers::{Readers, load_readable, restore_readable};
 use crate::shard::registrar::Registrar;
@@ -87,6 +88,7 @@ impl Shard {
             let commits = Rc::new(Commits::new(&replica, &proposals, &replication));
             let copies = Rc::new(Copies::new(&replica, &tails, &replication, &health));
             let readers = Rc::new(Readers::new(&replica, &replication, &health, versions, chunk_cache));
+            let joiner = Rc::new(Joiner::new(&replica, &replication, &readers));
             let objects = Rc::new(Objects::new(&replica, &proposals, &replication, &commits, &copies));
             Parts {
                 replica,
@@ -96,6 +98,7 @@ impl Shard {
                 events,
                 health,
                 readers,
+                joiner,
                 commits,
                 copies,
                 objects,

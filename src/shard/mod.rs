@@ -10,6 +10,7 @@
 //! | `events` | records what happened to the segments |
 //! | `health` | finds and repairs damage |
 //! | `readers` | keeps complete versions readable while later segments are on their way, and reads objects |
+//! | `join` | joins the parts of an upload into a draft |
 //! | `commits` | digests the files of a batch, proposes it, and waits for its durability |
 //! | `copies` | asks the holders what they have before a node gives its copy up |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
@@ -23,6 +24,7 @@ mod commits;
 mod copies;
 mod events;
 mod health;
+mod join;
 mod lifecycle;
 mod objects;
 mod options;

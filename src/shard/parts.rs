@@ -17,6 +17,7 @@ use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::Events;
 use crate::shard::health::Health;
+use crate::shard::join::Joiner;
 use crate::shard::objects::Objects;
 use crate::shard::readers::Readers;
 use crate::shard::registrar::Registrar;
@@ -44,6 +45,8 @@ pub struct Parts {
     pub health: Rc<Health>,
     /// Readable versions, listings and reads.
     pub readers: Rc<Readers>,
+    /// Joins of the parts of uploads.
+    pub joiner: Rc<Joiner>,
     /// Registrations, seals and checkpoints.
     pub commits: Rc<Commits>,
     /// Questions about the copies of other nodes.

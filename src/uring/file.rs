@@ -365,7 +365,15 @@ impl File {
     /// # Errors
     /// `NOT_SUPPORTED` where the file system cannot, `CROSSES` between file systems.
     pub async fn reflink_to(&self, to: &Self) -> Result<(), Errno> {
-        done(Op::Reflink { from: Rc::clone(&self.0), to: Rc::clone(&to.0) }).await
+        self.reflink_at(to, 0).await
+    }
+
+    /// Shares the whole content with the end of another file, at an offset of whole blocks.
+    ///
+    /// # Errors
+    /// Those of [`reflink_to`](Self::reflink_to).
+    pub async fn reflink_at(&self, to: &Self, offset: u64) -> Result<(), Errno> {
+        done(Op::Reflink { from: Rc::clone(&self.0), to: Rc::clone(&to.0), offset }).await
     }
 }
 

@@ -116,9 +116,9 @@ pub enum Op {
     Unwritten { file: Rc<Handle> },
     /// Maps the whole of a sealed file for reading, after reading its pages in. May block. -> `Mapped`
     Map { file: Rc<Handle>, bytes: u64 },
-    /// Shares the content of `from` with the empty file `to` (FICLONE). -> `Done`; `NOT_SUPPORTED` or `CROSSES` where
-    /// that is not possible
-    Reflink { from: Rc<Handle>, to: Rc<Handle> },
+    /// Shares the content of `from` with `to`, at an offset there (FICLONERANGE). -> `Done`; `NOT_SUPPORTED` or
+    /// `CROSSES` where that is not possible
+    Reflink { from: Rc<Handle>, to: Rc<Handle>, offset: u64 },
     /// Listens on an address, with address reuse. Accepted connections inherit the options. -> `Listening`
     Listen { address: SocketAddr, backlog: u32, options: SocketOptions },
     /// Accepts one connection. -> `Accepted`

@@ -6,6 +6,7 @@
 //! | `table` | all drafts of a store, and which of them may go. Pure |
 //! | `folder` | creates the folder, lists it at a start, and removes drafts |
 //! | `draft` | [`Draft`], the handle by which a stream writes, flushes and confirms |
+//! | `share` | gives a draft the extents of another file |
 //! | `find` | finds a draft by its root, and hashes those of earlier processes |
 //! | `stage` | gives a draft further names: a staging file, or a pin |
 //!
@@ -16,6 +17,7 @@ mod draft;
 mod find;
 mod folder;
 mod rule;
+mod share;
 mod stage;
 mod table;
 #[cfg(test)]

@@ -144,6 +144,11 @@ impl VersionFile {
         Ok(Self { file, path: path.clone(), identity, places })
     }
 
+    /// Returns the open file.
+    pub(crate) fn file(&self) -> &File {
+        &self.file
+    }
+
     /// Appends the bytes `part` of the chunk at `offset` to `out`. The bytes are not hashed.
     ///
     /// # Errors

@@ -64,6 +64,7 @@ pub(super) enum Job {
     Reflink {
         from: i32,
         to: i32,
+        offset: u64,
     },
     SetMode {
         file: i32,
@@ -116,7 +117,7 @@ impl Work for Job {
             }
             Self::Lock { file } => sys::lock(file).map(|()| Reply::Done),
             Self::Map { file, bytes } => map(file, bytes).map(Reply::Mapped),
-            Self::Reflink { from, to } => sys::reflink(from, to).map(|()| Reply::Done),
+            Self::Reflink { from, to, offset } => sys::reflink(from, to, offset).map(|()| Reply::Done),
             Self::SetMode { file, mode, owner } => {
                 if let Some((user, group)) = owner {
                     // Only root may give a file away. Setting an owner clears bits of the mode, so it comes first.

@@ -134,7 +134,7 @@ fn job(op: &Op) -> Job {
         Op::Space { dir } => Job::Space { dir: dir.raw() },
         Op::Lock { file } => Job::Lock { file: file.raw() },
         Op::Map { file, bytes } => Job::Map { file: file.raw(), bytes: *bytes },
-        Op::Reflink { from, to } => Job::Reflink { from: from.raw(), to: to.raw() },
+        Op::Reflink { from, to, offset } => Job::Reflink { from: from.raw(), to: to.raw(), offset: *offset },
         Op::SetMode { file, mode, owner } => Job::SetMode { file: file.raw(), mode: *mode, owner: *owner },
         Op::SetAttributes { file, owner, mode, modified } => {
             Job::SetAttributes { file: file.raw(), owner: *owner, mode: *mode, modified: *modified }

@@ -327,13 +327,16 @@ pub(super) fn space(raw: i32) -> Result<Space, Errno> {
     Ok(Space { total, available, inodes: facts.f_files, free_inodes: facts.f_favail })
 }
 
-/// FICLONE of linux/fs.h: _IOW(0x94, 9, int).
-const FICLONE: libc::Ioctl = 0x4004_9409;
+/// FICLONERANGE of linux/fs.h: _IOW(0x94, 13, struct file_clone_range).
+const FICLONERANGE: libc::Ioctl = 0x4020_940d;
 
-/// Shares the content of one file with another, copy on write.
-pub(super) fn reflink(from: i32, to: i32) -> Result<(), Errno> {
-    // SAFETY: the argument of FICLONE is a descriptor, not memory.
-    match check(unsafe { libc::ioctl(to, FICLONE, from) }) {
+/// Shares the content of one file with another from an offset on, copy on write.
+pub(super) fn reflink(from: i32, to: i32, offset: u64) -> Result<(), Errno> {
+    // A length of 0 reaches to the end of the source.
+    let range =
+        libc::file_clone_range { src_fd: from.into(), src_offset: 0, src_length: 0, dest_offset: offset };
+    // SAFETY: the kernel only reads `range`, which has the type of this request and outlives the call.
+    match check(unsafe { libc::ioctl(to, FICLONERANGE, &raw const range) }) {
         Ok(_) => Ok(()),
         // File systems without reflinks return either of these errors.
         Err(Errno(libc::ENOTTY) | Errno::INVALID) => Err(Errno::NOT_SUPPORTED),

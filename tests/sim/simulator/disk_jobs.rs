@@ -273,9 +273,9 @@ impl Run<'_> {
                 }
                 Ok(())
             }
-            Request::Reflink { from, to } => {
+            Request::Reflink { from, to, offset } => {
                 let (from, to) = (self.node.inode(*from)?, self.node.inode(*to)?);
-                self.reflink(from, to)
+                self.reflink(from, to, *offset)
             }
             Request::Lock { file } => {
                 let inode = self.node.inode(*file)?;
@@ -304,7 +304,7 @@ impl Run<'_> {
         if reached < end { Err(Errno::NO_SPACE) } else { Ok(()) }
     }
 
-    fn reflink(&mut self, from: u64, to: u64) -> Result<(), Errno> {
+    fn reflink(&mut self, from: u64, to: u64, offset: u64) -> Result<(), Errno> {
         if !self.disk().options().reflink {
             return Err(Errno::NOT_SUPPORTED);
         }
@@ -312,8 +312,11 @@ impl Run<'_> {
             return Err(Errno::CROSSES);
         }
         let source = self.disk().content(from)?.clone();
+        if !self.disk().content(to)?.can_share(&source, offset) {
+            return Err(Errno::NOT_SUPPORTED);
+        }
         let now = self.now;
-        self.disk().alter(to, now, |content| content.share(&source))
+        self.disk().alter(to, now, |content| content.share(&source, offset))
     }
 
     /// Returns the file whose name an operation deletes or replaces, or that it moves to the trash.

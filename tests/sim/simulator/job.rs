@@ -50,7 +50,7 @@ pub enum Request {
     Resident { file: i32, offset: u64, bytes: u64 },
     Unwritten { file: i32 },
     Map { file: i32, bytes: u64 },
-    Reflink { from: i32, to: i32 },
+    Reflink { from: i32, to: i32, offset: u64 },
     Listen { address: SocketAddr, backlog: u32 },
     Accept { listener: i32 },
     Connect { address: SocketAddr },
@@ -240,9 +240,12 @@ fn files(op: Op) -> Parts {
             (OpKind::Resident, Request::Unwritten { file: file.raw() }, vec![file], None)
         }
         Op::Map { file, bytes } => (OpKind::Map, Request::Map { file: file.raw(), bytes }, vec![file], None),
-        Op::Reflink { from, to } => {
-            (OpKind::Reflink, Request::Reflink { from: from.raw(), to: to.raw() }, vec![from, to], None)
-        }
+        Op::Reflink { from, to, offset } => (
+            OpKind::Reflink,
+            Request::Reflink { from: from.raw(), to: to.raw(), offset },
+            vec![from, to],
+            None,
+        ),
         other => sockets(other),
     }
 }

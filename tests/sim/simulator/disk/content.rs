@@ -229,12 +229,22 @@ impl Content {
         }
     }
 
-    /// Copies the content of another file, as a reflink does.
-    pub fn share(&mut self, from: &Self) {
-        self.blocks.clone_from(&from.blocks);
-        self.dirty = self.blocks.keys().copied().collect();
-        self.cached.clone_from(&self.dirty);
-        self.set_bytes(from.bytes);
+    /// Returns whether a reflink is possible. It takes whole blocks, except at the end of this file.
+    #[must_use]
+    pub fn can_share(&self, from: &Self, offset: u64) -> bool {
+        let is_whole = |bytes: u64| bytes.is_multiple_of(BLOCK_BYTES as u64);
+        is_whole(offset) && (is_whole(from.bytes) || offset + from.bytes >= self.bytes)
+    }
+
+    /// Copies the content of another file to an offset, as a reflink does.
+    pub fn share(&mut self, from: &Self, offset: u64) {
+        for (block, bytes) in &from.blocks {
+            let block = block + offset / BLOCK_BYTES as u64;
+            self.blocks.insert(block, Rc::clone(bytes));
+            self.dirty.insert(block);
+            self.cached.insert(block);
+        }
+        self.set_bytes(self.bytes.max(offset + from.bytes));
     }
 
     /// Returns the state that a sync submitted now makes durable if it succeeds.

@@ -1,0 +1,96 @@
+//! Finds the parts of a join, and keeps their files until it has ended.
+
+use std::rc::Rc;
+
+use super::joining::{Joining, Part, SILENCE_MAX, disk};
+use crate::digest::VerifiedChunks;
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::limits::SEGMENT_BYTES_MAX;
+use crate::replica::Replica;
+use crate::segment::{Draft, VersionFile};
+use crate::shard::readers::{Readers, Unread};
+use crate::shard::replication::Replication;
+use crate::types::change::ChangeError;
+use crate::uring::{Core, timeout, yield_now};
+
+/// Wait for a part of which no bytes arrive, after which its chunks are read from other nodes.
+const ARRIVAL_TIME: Nanos = Nanos::from_secs(1);
+
+/// Maker of drafts from the segments of a shard.
+pub struct Joiner {
+    replica: Rc<Replica>,
+    replication: Rc<Replication>,
+    readers: Rc<Readers>,
+}
+
+impl Joiner {
+    pub(crate) fn new(replica: &Rc<Replica>, replication: &Rc<Replication>, readers: &Rc<Readers>) -> Self {
+        Self { replica: Rc::clone(replica), replication: Rc::clone(replication), readers: Rc::clone(readers) }
+    }
+
+    /// Writes these segments into a draft, which the caller finishes. Calls `progress` whenever bytes move.
+    ///
+    /// The error is `NotFound` if a part was deleted, and `NoMajority` if no node serves one.
+    pub(crate) async fn join(
+        &self,
+        parts: &[SegmentId],
+        progress: &dyn Fn(),
+    ) -> Result<(Draft, VerifiedChunks), ChangeError> {
+        self.until_applied(parts.iter().map(|id| id.index).max().unwrap_or_default()).await?;
+        let parts = parts.iter().map(|id| self.pin(*id)).collect::<Result<Vec<_>, _>>()?;
+        let bytes: u64 = parts.iter().map(|part| part.entry.bytes).sum();
+        if !(1..=SEGMENT_BYTES_MAX).contains(&bytes) {
+            let why = format!("the parts have {bytes} bytes, and a join takes 1 to {SEGMENT_BYTES_MAX}");
+            return Err(ChangeError::Refused { ordinal: None, why });
+        }
+        let draft = self.replica.store.create_draft(Some(bytes)).await.map_err(disk)?;
+        let mut joining = Joining::new(&self.readers, self.replica.store.kernel(), &draft, bytes, progress);
+        let mut patience = ARRIVAL_TIME;
+        for part in parts.iter().filter(|part| part.entry.bytes > 0) {
+            let file = self.bring(part, patience, progress).await;
+            if file.is_none() {
+                // A node that is far behind would wait in vain for each part.
+                patience = Nanos(0);
+            }
+            joining.append(part, file).await?;
+            yield_now().await;
+        }
+        let chunks = joining.end().await?;
+        Ok((draft, chunks))
+    }
+
+    async fn until_applied(&self, index: LogIndex) -> Result<(), ChangeError> {
+        let applied = || self.replica.manifest().applied();
+        while applied() < index {
+            let before = applied();
+            let moved = self.replica.changed.until(|| (applied() > before).then_some(()));
+            if timeout(SILENCE_MAX, moved).await.is_err() {
+                return Err(ChangeError::NoLeader { last: self.replica.group().leader() });
+            }
+        }
+        Ok(())
+    }
+
+    fn pin(&self, id: SegmentId) -> Result<Part, ChangeError> {
+        let gone = || ChangeError::NotFound { path: format!("the part {id}") };
+        let entry = self.replica.manifest().entry(&id).cloned().ok_or_else(gone)?;
+        let version = self.readers.object_version(&entry).ok_or_else(gone)?;
+        Ok(Part { entry, version, _pin: self.replication.pin(id) })
+    }
+
+    /// Opens the file of a part. The wait for a missing one lasts for as long as it is being fetched.
+    async fn bring(&self, part: &Part, patience: Nanos, progress: &dyn Fn()) -> Option<VersionFile> {
+        let fetched = || self.replication.stats().bytes_fetched.get();
+        let has_source = || {
+            let driver = self.replication.driver();
+            driver.is_some_and(|driver| driver.with_plan(|plan| plan.source_of(part.entry.id).is_some()))
+        };
+        loop {
+            let before = fetched();
+            match self.readers.bring_object(&part.version, Core::current().now().plus(patience)).await {
+                Err(Unread::Late) if fetched() > before && has_source() => progress(),
+                brought => return brought.ok(),
+            }
+        }
+    }
+}
