@@ -50,6 +50,8 @@ enum Memory {
         part: Option<Run>,
         home: Rc<Home>,
     },
+    /// Memory that several operations read at the same time, and that nothing writes any more.
+    Shared(Rc<Buffer>),
 }
 
 impl Buffer {
@@ -113,19 +115,38 @@ impl Buffer {
         self.filled = bytes;
     }
 
+    /// Returns another buffer with the same memory, for a send or a write. Both are read-only from now on.
+    #[must_use]
+    pub(crate) fn share(&mut self) -> Self {
+        let whole = match &self.memory {
+            Memory::Shared(whole) => Rc::clone(whole),
+            Memory::Own(_) | Memory::Lent { .. } => {
+                let memory = std::mem::replace(&mut self.memory, Memory::Own(Box::default()));
+                Rc::new(Self { memory, filled: self.filled })
+            }
+        };
+        self.memory = Memory::Shared(Rc::clone(&whole));
+        Self { memory: Memory::Shared(whole), filled: self.filled }
+    }
+
     fn start(&self) -> *const u8 {
         match &self.memory {
+            Memory::Shared(whole) => whole.start(),
             Memory::Own(pages) => pages.as_ptr().cast(),
             Memory::Lent { slot, part, home } => home.start(*slot, *part),
         }
     }
 
     /// Returns the whole memory for writing. All of it is initialised.
+    ///
+    /// # Panics
+    /// Panics if the buffer is shared.
     pub fn memory_mut(&mut self) -> &mut [u8] {
         let bytes = self.capacity();
         let start = match &mut self.memory {
             Memory::Own(pages) => pages.as_mut_ptr().cast(),
             Memory::Lent { slot, part, home } => home.start(*slot, *part).cast_mut(),
+            Memory::Shared(_) => panic!("a shared buffer is read-only"),
         };
         // SAFETY: `start` is the first of `bytes` initialised bytes. They belong to the box (`Page` has no padding), or
         // to a slot of an arena that `home` keeps, or to a part of one. `&mut self`, and the fact that each is lent
@@ -153,6 +174,7 @@ impl Buffer {
             Memory::Own(pages) => pages.len() * IO_ALIGNMENT,
             Memory::Lent { part: None, home, .. } => home.arena.buffer_bytes(),
             Memory::Lent { part: Some(run), .. } => run.bytes(),
+            Memory::Shared(whole) => whole.capacity(),
         }
     }
 
@@ -162,6 +184,7 @@ impl Buffer {
         match &self.memory {
             Memory::Own(_) => None,
             Memory::Lent { slot, .. } => Some(*slot),
+            Memory::Shared(whole) => whole.slot(),
         }
     }
 }
@@ -402,6 +425,19 @@ impl Drop for Wait<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_shared_buffer_stays_registered_and_returns_with_its_last_reader() {
+        let slab = Slab::new(1, IO_ALIGNMENT);
+        let mut first = slab.try_take().unwrap();
+        first.append(b"piece");
+        let last = first.share().share();
+        drop(first);
+
+        assert_eq!((last.filled(), last.slot(), slab.free()), (&b"piece"[..], Some(0), 0));
+        drop(last);
+        assert_eq!(slab.free(), 1);
+    }
 
     #[test]
     fn scratch_memory_is_reused_up_to_a_limit_and_never_for_a_buffer_of_zeros() {

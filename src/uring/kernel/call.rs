@@ -27,7 +27,7 @@ pub(super) enum Call {
     CreateWhole(i32, Option<CName>, u32, Memory),
     Close(i32),
     Read(i32, Memory, u64),
-    Write(i32, Memory, u64),
+    Write(i32, Source, u64),
     Sync {
         file: i32,
         data_only: bool,
@@ -70,6 +70,19 @@ impl Memory {
     }
 }
 
+/// Part of a buffer that a call only reads. Other operations may read it at the same time.
+pub(super) struct Source(*const [u8]);
+
+// SAFETY: nothing writes the memory. The ring keeps the buffer, and returns it only after the call has completed.
+unsafe impl Send for Source {}
+
+impl Source {
+    fn bytes(&self) -> &[u8] {
+        // SAFETY: the pointer is that of initialised bytes which stay unchanged, as stated above.
+        unsafe { &*self.0 }
+    }
+}
+
 impl Call {
     /// Returns the call of a file operation. None if the operation waits for a connection.
     pub(super) fn of(op: &mut Op) -> Option<Self> {
@@ -86,7 +99,7 @@ impl Call {
             }
             Op::Write { file, buffer, span, offset, flushed } => {
                 assert!(!*flushed, "a ring of threads is not asked to flush in a write");
-                Self::Write(file.raw(), Memory::of(buffer, span), *offset)
+                Self::Write(file.raw(), Source(&raw const buffer.memory()[span.clone()]), *offset)
             }
             Op::Sync { file, data_only } => Self::Sync { file: file.raw(), data_only: *data_only },
             Op::Allocate { file, offset, bytes } => {
@@ -165,7 +178,7 @@ impl Work for Call {
             Self::Read(file, mut memory, offset) => {
                 io::pread(borrowed(file), memory.bytes(), offset).map(Reply::Count).map_err(errno)
             }
-            Self::Write(file, mut memory, offset) => {
+            Self::Write(file, memory, offset) => {
                 io::pwrite(borrowed(file), memory.bytes(), offset).map(Reply::Count).map_err(errno)
             }
             Self::Sync { file, data_only: true } => done(fs::fdatasync(borrowed(file))),

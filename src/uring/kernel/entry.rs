@@ -179,6 +179,12 @@ fn place(buffer: &mut Buffer, span: &Span) -> (*mut u8, u32) {
     (bytes.as_mut_ptr(), u32::try_from(bytes.len()).expect("a buffer is smaller than 4 GiB"))
 }
 
+/// Returns the same as `place`, for a request that only reads the span. Others may read it at the same time.
+fn source(buffer: &Buffer, span: &Span) -> (*const u8, u32) {
+    let bytes = &buffer.memory()[span.clone()];
+    (bytes.as_ptr(), u32::try_from(bytes.len()).expect("a buffer is smaller than 4 GiB"))
+}
+
 /// Returns the request for a flight that goes to the ring.
 pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: Abilities) -> squeue::Entry {
     let Flight { op, kept, .. } = flight;
@@ -235,7 +241,7 @@ fn content(op: &mut Op, registered: &Registration) -> squeue::Entry {
         }
         Op::Write { file, buffer, span, offset, flushed } => {
             let slot = registered.index(buffer);
-            let (start, bytes) = place(buffer, span);
+            let (start, bytes) = source(buffer, span);
             let flushed = *flushed && !broken::is(Broken::FlushesSkipped);
             let (file, flags) = (Fd(file.raw()), if flushed { libc::RWF_DSYNC } else { 0 });
             match slot {
@@ -273,13 +279,13 @@ fn receive(op: &mut Op, kept: &Kept) -> squeue::Entry {
 fn send(op: &mut Op, registered: &Registration, abilities: Abilities) -> squeue::Entry {
     match op {
         Op::Send { socket, buffer, span, more } => {
-            let (start, bytes) = place(buffer, span);
+            let (start, bytes) = source(buffer, span);
             let flags = SEND_FLAGS | if *more { libc::MSG_MORE } else { 0 };
             opcode::Send::new(Fd(socket.raw()), start, bytes).flags(flags).build()
         }
         Op::SendZeroCopy { socket, buffer, span } => {
             let slot = registered.index(buffer);
-            let (start, bytes) = place(buffer, span);
+            let (start, bytes) = source(buffer, span);
             if !abilities.zero_copy {
                 return opcode::Send::new(Fd(socket.raw()), start, bytes).flags(SEND_FLAGS).build();
             }
