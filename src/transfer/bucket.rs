@@ -3,8 +3,8 @@
 //!
 //! A kind of work that has something left of its own share goes first: live before catch-up before scrub. Bytes that no
 //! kind claims go to waiting work, in the same order. So an unused share is lent, and is available again as soon as its
-//! kind needs it. Within a kind, requests are granted in the order of their arrival. In any period, no more bytes pass
-//! than the limit allows for that period and one burst.
+//! kind needs it. Within a kind, requests are granted in the order of their arrival, but a small one passes large ones.
+//! In any period, no more bytes pass than the limit allows for that period and one burst.
 
 use std::collections::VecDeque;
 
@@ -17,12 +17,17 @@ use crate::limits::{CHUNK_BYTES, RATE_BURST_BYTES_MIN, RATE_BURST_TIME};
 /// nanosecond.
 const BYTE: i128 = Nanos::SECOND.0 as i128;
 
+/// Factor by which a request has to be smaller than another one to pass it.
+const PASSING_FACTOR: u64 = 4;
+
 /// Request that was not granted at once.
 #[derive(Debug)]
 struct Waiting {
     ticket: u64,
     bytes: u64,
     since: Nanos,
+    /// Bytes of the later requests that have gone before this one.
+    passed_by: u64,
 }
 
 /// Counters of one kind of work.
@@ -110,20 +115,22 @@ impl Bucket {
             return Ok(());
         };
         self.fill(rate, now);
-        let queue = &self.waiting[work.place()];
-        let ahead = queue.iter().position(|waiting| Some(waiting.ticket) == *ticket).unwrap_or(queue.len());
+        let queue = &mut self.waiting[work.place()];
+        let known = queue.iter().position(|waiting| Some(waiting.ticket) == *ticket);
+        let ahead = known.unwrap_or_else(|| pass_large(queue, bytes));
         let amount = i128::from(bytes) * BYTE;
         let is_enough = self.level >= amount || broken::is(Broken::RateIgnored);
         if ahead == 0 && is_enough && self.is_first(work) {
             self.grant(work, bytes, ticket, now);
             return Ok(());
         }
-        let before: u64 = queue.iter().take(ahead).map(|waiting| waiting.bytes).sum();
+        let before: u64 = self.waiting[work.place()].iter().take(ahead).map(|waiting| waiting.bytes).sum();
         let lacking = i128::from(before) * BYTE + amount - self.level;
         if ticket.is_none() {
             self.tickets += 1;
             *ticket = Some(self.tickets);
-            self.waiting[work.place()].push_back(Waiting { ticket: self.tickets, bytes, since: now });
+            self.waiting[work.place()]
+                .insert(ahead, Waiting { ticket: self.tickets, bytes, since: now, passed_by: 0 });
             self.passed[work.place()].waits += 1;
         }
         // If the level is high enough, it is another request's turn, which takes about as much.
@@ -183,6 +190,16 @@ impl Bucket {
             passed.waited = passed.waited.plus(now.since(first.since));
         }
     }
+}
+
+/// Returns the place of a new request in a queue. A large request lets as many bytes pass as it has itself, so that
+/// small ones cannot starve it.
+fn pass_large(queue: &mut VecDeque<Waiting>, bytes: u64) -> usize {
+    let yields =
+        |large: &Waiting| bytes * PASSING_FACTOR <= large.bytes && large.passed_by + bytes <= large.bytes;
+    let place = queue.iter().rposition(|waiting| !yields(waiting)).map_or(0, |last| last + 1);
+    queue.range_mut(place..).for_each(|large| large.passed_by += bytes);
+    place
 }
 
 /// Returns how much passes at once after a rest, in billionths of bytes.
