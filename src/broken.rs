@@ -177,6 +177,10 @@ pub enum Broken {
     NewerNamesTaken,
     /// A large put gets its name before a majority has its bytes.
     ObjectNamedEarly,
+    /// The confirmation of a draft counts for an entry with a later `since`.
+    OldConfirmationCounted,
+    /// A proposer lets the drafts go although its entry may still commit.
+    ReleasedInDoubt,
     /// A node removes the source of a rename before the renamed file has landed.
     ObjectSourceDropped,
     /// A snapshot from the leader replaces a log whose puts have not landed.

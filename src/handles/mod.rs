@@ -20,6 +20,7 @@ pub(crate) mod listing;
 pub(crate) mod object;
 mod open_verified;
 mod placement;
+pub(crate) mod put_stream;
 mod registrar;
 pub(crate) mod repeat;
 pub(crate) mod restore;

@@ -10,6 +10,7 @@ pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::copy::walk::walk_readable;
 pub use crate::handles::duties::{has_own_writer, holds_buckets};
 pub use crate::handles::join_token::{attachment_of, invite_with};
+pub use crate::handles::put_stream::PutStream;
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};

@@ -50,7 +50,11 @@ fn accept(node: Rc<CoreNode>, incoming: Incoming) {
                 let serving = cluster_rpc::serve(group, hand_over(&node), stream);
                 drop(core.spawn(Priority::Urgent, serving));
             }
-            (Some(_), Purpose::Soft | Purpose::Transfer | Purpose::CatchUp | Purpose::Tail) | (None, _) => {}
+            (
+                Some(_),
+                Purpose::Soft | Purpose::Transfer | Purpose::CatchUp | Purpose::Tail | Purpose::Put,
+            )
+            | (None, _) => {}
         }
         return;
     }
@@ -70,6 +74,9 @@ fn accept(node: Rc<CoreNode>, incoming: Incoming) {
         Purpose::Manifest => node.shards.serve(id, urgent, Rc::clone(&shard.proposals).serve(stream)),
         Purpose::Soft => node.shards.serve(id, urgent, shard.receive_announcements(peer, stream)),
         Purpose::Tail => node.shards.serve(id, urgent, Rc::clone(&shard.tails).receive(peer, stream)),
+        Purpose::Put => {
+            node.shards.serve(id, Priority::Bulk, Rc::clone(&shard.streams).receive(peer, stream))
+        }
         Purpose::Transfer => serve_transfer(&node, &shard, stream, Work::Live),
         Purpose::CatchUp => serve_transfer(&node, &shard, stream, Work::CatchUp),
     }

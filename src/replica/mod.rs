@@ -20,5 +20,5 @@ pub(crate) use proposals::{
     Preparing, Recognition, Rules,
 };
 pub use proposals::{Attempt, ProposalId, Proposals};
-pub(crate) use reserves::{FullDisks, Reserves};
+pub(crate) use reserves::{FullDisks, Reserves, disk_failure};
 pub(crate) use turns::Turns;

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use super::context::Replica;
 use crate::problems::{Problem, ProblemKind};
+use crate::segment::DiskError;
 use crate::types::change::ChangeError;
 use crate::uring::Reserve;
 
@@ -54,5 +55,13 @@ impl From<FullDisks> for ChangeError {
             FullDisks::Others => "the disks of the other nodes are full, so that no majority has room",
         };
         Self::DiskFull { why: why.to_owned() }
+    }
+}
+
+/// Returns the error of a put whose content this node's disk has refused.
+pub(crate) fn disk_failure(error: DiskError) -> ChangeError {
+    match error.is_disk_full() {
+        true => ChangeError::from(FullDisks::Own),
+        false => ChangeError::Disk { why: error.to_string() },
     }
 }

@@ -29,6 +29,7 @@ use crate::shard::objects::Objects;
 use crate::shard::readers::{Readers, load_readable, restore_readable};
 use crate::shard::registrar::Registrar;
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
+use crate::shard::streams::Streams;
 use crate::uring::{Notify, Priority, Reserve};
 
 impl Shard {
@@ -69,7 +70,7 @@ impl Shard {
         Ok(Self(Rc::new_cyclic(|shard: &Weak<Parts>| {
             let (proposals, weak) = (Rc::new(Proposals::new(&replica)), Weak::clone(shard));
             let on_sealed = Box::new(move |entry| with(&weak, |shard| shard.sealed(&entry)));
-            let tails = Rc::new(Tails::new(&replica, &proposals, pacer.clone(), serving, on_sealed));
+            let tails = Rc::new(Tails::new(&replica, &proposals, pacer.clone(), serving.clone(), on_sealed));
             let (neighbours, weak) = (Cell::new(neighbours), Weak::clone(shard));
             let options = ReplicationOptions {
                 delete_grace,
@@ -77,7 +78,7 @@ impl Shard {
                 helpers,
                 neighbours,
                 resolver,
-                pacer,
+                pacer: pacer.clone(),
                 derive_page,
             };
             let on_event =
@@ -89,7 +90,9 @@ impl Shard {
             let copies = Rc::new(Copies::new(&replica, &tails, &replication, &health));
             let readers = Rc::new(Readers::new(&replica, &replication, &health, versions, chunk_cache));
             let joiner = Rc::new(Joiner::new(&replica, &replication, &readers));
-            let objects = Rc::new(Objects::new(&replica, &proposals, &replication, &commits, &copies));
+            let streams = Rc::new(Streams::new(&replica, &joiner, replication.stats(), &pacer, &serving));
+            let objects =
+                Rc::new(Objects::new(&replica, &proposals, &replication, &streams, &commits, &copies));
             Parts {
                 replica,
                 proposals,
@@ -99,6 +102,7 @@ impl Shard {
                 health,
                 readers,
                 joiner,
+                streams,
                 commits,
                 copies,
                 objects,

@@ -11,6 +11,7 @@
 //! | `health` | finds and repairs damage |
 //! | `readers` | keeps complete versions readable while later segments are on their way, and reads objects |
 //! | `join` | joins the parts of an upload into a draft |
+//! | `streams` | brings the contents of puts into drafts on all holders |
 //! | `commits` | digests the files of a batch, proposes it, and waits for its durability |
 //! | `copies` | asks the holders what they have before a node gives its copy up |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
@@ -33,11 +34,13 @@ mod reactions;
 mod readers;
 mod registrar;
 mod replication;
+mod streams;
 
 pub use commits::Captured;
 pub(crate) use copies::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
 pub use events::{EventsGone, decode_event, encode_event};
 pub use health::{HealthOptions, OwnDataHook};
+pub(crate) use objects::StreamSource;
 pub use options::ShardOptions;
 pub use parts::Shard;
 pub use readers::{

@@ -22,6 +22,7 @@ use crate::shard::objects::Objects;
 use crate::shard::readers::Readers;
 use crate::shard::registrar::Registrar;
 use crate::shard::replication::{Replication, Watermarks};
+use crate::shard::streams::Streams;
 use crate::stats::TransferStats;
 use crate::uring::{Priority, WriteScheduler};
 
@@ -47,6 +48,8 @@ pub struct Parts {
     pub readers: Rc<Readers>,
     /// Joins of the parts of uploads.
     pub joiner: Rc<Joiner>,
+    /// Contents of puts on their way to the holders.
+    pub streams: Rc<Streams>,
     /// Registrations, seals and checkpoints.
     pub commits: Rc<Commits>,
     /// Questions about the copies of other nodes.

@@ -521,6 +521,8 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::Compare
         | Kind::Suspect
         | Kind::Tail
-        | Kind::TailReply => true,
+        | Kind::TailReply
+        | Kind::Put
+        | Kind::PutReply => true,
     }
 }

@@ -65,7 +65,7 @@ impl Transport {
     pub(super) fn named(&self, purpose: Purpose) -> Option<LogIndex> {
         match purpose {
             Purpose::Transfer | Purpose::CatchUp => Some(LogIndex(0)),
-            Purpose::Raft | Purpose::Manifest | Purpose::Soft | Purpose::Tail => {
+            Purpose::Raft | Purpose::Manifest | Purpose::Soft | Purpose::Tail | Purpose::Put => {
                 (!self.is_silent()).then(|| self.generation())
             }
         }

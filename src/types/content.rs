@@ -1,4 +1,4 @@
-//! Content of a put: bytes in memory, or a private file.
+//! Content of a put: bytes in memory, a private file, or a stream.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, mem};
 
 use super::change::ChangeError;
+use super::reply::Replier;
+use crate::uring::MailSender;
 
 /// Content of a put. Bytes, texts and a [`NewFile`] convert into it.
 #[derive(Debug)]
@@ -120,6 +122,23 @@ impl From<&str> for Content {
 pub(crate) enum PutContent {
     Bytes(Vec<u8>),
     File(PrivateFile),
+    Streamed(Arc<OpenStream>),
+}
+
+/// Stream that runs on a shard's core. It ends when this value is dropped.
+pub(crate) struct OpenStream {
+    pub(crate) id: StreamName,
+    pub(crate) writes: MailSender<StreamWrite>,
+}
+
+/// Random name by which a commit finds its stream.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct StreamName(pub(crate) [u8; 16]);
+
+/// Next bytes of a stream.
+pub(crate) struct StreamWrite {
+    pub(crate) pieces: Vec<Box<dyn AsRef<[u8]> + Send>>,
+    pub(crate) replier: Replier<Result<(), ChangeError>>,
 }
 
 /// Name of a private file. Dropping the value removes the file.
@@ -165,7 +184,7 @@ impl PutContent {
     pub(crate) fn memory_bytes(&self) -> usize {
         match self {
             Self::Bytes(bytes) => bytes.len(),
-            Self::File(_) => 0,
+            Self::File(_) | Self::Streamed(_) => 0,
         }
     }
 }
@@ -175,6 +194,7 @@ impl std::fmt::Debug for PutContent {
         match self {
             Self::Bytes(bytes) => write!(f, "{} bytes", bytes.len()),
             Self::File(file) => write!(f, "{}", file.path().display()),
+            Self::Streamed(_) => f.write_str("a stream"),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, Segm
 use crate::wire::codec::{Reader, Writer};
 use crate::wire::field::{Cursor, Field, Text};
 use crate::wire::kind::{FieldError, FieldForm, Fields};
-use crate::wire::word::{Class, Purpose, Refusal, Role, TailAnswer, TailStep};
+use crate::wire::word::{Class, Purpose, PutAnswer, PutStep, Refusal, Role, TailAnswer, TailStep};
 
 macro_rules! bodies {
     ($(
@@ -403,6 +403,26 @@ bodies! {
         /// Number of bytes that are durable on the replica.
         durable: u64,
         /// History of the replica's copy, or its bytes.
+        bytes: &'a [u8],
+    }
+
+    /// Step of the proposer of a put. The payload of `data` holds its bytes.
+    Put<'a> {
+        /// Step that the holder takes.
+        step: PutStep; pad 7,
+        /// Length, offset, count or log index, by the step.
+        number: u64,
+        /// Root of the content, or the ids of its parts.
+        bytes: &'a [u8],
+    }
+
+    /// Answer of a holder to the steps of a put.
+    PutReply<'a> {
+        /// Result of the steps so far.
+        answer: PutAnswer; pad 7,
+        /// Length or log index, by the answer.
+        number: u64,
+        /// Root of the joined parts, or the reason of a failure.
         bytes: &'a [u8],
     }
 }

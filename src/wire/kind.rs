@@ -6,8 +6,8 @@ use crate::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::wire::body::{
     Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
     ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, ProposeV16, RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail,
-    TailReply, Welcome,
+    ProposeV10, ProposeV13, ProposeV16, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused, Reset,
+    Suspect, Tail, TailReply, Welcome,
 };
 use crate::wire::codec::{CodecError, Reader, Writer};
 
@@ -239,6 +239,10 @@ kinds! {
     Tail(Tail<'a>) = 96, "tail", 0;
     /// Answer of a replica to the writer.
     TailReply(TailReply<'a>) = 97, "tail_reply", 0;
+    /// Step of the proposer of a put. From level 16 on.
+    Put(Put<'a>) = 112, "put", FRAME_PAYLOAD_BYTES_MAX;
+    /// Answer of a holder to the proposer.
+    PutReply(PutReply<'a>) = 113, "put_reply", 0;
 }
 
 impl fmt::Display for Kind {

@@ -34,8 +34,8 @@ mod word;
 pub use body::{
     Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
     ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
-    ProposeV10, ProposeV13, ProposeV16, RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail,
-    TailReply, Welcome,
+    ProposeV10, ProposeV13, ProposeV16, Put, PutReply, RaftRequest, RaftResponse, Ready, Refused, Reset,
+    Suspect, Tail, TailReply, Welcome,
 };
 pub use codec::{CodecError, Reader, Writer, field_at};
 pub use content::AsContent;
@@ -50,4 +50,4 @@ pub use value::{
     DecodeError, VALUE_ALIGNMENT, ValueBytes, access_value, aligned, decode_value, encode_value,
     encode_value_in,
 };
-pub use word::{Class, Purpose, Refusal, Role, TailAnswer, TailStep};
+pub use word::{Class, Purpose, PutAnswer, PutStep, Refusal, Role, TailAnswer, TailStep};

@@ -99,6 +99,8 @@ words! {
         CatchUp = 5, "catch_up";
         /// A growing file, from its writer to one replica.
         Tail = 6, "tail";
+        /// Contents of a put, from its proposer to one holder. From level 16 on.
+        Put = 7, "put";
     }
 }
 
@@ -133,6 +135,40 @@ words! {
         Superseded = 2, "superseded";
         /// The replica cannot take the step.
         Refused = 3, "refused";
+    }
+}
+
+words! {
+    /// Step of the proposer of a put.
+    PutStep: u8, "put_step" {
+        /// Begins a content whose bytes follow.
+        Begin = 1, "begin";
+        /// Begins a content that consists of segments.
+        Join = 2, "join";
+        /// Carries a piece of the content.
+        Data = 3, "data";
+        /// Ends the content with its length and its root.
+        End = 4, "end";
+        /// Asks the holder to keep the drafts for an entry.
+        Confirm = 5, "confirm";
+        /// Tells that all entries of the stream are decided.
+        Release = 6, "release";
+    }
+}
+
+words! {
+    /// Answer of a holder to the proposer of a put.
+    PutAnswer: u8, "put_answer" {
+        /// Bytes are written.
+        Written = 1, "written";
+        /// The segments are joined.
+        Joined = 2, "joined";
+        /// The drafts are durable, and are kept.
+        Confirmed = 3, "confirmed";
+        /// The holder has no room.
+        Full = 4, "full";
+        /// The holder has given the stream up.
+        Failed = 5, "failed";
     }
 }
 

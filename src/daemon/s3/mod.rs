@@ -31,6 +31,7 @@ mod novelties;
 mod offer;
 mod open_uploads;
 mod payload;
+mod piece_size;
 mod places;
 mod precheck;
 mod probes;

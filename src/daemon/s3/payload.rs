@@ -10,10 +10,12 @@ use http_body_util::BodyExt;
 use hyper::body::Bytes;
 use md5::{Digest, Md5};
 use ring::digest::{Context, SHA256};
+use ringway::internal::PutStream;
 use ringway::{ChangeError, Content, Shard, Upload};
 
 use super::answer::Body;
 use super::call::Call;
+use super::piece_size::PieceSize;
 use super::wire::checksum::{Algorithm, Checksum, HEADER, Summing};
 use super::wire::chunks::Chunks;
 use super::wire::error::{Code, Result};
@@ -24,7 +26,7 @@ use super::wire::signature::{UNSIGNED, unhex};
 pub(super) const SILENCE: Duration = Duration::from_secs(30);
 /// Largest put and part, as in S3.
 pub(super) const BYTES_MAX: u64 = 5 << 30;
-/// Bytes of one write to a file. A smaller body stays in memory.
+/// Bytes of one write to a file.
 const PIECE_BYTES: usize = 512 << 10;
 /// Largest XML document. That of 10,000 parts with checksums has half of it.
 pub(super) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
@@ -35,6 +37,8 @@ pub(super) struct Payload {
     chunks: Option<Chunks>,
     /// Bytes that have arrived, and are not decoded yet.
     rest: Bytes,
+    /// Bytes of the content that belong to the next piece.
+    decoded: Bytes,
     bytes: u64,
     bytes_max: u64,
     crc: Box<crc_fast::Digest>,
@@ -66,6 +70,8 @@ pub(super) struct Received {
 /// Content that waits for its commit.
 pub(super) enum Kept {
     InMemory(Vec<u8>),
+    Streamed(PutStream),
+    /// The cluster is below the level of streams.
     InFile(Upload, Vec<Range<u64>>),
 }
 
@@ -142,6 +148,7 @@ impl Payload {
             body,
             chunks: None,
             rest: Bytes::new(),
+            decoded: Bytes::new(),
             bytes: 0,
             bytes_max: u64::MAX,
             crc: Box::new(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme)),
@@ -158,31 +165,52 @@ impl Payload {
             self.given.bytes.is_none_or(|bytes| bytes <= DOCUMENT_BYTES_MAX as u64),
             DOCUMENT_BYTES_MAX,
         )?;
-        let bytes = self.piece(DOCUMENT_BYTES_MAX + 1).await?;
+        let bytes = self.piece(|| DOCUMENT_BYTES_MAX + 1).await?;
         too_long(bytes.len() <= DOCUMENT_BYTES_MAX, DOCUMENT_BYTES_MAX)?;
         self.finish().map(|_| bytes)
     }
 
     /// Reads the content only for its checksum.
     pub(super) async fn checksum(mut self) -> Result<Option<Checksum>> {
-        while !self.piece(PIECE_BYTES).await?.is_empty() {}
+        while !self.piece(|| PIECE_BYTES).await?.is_empty() {}
         Ok(self.finish()?.checksum)
     }
 
     /// Keeps the content for a put on this shard.
     pub(super) async fn keep(mut self, shard: &Shard) -> Result<(Kept, Received)> {
-        let first = self.piece(PIECE_BYTES).await?;
-        if first.len() < PIECE_BYTES {
+        let size = PieceSize::join();
+        let first = self.piece(|| size.at(0)).await?;
+        if !self.has_more().await? {
             return Ok((Kept::InMemory(first), self.finish()?));
         }
-        let upload = Upload::begin(shard).await?;
-        let (places, received) = self.write_from(first, &upload).await?;
-        Ok((Kept::InFile(upload, places), received))
+        match PutStream::begin(shard, self.given.bytes).await {
+            Err(ChangeError::NeedsLevel { .. }) => {
+                let upload = Upload::begin(shard).await?;
+                let (places, received) = self.write_from(first, &upload).await?;
+                Ok((Kept::InFile(upload, places), received))
+            }
+            stream => self.stream_from(first, stream?, &size).await,
+        }
+    }
+
+    /// Sends the content to the holders. They make it durable only at its commit, after the checks of `finish`.
+    async fn stream_from(
+        mut self,
+        mut piece: Vec<u8>,
+        stream: PutStream,
+        size: &PieceSize,
+    ) -> Result<(Kept, Received)> {
+        while !piece.is_empty() {
+            let offset = self.bytes;
+            let writing = async { Ok(stream.write(vec![piece]).await?) };
+            piece = try_join(writing, self.piece(|| size.at(offset))).await?.1;
+        }
+        Ok((Kept::Streamed(stream), self.finish()?))
     }
 
     /// Writes the content as a part of an upload. Returns its places there.
     pub(super) async fn write(mut self, upload: &Upload) -> Result<(Vec<Range<u64>>, Received)> {
-        let first = self.piece(PIECE_BYTES).await?;
+        let first = self.piece(|| PIECE_BYTES).await?;
         self.write_from(first, upload).await
     }
 
@@ -201,27 +229,38 @@ impl Payload {
                 places.push(place);
             }
             let writing = async { Ok(upload.write(offset, [piece]).await?) };
-            piece = try_join(writing, self.piece(PIECE_BYTES)).await?.1;
+            piece = try_join(writing, self.piece(|| PIECE_BYTES)).await?.1;
             offset += bytes;
         }
         Ok((places, self.finish()?))
     }
 
-    /// Returns at least this number of bytes, or else all that are left.
-    async fn piece(&mut self, bytes: usize) -> Result<Vec<u8>> {
-        // The last frame may take a piece beyond `bytes`.
-        let left = self.given.bytes.map_or(0, |given| given.saturating_sub(self.bytes));
-        let mut piece = Vec::with_capacity(left.min(2 * bytes as u64) as usize);
-        while piece.len() < bytes {
+    /// Waits for decoded bytes. Returns false at the end of the body.
+    async fn has_more(&mut self) -> Result<bool> {
+        while self.decoded.is_empty() {
             let found = match &mut self.chunks {
                 Some(chunks) => chunks.next(&mut self.rest)?,
                 None => Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_empty()),
             };
-            let Some(found) = found else {
-                let Some(more) = frame(&mut self.body).await? else { break };
+            if let Some(found) = found {
+                self.decoded = found;
+            } else if let Some(more) = frame(&mut self.body).await? {
                 self.rest = more;
-                continue;
-            };
+            } else {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns so many bytes, or else all that are left. The number may change while they arrive.
+    async fn piece(&mut self, bytes: impl Fn() -> usize) -> Result<Vec<u8>> {
+        let left = self.given.bytes.map_or(0, |given| given.saturating_sub(self.bytes));
+        let mut piece = Vec::with_capacity(left.min(bytes() as u64) as usize);
+        while let lacking @ 1.. = bytes().saturating_sub(piece.len())
+            && self.has_more().await?
+        {
+            let found = self.decoded.split_to(lacking.min(self.decoded.len()));
             self.bytes += found.len() as u64;
             self.check_size(self.bytes)?;
             self.crc.update(&found);
@@ -268,6 +307,7 @@ impl Kept {
     pub(super) async fn content(&self) -> Result<Content, ChangeError> {
         match self {
             Self::InMemory(bytes) => Ok(bytes.clone().into()),
+            Self::Streamed(stream) => Ok(stream.content()),
             Self::InFile(upload, places) => upload.content(places).await,
         }
     }

@@ -15,5 +15,5 @@ mod state;
 
 pub use checkpoint::Captured;
 pub(crate) use digest::{Drafts, FileError, FileSource, check_path, registration};
-pub(crate) use pending::Pending;
+pub(crate) use pending::{Finished, Pending};
 pub use state::Commits;

@@ -7,6 +7,7 @@ use futures_util::future::{Either, select};
 
 use super::plan::{Plan, Uploaded, check_batch};
 use super::state::{Claim, Objects};
+use super::streamed::BatchStreams;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, SegmentId};
@@ -69,13 +70,18 @@ impl Objects {
             self.wait_for_landings(backlog, timeout).await?;
         }
         let _room = self.admit(&uploaded).await?;
+        let mut streams = BatchStreams::default();
         if large > 0 {
             batch.check_length(large)?;
             if self.check_conditions(batch).is_err() {
                 Box::pin(self.apply_committed(timeout)).await?;
                 self.check_conditions(batch)?;
             }
-            Box::pin(self.upload_large(batch, &mut uploaded, &mut claim, timeout)).await?;
+            if self.proposals.has_streams() {
+                streams = Box::pin(self.stream_large(batch, &mut uploaded, timeout)).await?;
+            } else {
+                Box::pin(self.upload_large(batch, &mut uploaded, &mut claim, timeout)).await?;
+            }
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
         if let Some((cell, first)) = batch.root.as_ref().zip(uploaded.first()) {
@@ -84,7 +90,7 @@ impl Objects {
         if batch.known_roots.iter().any(|(at, root)| uploaded[*at].root() != *root) {
             return Err(Damage::default().report(&self.replica.store.checkpoints_folder()));
         }
-        self.propose_steps(batch, &uploaded, lost_before, timeout).await
+        self.propose_steps(batch, &uploaded, &streams, lost_before, timeout).await
     }
 
     /// Plans and proposes a batch. The plan is made again if a source changes before the commit.
@@ -92,6 +98,7 @@ impl Objects {
         &self,
         batch: &mut Batch,
         uploaded: &[Uploaded],
+        streams: &BatchStreams,
         lost_before: u64,
         timeout: Nanos,
     ) -> Result<Committed, ChangeError> {
@@ -101,7 +108,9 @@ impl Objects {
             let planned = Plan::new(&batch.steps, uploaded, &self.replica.manifest());
             match planned {
                 Ok(plan) => {
-                    if let Some(committed) = self.propose_plan(batch, plan, lost_before, timeout).await? {
+                    if let Some(committed) =
+                        self.propose_plan(batch, plan, streams, lost_before, timeout).await?
+                    {
                         return Ok(committed);
                     }
                 }
@@ -119,17 +128,19 @@ impl Objects {
         }
     }
 
-    /// Returns `None` if the plan was not applied because a source has changed, or the batch needed another token.
+    /// Returns `None` if the plan has to be made again: a source or the floor has changed, or the token was taken.
     async fn propose_plan(
         &self,
         batch: &mut Batch,
         mut plan: Plan,
+        streams: &BatchStreams,
         lost_before: u64,
         timeout: Nanos,
     ) -> Result<Option<Committed>, ChangeError> {
         if !plan.sources.is_empty() && !broken::is(Broken::ObjectNamedEarly) {
             Box::pin(self.secure_sources(&mut plan, timeout)).await?;
         }
+        let since = streams.confirm().await?;
         self.proposals.check_right(lost_before)?;
         let now = self.clock.read(Core::current().wall(), Core::current().now());
         plan.date(&batch.times, now, &self.replica.manifest());
@@ -143,6 +154,7 @@ impl Objects {
             compacts: batch.compacts,
             recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
             mark: batch.mark,
+            since,
             attempts: Vec::from_iter(batch.attempt),
             restores: !batch.times.is_empty(),
             callers: Vec::from_iter(batch.caller.clone()),
@@ -150,7 +162,11 @@ impl Objects {
         };
         let mut pending = Pending::begin(&self.commits, prepared).await?;
         let added = plan.prepare(&mut pending).await;
-        match pending.finish(added, &plan.changes, ChangeOptions::default().within(timeout)).await? {
+        streams.note_proposed();
+        let finished = pending.finish(added, &plan.changes, ChangeOptions::default().within(timeout)).await;
+        streams.note_finished(&finished);
+        match finished? {
+            Err(Refusal::BelowFloor { .. }) => Ok(None),
             Err(Refusal::OtherSegment { condition, .. } | Refusal::NotThere { condition })
                 if condition as usize >= batch.conditions.len() =>
             {

@@ -9,7 +9,9 @@ mod clock;
 mod commit;
 mod plan;
 mod state;
+mod streamed;
 mod sweep;
 mod upload;
 
 pub use state::Objects;
+pub(crate) use streamed::StreamSource;

@@ -36,6 +36,8 @@ pub(super) struct ObjectContent {
 pub(super) enum Uploaded {
     /// The content travels in the entry.
     Inline(ObjectContent),
+    /// Drafts on the holders have the content.
+    Drafted(ObjectContent),
     /// This hidden segment has the content.
     Hidden(Rc<Entry>),
 }
@@ -55,10 +57,17 @@ pub(super) struct Plan {
 /// Description and content of a copy, and the segment that has the content.
 type Found = (NewSegment, ObjectContent, Option<Rc<Entry>>);
 
+impl ObjectContent {
+    /// Returns a content whose bytes do not travel in the entry.
+    pub(super) fn of(bytes: u64, root: Digest) -> Self {
+        Self { bytes, root, inline: None, copy_of: None, put_at: None }
+    }
+}
+
 impl Uploaded {
     pub(super) fn root(&self) -> Digest {
         match self {
-            Self::Inline(content) => content.root,
+            Self::Inline(content) | Self::Drafted(content) => content.root,
             Self::Hidden(entry) => entry.root,
         }
     }
@@ -74,7 +83,9 @@ impl Plan {
                 Step::Register(new) => plan.push(at, Change::Update(new.clone()), None),
                 Step::Delete { path, reason } => plan.push(at, Change::delete(path, reason), None),
                 Step::Put(new) => match uploaded.next().expect("each put has a content") {
-                    Uploaded::Inline(content) => plan.push_object(at, (new.clone(), content.clone(), None)),
+                    Uploaded::Inline(content) | Uploaded::Drafted(content) => {
+                        plan.push_object(at, (new.clone(), content.clone(), None))
+                    }
                     Uploaded::Hidden(entry) if state.entry(&entry.id).is_none() => {
                         return Err(ChangeError::NoMajority { path: new.path.clone() });
                     }
@@ -218,7 +229,7 @@ fn find(path: &str, state: &State) -> Result<Option<Found>, String> {
 }
 
 fn content_of(entry: &Entry) -> ObjectContent {
-    ObjectContent { bytes: entry.bytes, root: entry.root, inline: None, copy_of: None, put_at: None }
+    ObjectContent::of(entry.bytes, entry.root)
 }
 
 /// Returns the description of a copy. Its own labels replace those of the source that have the same names.

@@ -1,8 +1,8 @@
 //! State of the puts that are under way on this node.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
-use std::rc::Rc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::{Rc, Weak};
 
 use super::clock::WritersClock;
 use crate::limits::PUT_BYTES_WAITING_MAX;
@@ -11,6 +11,8 @@ use crate::replica::{Proposals, Replica, Turns};
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::replication::Replication;
+use crate::shard::streams::{Outflow, Streams};
+use crate::types::content::StreamName;
 use crate::uring::{Core, Notify};
 
 /// Owner of the state of a shard's puts.
@@ -18,8 +20,11 @@ pub struct Objects {
     pub(super) replica: Rc<Replica>,
     pub(super) proposals: Rc<Proposals>,
     pub(super) replication: Rc<Replication>,
+    pub(super) streams: Rc<Streams>,
     pub(super) commits: Rc<Commits>,
     pub(super) copies: Rc<Copies>,
+    /// Streams that have begun before their batches.
+    pub(super) open_streams: RefCell<BTreeMap<StreamName, Weak<Outflow>>>,
     /// Hidden paths that a call may still rename.
     pub(super) claimed: RefCell<BTreeSet<String>>,
     /// Notified when a call gives up its hidden paths.
@@ -37,6 +42,7 @@ impl Objects {
         replica: &Rc<Replica>,
         proposals: &Rc<Proposals>,
         replication: &Rc<Replication>,
+        streams: &Rc<Streams>,
         commits: &Rc<Commits>,
         copies: &Rc<Copies>,
     ) -> Self {
@@ -44,6 +50,8 @@ impl Objects {
             replica: Rc::clone(replica),
             proposals: Rc::clone(proposals),
             replication: Rc::clone(replication),
+            streams: Rc::clone(streams),
+            open_streams: RefCell::default(),
             commits: Rc::clone(commits),
             copies: Rc::clone(copies),
             claimed: RefCell::default(),

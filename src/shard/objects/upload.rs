@@ -13,8 +13,8 @@ use crate::ids::Nanos;
 use crate::journal::Change;
 use crate::limits::{BATCH_OPERATIONS_MAX, INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
-use crate::replica::{FullDisks, Prepared, Rules};
-use crate::segment::{DigestError, DiskError};
+use crate::replica::{FullDisks, Prepared, Rules, disk_failure};
+use crate::segment::DigestError;
 use crate::shard::commits::{FileError, FileSource, Pending};
 use crate::shard::replication::{Grants, Replication};
 use crate::types::batch::{Batch, Step};
@@ -43,7 +43,7 @@ impl Objects {
         pieces: Vec<&[u8]>,
     ) -> Result<(), ChangeError> {
         let _turn = self.turns.take().await;
-        self.replica.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk)
+        self.replica.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk_failure)
     }
 
     /// Returns so many bytes of a private file, or fewer if it ends.
@@ -54,7 +54,7 @@ impl Objects {
         bytes: usize,
     ) -> Result<Vec<u8>, ChangeError> {
         let _turn = self.turns.take().await;
-        self.replica.store.read_private_at(&file.name, offset, bytes).await.map_err(disk)
+        self.replica.store.read_private_at(&file.name, offset, bytes).await.map_err(disk_failure)
     }
 
     /// Returns another private file with these parts of one, or with all of it.
@@ -68,7 +68,7 @@ impl Objects {
             Some(parts) => self.replica.store.join_private(&file.name, parts).await,
             None => self.replica.store.link_private(&file.name).await,
         };
-        Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk)?, arrival: None })
+        Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk_failure)?, arrival: None })
     }
 
     /// Removes a private file a little later.
@@ -98,7 +98,9 @@ impl Objects {
     ) -> Result<(), ChangeError> {
         let end = || match backlog(&self.replication) {
             ..PUTS_UNLANDED_MAX => Some(Ok(())),
-            _ => self.replication.takes_no_data().then_some(Err(ChangeError::from(FullDisks::Own))),
+            _ if !self.replication.takes_no_data() => None,
+            _ if self.replication.passes_puts_on() => Some(Ok(())),
+            _ => Some(Err(ChangeError::from(FullDisks::Own))),
         };
         loop {
             if let Some(result) = end() {
@@ -124,10 +126,13 @@ impl Objects {
         }
         let sizes = uploaded.iter().map(|one| match one {
             Some(Uploaded::Inline(content)) => content.bytes,
-            Some(Uploaded::Hidden(_)) | None => 0,
+            Some(Uploaded::Drafted(_) | Uploaded::Hidden(_)) | None => 0,
         });
         let files = sizes.clone().map(Room::of_file).fold(Room::default(), Room::plus);
-        self.replication.admit_puts(files, sizes.sum()).await.map(Some).map_err(ChangeError::from)
+        match self.replication.admit_puts(files, sizes.sum()).await {
+            Err(FullDisks::Own) if self.replication.passes_puts_on() => Ok(None),
+            admitted => Ok(Some(admitted?)),
+        }
     }
 
     /// Takes the contents that travel in the entry, and digests them. The others are `None`.
@@ -140,6 +145,7 @@ impl Objects {
             let fits = |bytes: &[u8]| bytes.len() <= room && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
             let bytes = match content {
                 PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),
+                PutContent::Streamed(_) => None,
                 PutContent::File(file) => {
                     // A damaged file goes the way of the large ones, which reports it.
                     let is_sound = |bytes: &[u8]| {
@@ -204,6 +210,7 @@ impl Objects {
         let (arrival, name) = match content {
             PutContent::Bytes(bytes) => (Some(arrival_of(&bytes).await), self.write_private(&bytes).await?),
             PutContent::File(mut file) => (file.arrival.take(), file.into_name()),
+            PutContent::Streamed(_) => return Err(ChangeError::TooMany),
         };
         let registered = self.register_hidden(&name, arrival, path, &hidden, compacts, timeout).await;
         self.replica.store.remove_private(&name).await;
@@ -264,7 +271,7 @@ impl Objects {
     }
 
     async fn write_private(&self, content: &[u8]) -> Result<String, ChangeError> {
-        self.replica.store.create_private(content).await.map_err(disk)
+        self.replica.store.create_private(content).await.map_err(disk_failure)
     }
 }
 
@@ -277,11 +284,4 @@ async fn arrival_of(content: &[u8]) -> Arrival {
         sum.update(bytes);
     }
     Arrival::of(sum.finalize())
-}
-
-fn disk(error: DiskError) -> ChangeError {
-    match error.is_disk_full() {
-        true => ChangeError::from(FullDisks::Own),
-        false => ChangeError::Disk { why: error.to_string() },
-    }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::state::Replication;
+use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
@@ -50,6 +51,12 @@ impl Replication {
     /// Returns whether other voters have announced a full disk, and the rest are no majority.
     pub(crate) fn lacks_majority_with_space(&self) -> bool {
         self.lacks_space_in_majority(false)
+    }
+
+    /// Returns whether this node takes puts although it is full, because the other voters are a majority with room.
+    /// Its log has to take their entries anyway.
+    pub(crate) fn passes_puts_on(&self) -> bool {
+        self.replica.level() >= Level::STREAMS && !self.lacks_space_in_majority(true)
     }
 
     fn lacks_space_in_majority(&self, is_own_full: bool) -> bool {

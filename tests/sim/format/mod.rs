@@ -21,7 +21,9 @@ use ringway::segment::{Identity, Ownership, records_in};
 use ringway::shard::{decode_event, decode_readable, encode_event, encode_readable};
 use ringway::tail::{Ballot, Copy, History, Listing, RedoEntry, TailRecord, Term};
 use ringway::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, open_archive, seal_archive};
-use ringway::wire::{Class, HEADER_BYTES, Header, Kind, Purpose, Refusal, Role, TailAnswer, TailStep};
+use ringway::wire::{
+    Class, HEADER_BYTES, Header, Kind, Purpose, PutAnswer, PutStep, Refusal, Role, TailAnswer, TailStep,
+};
 
 mod document;
 mod samples;
@@ -133,6 +135,8 @@ fn the_table_of_words_is_that_of_the_code() {
     expected.extend(Purpose::ALL.iter().map(|word| row("purpose", word.code().into(), word.name())));
     expected.extend(TailStep::ALL.iter().map(|word| row("tail_step", word.code().into(), word.name())));
     expected.extend(TailAnswer::ALL.iter().map(|word| row("tail_answer", word.code().into(), word.name())));
+    expected.extend(PutStep::ALL.iter().map(|word| row("put_step", word.code().into(), word.name())));
+    expected.extend(PutAnswer::ALL.iter().map(|word| row("put_answer", word.code().into(), word.name())));
     expected.extend(Refusal::ALL.iter().map(|word| row("refusal", word.code(), word.name())));
     assert_eq!(table(&text(), "| word | code | name |"), expected);
 }

@@ -6,8 +6,9 @@ use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, Se
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch,
     FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
-    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, RaftRequest, RaftResponse,
-    Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
+    ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, Put, PutAnswer, PutReply,
+    PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
+    TailReply, TailStep, Text, Welcome,
 };
 
 /// Frame with the payload after it.
@@ -43,7 +44,7 @@ fn with_payload(mut sample: Sample, payload: &'static [u8]) -> Sample {
 }
 
 pub fn all() -> Vec<Sample> {
-    [handshake(), link(), agreement(), transfer(), soft(), tail()].into_iter().flatten().collect()
+    [handshake(), link(), agreement(), transfer(), soft(), tail(), puts()].into_iter().flatten().collect()
 }
 
 fn handshake() -> Vec<Sample> {
@@ -167,4 +168,10 @@ fn tail() -> Vec<Sample> {
     };
     let answer = TailReply { answer: TailAnswer::Done, epoch: 12, received: 4102, durable: 4102, bytes: b"" };
     vec![tagged(sample(5, 9, 20, step)), tagged(sample(5, 9, 21, answer))]
+}
+
+fn puts() -> Vec<Sample> {
+    let step = Put { step: PutStep::Confirm, number: 17, bytes: b"" };
+    let answer = PutReply { answer: PutAnswer::Confirmed, number: 17, bytes: b"" };
+    vec![tagged(sample(5, 11, 22, step)), tagged(sample(5, 11, 23, answer))]
 }

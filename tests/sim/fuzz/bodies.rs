@@ -6,8 +6,9 @@ use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, Se
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused,
     Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3,
-    ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, RaftRequest, RaftResponse, Ready,
-    Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
+    ProposeV7, ProposeV9, ProposeV10, ProposeV13, ProposeV16, Purpose, Put, PutAnswer, PutReply, PutStep,
+    RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply,
+    TailStep, Text, Welcome,
 };
 
 use support::chance::Chance;
@@ -79,6 +80,16 @@ impl Bodies {
             Kind::Suspect => Suspect { shard: ShardId(chance.u32()), segment: segment(chance) }.into(),
             Kind::Tail => self.tail(chance).into(),
             Kind::TailReply => self.tail_reply(chance).into(),
+            Kind::Put => {
+                Put { step: chance.one_of(PutStep::ALL), number: chance.u64(), bytes: self.bytes(chance) }
+                    .into()
+            }
+            Kind::PutReply => PutReply {
+                answer: chance.one_of(PutAnswer::ALL),
+                number: chance.u64(),
+                bytes: self.bytes(chance),
+            }
+            .into(),
         }
     }
 

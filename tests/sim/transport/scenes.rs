@@ -50,7 +50,9 @@ pub fn serve(core: &Core, transport: &Transport) {
                 let Incoming { purpose, stream, .. } = incoming;
                 let _ended = match purpose {
                     Purpose::Raft => echo(stream).await,
-                    Purpose::Transfer | Purpose::CatchUp | Purpose::Tail => source(stream).await,
+                    Purpose::Transfer | Purpose::CatchUp | Purpose::Tail | Purpose::Put => {
+                        source(stream).await
+                    }
                     // These streams neither receive nor send, and stay open.
                     Purpose::Manifest | Purpose::Soft => std::future::pending().await,
                 };

@@ -1,0 +1,73 @@
+//! Content of a put that goes to all holders while it is written.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::repeat::with_room;
+use super::shard::Shard;
+use crate::ids::SegmentId;
+use crate::node::state::request::Need;
+use crate::shard::StreamSource;
+use crate::types::change::ChangeError;
+use crate::types::content::{Content, OpenStream, PutContent, StreamWrite};
+use crate::types::reply::{Reply, reply};
+
+/// Content of a put that is written in order, for callers that must not block. The holders keep it until the last
+/// clone and the last [`content`](Self::content) are dropped. Its calls work only while their replies are polled.
+#[derive(Clone)]
+pub struct PutStream(Arc<OpenStream>);
+
+impl PutStream {
+    /// Begins a content of this length, if that is known.
+    ///
+    /// # Errors
+    /// `NeedsLevel` below level 16.
+    pub fn begin(shard: &Shard, expected_bytes: Option<u64>) -> Reply<Self, ChangeError> {
+        Self::open(shard.clone(), StreamSource::Writes { expected_bytes })
+    }
+
+    /// Returns a content that each holder joins from these segments.
+    ///
+    /// # Errors
+    /// `NeedsLevel` below level 16, and the reason why the segments cannot be joined.
+    pub fn join(shard: &Shard, parts: Vec<SegmentId>) -> Reply<Self, ChangeError> {
+        Self::open(shard.clone(), StreamSource::Parts(parts))
+    }
+
+    /// Appends pieces, at the pace of a majority. After an error, the content cannot be put.
+    pub fn write<B: AsRef<[u8]> + Send + 'static>(&self, pieces: Vec<B>) -> Reply<(), ChangeError> {
+        let stream = Arc::clone(&self.0);
+        let pieces = pieces.into_iter().map(|piece| Box::new(piece) as _).collect();
+        Reply::of(async move {
+            let (replier, written) = reply();
+            // A closed shard drops the write, which answers it.
+            drop(stream.writes.send(StreamWrite { pieces, replier }).await);
+            written.await
+        })
+    }
+
+    /// Returns the content for one attempt of a put, on the same shard and node. The first put ends the content.
+    #[must_use]
+    pub fn content(&self) -> Content {
+        Content(PutContent::Streamed(Arc::clone(&self.0)))
+    }
+
+    fn open(shard: Shard, source: StreamSource) -> Reply<Self, ChangeError> {
+        Reply::of(async move {
+            let timeout = shard.timeout;
+            let open = || {
+                let source = source.clone();
+                shard.ask_with(Need::Change, async move |shard, replier| {
+                    replier.answer(shard.objects.open_stream(source, timeout).await);
+                })
+            };
+            with_room(&shard, open).await.map(|stream| Self(Arc::new(stream)))
+        })
+    }
+}
+
+impl fmt::Debug for PutStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PutStream")
+    }
+}

@@ -1,0 +1,67 @@
+//! State that all lanes of a shard to one peer share.
+
+use std::cell::Cell;
+
+use crate::ids::Nanos;
+use crate::uring::{Core, Permit, Semaphore, yield_now};
+
+/// Size up to which a piece is small. Small pieces have their own permits, and so pass the large ones.
+pub(super) const SMALL_PIECE_BYTES_MAX: usize = 256 << 10;
+/// Pieces that a peer has not written yet. They bound its memory for any number of streams.
+const SMALL_PIECES_MAX: usize = 64;
+const LARGE_PIECES_MAX: usize = 16;
+/// Time for which a peer that has fallen behind gets only the streams that need it. Streams that are cut before their
+/// end would take the bandwidth with which it fetches.
+const REST: Nanos = Nanos::from_secs(5);
+
+/// Way to one peer.
+pub(super) struct Link {
+    small: Gate,
+    large: Gate,
+    /// Number of the peer's answers on all lanes.
+    pub(super) answers: Cell<u64>,
+    rests_until: Cell<Nanos>,
+}
+
+struct Gate {
+    permits: Semaphore,
+    /// Counts the lanes that wait.
+    waiting: Semaphore,
+}
+
+impl Default for Link {
+    fn default() -> Self {
+        let gate = |most| Gate { permits: Semaphore::new(most), waiting: Semaphore::new(0) };
+        Self {
+            small: gate(SMALL_PIECES_MAX),
+            large: gate(LARGE_PIECES_MAX),
+            answers: Cell::default(),
+            rests_until: Cell::default(),
+        }
+    }
+}
+
+impl Link {
+    /// Waits until a piece of this size may leave. The lane keeps the permit until the peer has written the piece.
+    pub(super) async fn admit(&self, bytes: usize) -> Permit {
+        let gate = if bytes <= SMALL_PIECE_BYTES_MAX { &self.small } else { &self.large };
+        if gate.waiting.taken() > 0 {
+            // This lane may have freed a permit just now, and must not take it from those that wait.
+            yield_now().await;
+        }
+        let _waiting = gate.waiting.take();
+        gate.permits.until(|| gate.permits.try_take()).await
+    }
+
+    pub(super) fn rest(&self) {
+        self.rests_until.set(Core::current().now().plus(REST));
+    }
+
+    pub(super) fn end_rest(&self) {
+        self.rests_until.take();
+    }
+
+    pub(super) fn is_resting(&self) -> bool {
+        Core::current().now() < self.rests_until.get()
+    }
+}

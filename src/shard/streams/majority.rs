@@ -1,0 +1,91 @@
+//! Keeps enough lanes of a stream running for a majority, and decides when a wait for them has failed.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::flow::Flow;
+use super::tally::Phase;
+use super::{own_lane, peer_lane};
+use crate::ids::{Nanos, NodeId};
+use crate::replica::FullDisks;
+use crate::types::change::ChangeError;
+use crate::uring::{Core, Priority, deadline};
+
+/// Wait after which a stream also goes to the voters that rest, or whose lanes have broken.
+const STALL: Nanos = Nanos::from_millis(200);
+
+/// Begins the first lanes of a stream.
+pub(super) fn begin_lanes(flow: &Rc<Flow>) {
+    let replica = &flow.streams.replica;
+    flow.tally.borrow_mut().voters = replica.group().applied_voter_sets();
+    flow.tally.borrow_mut().lane_mut(replica.node).phase = Phase::Running;
+    replica.spawn(Priority::Bulk, own_lane::run(Rc::clone(flow)));
+    for node in replica.members().into_iter().filter(|node| !flow.streams.link(*node).is_resting()) {
+        begin_lane(flow, node, false);
+    }
+}
+
+/// Waits until the holders' answers have met a goal. The time-out limits each wait in which no bytes move.
+pub(super) async fn wait_for(
+    flow: &Rc<Flow>,
+    timeout: Nanos,
+    is_met: impl Fn() -> bool,
+) -> Result<(), ChangeError> {
+    let replica = &flow.streams.replica;
+    let mut moved_at = Core::current().now();
+    // The first loss of a majority is mended at once. Later attempts have a pause, because a dial may fail at once.
+    let mut is_first = true;
+    while !is_met() {
+        let answers = flow.answers.get();
+        let of_links = answers_of_links(flow);
+        let is_short = || !flow.tally.borrow().is_majority_running();
+        let is_due = || is_met() || flow.tally.borrow().is_hopeless() || (is_first && is_short());
+        let look_at = Core::current().now().plus(STALL).min(moved_at.plus(timeout));
+        let _either = deadline(look_at, flow.answered.until(|| is_due().then_some(()))).await;
+        if replica.is_stopped() {
+            return Err(ChangeError::Stopped);
+        }
+        if is_met() {
+            break;
+        }
+        flow.tally.borrow_mut().voters = replica.group().applied_voter_sets();
+        let has_moved = flow.answers.get() != answers
+            || of_links.iter().any(|(node, before)| flow.streams.link(*node).answers.get() != *before);
+        if has_moved {
+            moved_at = Core::current().now();
+        }
+        if flow.tally.borrow().is_hopeless() || Core::current().now() >= moved_at.plus(timeout) {
+            return Err(failure(flow));
+        }
+        is_first = false;
+        let voters = flow.tally.borrow().voters.clone();
+        voters.into_iter().flatten().for_each(|node| begin_lane(flow, node, true));
+    }
+    Ok(())
+}
+
+fn begin_lane(flow: &Rc<Flow>, node: NodeId, is_needed: bool) {
+    if flow.tally.borrow().lane(node).phase == Phase::Idle {
+        flow.tally.borrow_mut().lane_mut(node).phase = Phase::Running;
+        flow.streams.replica.spawn(Priority::Bulk, peer_lane::run(Rc::clone(flow), node, is_needed));
+    }
+}
+
+/// Returns the number of all answers of each holder that lacks pieces. These may wait behind those of other streams.
+fn answers_of_links(flow: &Flow) -> BTreeMap<NodeId, u64> {
+    let bytes = flow.script.borrow().bytes();
+    let tally = flow.tally.borrow();
+    let lacking = tally.running().filter(|(_, lane)| lane.written < bytes);
+    lacking.map(|(node, _)| (node, flow.streams.link(node).answers.get())).collect()
+}
+
+/// Returns the reason why no majority takes a stream. The commit knows the path of the put.
+fn failure(flow: &Flow) -> ChangeError {
+    let group = flow.streams.replica.group();
+    match flow.own.error.borrow().clone() {
+        Some(error) => error,
+        None if flow.tally.borrow().has_full_voter() => ChangeError::from(FullDisks::Others),
+        None if group.live_leader().is_none() => ChangeError::NoLeader { last: group.leader() },
+        None => ChangeError::NoMajority { path: "the put".to_owned() },
+    }
+}

@@ -1,0 +1,232 @@
+//! Handle of a stream at its proposer. Feeds the contents at the pace of a majority, and gets their confirmations.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use super::flow::Flow;
+use super::majority::{begin_lanes, wait_for};
+use super::message::Step;
+use super::script::{Digested, Ending};
+use super::sink::{chunks_of, pad};
+use super::state::Streams;
+use crate::broken::{self, Broken};
+use crate::digest::TreeHasher;
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::limits::{CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
+use crate::replica::disk_failure;
+use crate::types::change::ChangeError;
+use crate::types::content::PrivateFile;
+use crate::uring::{Buffer, Core, yield_now};
+
+/// Rate at which a slow disk flushes what went through its page cache.
+const FLUSHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
+
+/// Stream of one or more contents to all holders. Dropping the value ends the stream.
+pub(crate) struct Outflow {
+    flow: Rc<Flow>,
+    /// Limit of each wait in which no bytes move.
+    timeout: Nanos,
+    feeding: RefCell<Feeding>,
+    contents: Cell<usize>,
+    /// Number of proposals that may still commit.
+    undecided: Cell<usize>,
+    committed: Cell<Option<LogIndex>>,
+}
+
+/// State of the last content.
+enum Feeding {
+    Open(Box<OpenContent>),
+    Ended,
+    /// A write is in progress or has failed, so the content may lack bytes.
+    Incomplete,
+}
+
+struct OpenContent {
+    hasher: TreeHasher,
+    expected_bytes: Option<u64>,
+    /// Bytes that do not fill a leaf yet. A slow writer holds no buffer of the core.
+    rest: Vec<u8>,
+}
+
+impl Outflow {
+    /// Opens a stream to the holders of the shard.
+    pub(crate) fn open(streams: &Rc<Streams>, timeout: Nanos) -> Self {
+        let flow = Rc::new(Flow::new(streams));
+        begin_lanes(&flow);
+        Self {
+            flow,
+            timeout,
+            feeding: RefCell::new(Feeding::Ended),
+            contents: Cell::default(),
+            undecided: Cell::default(),
+            committed: Cell::default(),
+        }
+    }
+
+    /// Begins a content, whose bytes come by `write`.
+    pub(crate) fn begin(&self, expected_bytes: Option<u64>) {
+        let hasher = self.begin_content(expected_bytes);
+        self.feeding.replace(Feeding::Open(Box::new(OpenContent { hasher, expected_bytes, rest: Vec::new() })));
+    }
+
+    /// Appends to the content. Returns before the holders have written the last bytes.
+    pub(crate) async fn write(&self, mut bytes: &[u8]) -> Result<(), ChangeError> {
+        let Feeding::Open(mut content) = self.feeding.replace(Feeding::Incomplete) else {
+            return Err(refused("the stream has failed, or its content has ended"));
+        };
+        let total = content.hasher.len() + (content.rest.len() + bytes.len()) as u64;
+        check_size(total)?;
+        if content.expected_bytes.is_some_and(|expected| total > expected) {
+            return Err(refused("the content is longer than told"));
+        }
+        let end = if content.expected_bytes == Some(total) { total } else { total - total % LEAF_BYTES as u64 };
+        while content.hasher.len() < end {
+            self.wait_for_room().await?;
+            // A piece ends with its chunk, whose leaves are hashed side by side.
+            let offset = content.hasher.len();
+            let size = (end.min((offset + 1).next_multiple_of(CHUNK_BYTES as u64)) - offset) as usize;
+            let (first, later) = bytes.split_at(size - content.rest.len());
+            self.push(&mut content.hasher, piece_of(&content.rest, first));
+            content.rest.clear();
+            bytes = later;
+        }
+        content.rest.extend_from_slice(bytes);
+        self.feeding.replace(Feeding::Open(content));
+        Ok(())
+    }
+
+    /// Ends the last content, unless it has ended. The holders flush it.
+    pub(crate) fn end(&self) -> Result<Digested, ChangeError> {
+        match self.feeding.replace(Feeding::Incomplete) {
+            Feeding::Open(mut content) => {
+                if !content.rest.is_empty() {
+                    self.push(&mut content.hasher, piece_of(&content.rest, &[]));
+                }
+                if content.expected_bytes.is_some_and(|expected| expected != content.hasher.len()) {
+                    return Err(refused("the content is shorter than told"));
+                }
+                self.end_content(content.hasher);
+            }
+            Feeding::Ended => {}
+            Feeding::Incomplete => return Err(refused("a write of the content has failed, or has not ended")),
+        }
+        self.feeding.replace(Feeding::Ended);
+        Ok(self.flow.script.borrow().last_end().expect("the content has ended"))
+    }
+
+    /// Adds a private file as a content. The file itself becomes the own draft.
+    pub(crate) async fn add_file(&self, file: &PrivateFile) -> Result<Digested, ChangeError> {
+        let (draft, bytes) = self.flow.streams.replica.store.adopt_draft(&file.name).await.map_err(disk_failure)?;
+        check_size(bytes)?;
+        let draft = Rc::new(draft);
+        self.flow.own.adopted.borrow_mut().insert(self.contents.get(), Rc::clone(&draft));
+        let mut hasher = self.begin_content(Some(bytes));
+        let mut sum = crc32fast::Hasher::new();
+        for offset in (0..bytes).step_by(CHUNK_BYTES) {
+            self.wait_for_room().await?;
+            let size = (bytes - offset).min(CHUNK_BYTES as u64) as usize;
+            let piece = draft.read(offset, size).await.map_err(disk_failure)?;
+            sum.update(piece.filled());
+            self.push(&mut hasher, piece);
+        }
+        match file.arrival.as_ref().filter(|arrival| arrival.crc != sum.finalize()) {
+            Some(arrival) => Err(arrival.damage.report(&file.folder)),
+            None => Ok(self.end_content(hasher)),
+        }
+    }
+
+    /// Has each holder join segments into the only content. Returns when the first one knows the root.
+    pub(crate) async fn join(&self, parts: Vec<SegmentId>) -> Result<(), ChangeError> {
+        self.flow.feed(|script| script.begin(Step::Join(parts.into())));
+        wait_for(&self.flow, self.timeout, || self.flow.script.borrow().last_end().is_some()).await
+    }
+
+    /// Waits until a majority keeps all contents durably. Returns the `since` with which an entry may name them.
+    pub(crate) async fn confirm(&self) -> Result<LogIndex, ChangeError> {
+        let flow = &self.flow;
+        let replica = &flow.streams.replica;
+        let last = flow.script.borrow().last_end().map_or(0, |content| content.bytes);
+        let bytes = flow.script.borrow().bytes().max(last);
+        let timeout = self.timeout.plus(Nanos::from_secs(bytes / FLUSHED_BYTES_A_SECOND_MIN));
+        loop {
+            // These are the voters at `since`. Any later change of them raises the floor above it.
+            let since = replica.manifest().applied();
+            let voters = replica.group().applied_voter_sets();
+            flow.tally.borrow_mut().voters.clone_from(&voters);
+            flow.feed(|script| script.since = Some(since));
+            let has_other_voters = || flow.tally.borrow().voters != voters;
+            wait_for(flow, timeout, || has_other_voters() || flow.tally.borrow().is_confirmed(since)).await?;
+            if !has_other_voters() {
+                return Ok(since);
+            }
+        }
+    }
+
+    /// Notes that an entry with the contents is about to be proposed.
+    pub(crate) fn note_proposed(&self) {
+        self.undecided.update(|count| count + 1);
+    }
+
+    /// Notes that such an entry was committed at this index, or that it never will be.
+    pub(crate) fn note_decided(&self, committed: Option<LogIndex>) {
+        self.undecided.update(|count| count - 1);
+        self.committed.update(|earlier| earlier.max(committed));
+    }
+
+    fn begin_content(&self, expected_bytes: Option<u64>) -> TreeHasher {
+        self.contents.update(|count| count + 1);
+        self.flow.feed(|script| script.begin(Step::Begin { expected_bytes }));
+        TreeHasher::new(self.flow.streams.replica.store.kernel())
+    }
+
+    fn push(&self, hasher: &mut TreeHasher, piece: Buffer) {
+        hasher.update(piece.filled());
+        self.flow.feed(|script| script.push(piece));
+    }
+
+    fn end_content(&self, hasher: TreeHasher) -> Digested {
+        let chunks = chunks_of(hasher);
+        let content = Digested { bytes: chunks.len(), root: chunks.root() };
+        self.flow.own.chunks.borrow_mut().push_back(chunks);
+        self.flow.feed(|script| script.end(content));
+        content
+    }
+
+    async fn wait_for_room(&self) -> Result<(), ChangeError> {
+        if self.flow.script.borrow().bytes() > 0 {
+            // The last piece leaves, and consensus gets the core, before the next one is hashed.
+            yield_now().await;
+        }
+        wait_for(&self.flow, self.timeout, || self.flow.has_room()).await
+    }
+}
+
+impl Drop for Outflow {
+    fn drop(&mut self) {
+        let ending = match self.undecided.get() > 0 && !broken::is(Broken::ReleasedInDoubt) {
+            true => Ending::InDoubt,
+            false => self.committed.get().map_or(Ending::Unused, Ending::Committed),
+        };
+        self.flow.feed(|script| script.ending = Some(ending));
+    }
+}
+
+/// Returns a padded piece with two runs of bytes, in a registered buffer if one is spare.
+fn piece_of(first: &[u8], second: &[u8]) -> Buffer {
+    let mut piece = Core::current().slab().spare_or_scratch(first.len() + second.len());
+    piece.append(first);
+    piece.append(second);
+    pad(&mut piece);
+    piece
+}
+
+fn check_size(bytes: u64) -> Result<(), ChangeError> {
+    match bytes {
+        ..=SEGMENT_BYTES_MAX => Ok(()),
+        _ => Err(refused(&format!("an object has at most {SEGMENT_BYTES_MAX} bytes"))),
+    }
+}
+
+fn refused(why: &str) -> ChangeError {
+    ChangeError::Refused { ordinal: None, why: why.to_owned() }
+}
