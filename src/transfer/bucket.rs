@@ -259,6 +259,17 @@ mod tests {
     }
 
     #[test]
+    fn small_requests_pass_large_ones_and_do_not_starve_them() {
+        let mut takers = Vec::from_iter((0..12).map(|_| taker(Work::Live, MIB, 0..20)));
+        takers.push(taker(Work::Live, 20_000, 5..20));
+        run(&mut Bucket::new(Some(8 * MIB), WorkShares::default()), &mut takers);
+
+        let small = takers.pop().unwrap();
+        assert!(small.granted[0].0 < Nanos::from_millis(5010), "{}", small.granted[0].0);
+        assert!(takers.iter().all(|large| large.granted.last().unwrap().0 > Nanos::from_secs(16)));
+    }
+
+    #[test]
     fn the_rate_is_bounded_in_every_interval_and_fully_used_while_a_taker_waits() {
         for shares in [WorkShares::default(), WorkShares { live: 1, catch_up: 0, scrub: 0 }] {
             for sizes in [[MIB, MIB, MIB], [1, MIB, 70_001], [300_007, 12, MIB]] {

@@ -28,6 +28,8 @@ mod script;
 mod sink;
 mod state;
 mod tally;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use outflow::Outflow;
 pub use state::Streams;

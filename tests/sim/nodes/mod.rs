@@ -63,6 +63,7 @@ mod shares;
 mod slow_disks;
 mod spread;
 mod steered;
+mod streams;
 mod stuck;
 mod synced;
 mod tails;
