@@ -211,6 +211,12 @@ pub enum Broken {
     RangesUnverified,
     /// A join copies the parts of an upload without a look at their digests.
     PartsUnverified,
+    /// A part and a completion do not require the record of their upload, nor its owner.
+    UploadUnrequired,
+    /// The parts of uploads that have ended stay.
+    PartsKept,
+    /// A new part does not count as a use of its upload.
+    UploadUseIgnored,
     /// New data may take the last byte of a disk.
     ReserveIgnored,
     /// A copy goes although those that stay were not read.

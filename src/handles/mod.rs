@@ -32,5 +32,6 @@ pub(crate) mod tail;
 mod trash;
 pub(crate) mod upload;
 mod upload_sums;
+pub(crate) mod uploads;
 pub(crate) mod view;
 mod write;

@@ -15,6 +15,7 @@ pub use crate::handles::put_stream::PutStream;
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
 pub use crate::handles::serving::{fitness, hand_leads_over};
+pub use crate::handles::uploads::{Joined, Uploads};
 pub use crate::handles::view::{append_segments, cached_segments};
 pub use crate::host::cached::CachedPart;
 pub use crate::host::imported::ImportWriter;
@@ -33,6 +34,7 @@ pub use crate::root::layout::ELSEWHERE;
 pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::tail::is_log_file;
 pub use crate::trash::{restore_folders, watchers};
+pub use crate::types::upload_record::UploadRecord;
 pub use crate::uring::{
     Foreground, ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together,
     take_over_access,

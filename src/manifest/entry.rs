@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::command::{ArchivedRegistration, Tier};
 use super::labels::LabelRef;
 use super::path::{SafePath, is_hidden};
+use super::upload_path::UploadPath;
 use super::validate::sorted;
 use crate::ids::{Digest, NodeId, SegmentId, UnixNanos};
 
@@ -61,6 +62,18 @@ impl Entry {
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         is_hidden(&self.path)
+    }
+
+    /// Returns the upload whose record or part this is.
+    #[must_use]
+    pub fn of_upload(&self) -> Option<UploadPath<'_>> {
+        UploadPath::parse(&self.path).filter(|_| self.is_object())
+    }
+
+    /// Returns whether the segment only serves a put or an upload in progress. Readers and the trash skip it.
+    #[must_use]
+    pub fn is_interim(&self) -> bool {
+        self.is_hidden() || self.of_upload().is_some()
     }
 
     /// Returns the SHA-256 of the whole file, if it is known.

@@ -40,6 +40,7 @@ mod streams;
 mod sum;
 #[cfg(test)]
 mod tests;
+mod upload_path;
 mod validate;
 
 pub use attempts::CallAttempt;
@@ -65,4 +66,5 @@ pub use snapshot::{Replaced, SnapshotWriter};
 pub use state::{Page, State};
 pub use streams::{CommandV16, Terms};
 pub use sum::ManifestMark;
+pub use upload_path::{UPLOADS_PREFIX, UploadPath};
 pub use validate::check_labels;

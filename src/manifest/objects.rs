@@ -24,6 +24,7 @@ use super::outcome::Outcome;
 use super::path::{PUTS_FOLDER, is_hidden};
 use super::receipt::BatchName;
 use super::state::State;
+use super::upload_path::UPLOADS_PREFIX;
 use crate::ids::{LogIndex, NodeId, SegmentId};
 use crate::wire::{DecodeError, ValueBytes, access_value, encode_value_in};
 
@@ -130,7 +131,7 @@ impl State {
 
     /// Returns the hidden segments.
     pub fn hidden(&self) -> impl Iterator<Item = &Rc<Entry>> {
-        let near = self.after_path(Some(PUTS_FOLDER)).take_while(|entry| entry.path.starts_with(PUTS_FOLDER));
+        let near = self.after_path(Some(PUTS_FOLDER)).take_while(|entry| *entry.path < *UPLOADS_PREFIX);
         near.filter(|entry| entry.is_hidden())
     }
 

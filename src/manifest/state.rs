@@ -148,7 +148,7 @@ impl State {
     }
 
     /// Returns the segments after a path, in byte order of their paths.
-    pub fn after_path(&self, after: Option<&str>) -> impl Iterator<Item = &Rc<Entry>> {
+    pub fn after_path(&self, after: Option<&str>) -> impl Iterator<Item = &Rc<Entry>> + use<'_> {
         let start = after.map_or(Unbounded, Excluded);
         self.by_path.range::<str, _>((start, Unbounded)).map(|ByPath(entry)| entry)
     }

@@ -30,6 +30,7 @@ use crate::shard::readers::{Readers, load_readable, restore_readable};
 use crate::shard::registrar::Registrar;
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
 use crate::shard::streams::Streams;
+use crate::shard::uploads::Uploads;
 use crate::uring::{Notify, Priority, Reserve};
 
 impl Shard {
@@ -94,6 +95,7 @@ impl Shard {
             let objects =
                 Rc::new(Objects::new(&replica, &proposals, &replication, &streams, &commits, &copies));
             Parts {
+                uploads: Rc::new(Uploads::new(&replica, &proposals)),
                 replica,
                 proposals,
                 tails,
@@ -146,6 +148,7 @@ impl Shard {
         readers.confirm_readable(self.was_readable);
         self.tails.load().await.map_err(StartError::Segments)?;
         replication.create_driver();
+        self.uploads.follow(&replica.manifest());
         events.log().manifest_is_at(replica.manifest().applied());
         events.report_held(&replica.manifest());
         events.report_held_back();

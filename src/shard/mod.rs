@@ -15,6 +15,7 @@
 //! | `commits` | digests the files of a batch, proposes it, and waits for its durability |
 //! | `copies` | asks the holders what they have before a node gives its copy up |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
+//! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
 //! | `registrar` | a durable queue of changes, for engines that cannot wait for a commit |
 //!
 //! The files beside the folders join the parts. `lifecycle` builds `parts` from `options`, and starts and stops them.
@@ -35,6 +36,7 @@ mod readers;
 mod registrar;
 mod replication;
 mod streams;
+mod uploads;
 
 pub use commits::Captured;
 pub(crate) use copies::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};

@@ -23,6 +23,7 @@ use crate::shard::readers::Readers;
 use crate::shard::registrar::Registrar;
 use crate::shard::replication::{Replication, Watermarks};
 use crate::shard::streams::Streams;
+use crate::shard::uploads::Uploads;
 use crate::stats::TransferStats;
 use crate::uring::{Priority, WriteScheduler};
 
@@ -56,6 +57,8 @@ pub struct Parts {
     pub copies: Rc<Copies>,
     /// Puts, copies and renames.
     pub objects: Rc<Objects>,
+    /// Uploads in parts.
+    pub uploads: Rc<Uploads>,
     /// Durable queue of changes, which the start opens.
     pub(super) registrar: OnceCell<Rc<Registrar>>,
     /// Write admission of the device that has the queue.

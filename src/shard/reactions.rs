@@ -21,6 +21,7 @@ impl Shard {
             Applied::Command { index, effect, state } => {
                 self.replication.await_listed(state);
                 self.entry_applied(index, &effect);
+                self.uploads.note(&effect.changes, state);
                 self.fence_applied(state, false);
                 self.objects.watch_hidden(effect.changes.came());
                 self.objects.note_clock(effect.changes.came());
@@ -40,6 +41,7 @@ impl Shard {
                 self.replication.note_snapshot_for_trash(previous, state);
                 self.readers.retire_replaced(previous, state);
                 self.replication.note_snapshot(state);
+                self.uploads.follow(state);
                 self.events.log().installed_snapshot(state.applied());
                 self.tails.compare(state);
                 self.tails.entries_skipped(previous.applied(), state.applied());
@@ -137,7 +139,7 @@ impl Shard {
     }
 
     fn segment_removed(&self, entry: &Rc<Entry>, index: LogIndex) {
-        if !entry.is_hidden() {
+        if !entry.is_interim() {
             self.readers.keep_for_readers(entry, index);
         }
         self.replication.note_removed(entry.id);

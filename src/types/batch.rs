@@ -38,6 +38,8 @@ pub struct Batch {
     pub(crate) attempt: Option<CallAttempt>,
     pub(crate) caller: Option<Caller>,
     pub(crate) compacts: bool,
+    /// Whether the batch may change the records and parts of uploads.
+    pub(crate) is_of_upload: bool,
     /// Durability to wait for after the commit. `None` is a majority.
     pub(crate) durability: Option<Durability>,
     /// First wrong use of the builder, which the commit reports.

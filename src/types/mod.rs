@@ -26,3 +26,4 @@ pub(crate) mod status_counters;
 pub(crate) mod sync;
 pub(crate) mod tail;
 pub(crate) mod trash;
+pub(crate) mod upload_record;

@@ -21,7 +21,7 @@ pub(super) fn see_clients_off(engine: &Engine, s3: Option<&Server>, began: Insta
     // The port stays open meanwhile, because other nodes pass the parts of this node's uploads on.
     let is_needed = || {
         serving::is_in_a_balancer()
-            || figures::status().is_some_and(|s3| s3.uploads_moving > 0)
+            || figures::work().uploads.iter().any(|upload| upload.is_moving)
             || figures::work().has_long_request(began.elapsed())
     };
     if is_needed() {

@@ -194,6 +194,14 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
 
 /// Writes what an operator has to know about the files of a shard on this node.
 fn write_health(out: &mut dyn Write, health: &ShardHealth, all: bool) -> io::Result<()> {
+    if health.uploads > 0 {
+        writeln!(
+            out,
+            "  {} with parts of {}",
+            count(health.uploads, "open upload"),
+            bytes(health.upload_bytes)
+        )?;
+    }
     for path in &health.changed_files {
         writeln!(out, "  changed since its registration: {path}")?;
     }

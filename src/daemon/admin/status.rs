@@ -88,6 +88,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
     let access = block_on(engine.access_status()).map_err(unavailable)?;
     let growing = tails::all(engine)?;
     let problems = engine.problems();
+    let s3 = figures::status(&health);
     let founding = engine.founding().wait().map_err(unavailable)?.map(|id| id.to_string());
     Ok(json(StatusReport {
         status,
@@ -103,7 +104,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         trash: engine.trash_status().wait().map_err(unavailable)?,
         build,
         disk,
-        s3: figures::status(),
+        s3,
         s3_work: figures::work(),
     }))
 }
@@ -116,8 +117,13 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
     let clock = since_epoch().as_secs();
     let heard = engine.heard().wait().map_err(unavailable)?;
     let trash = engine.trash_status().wait().map_err(unavailable)?;
-    let host =
-        HostFacts { disk: Disk::of(&engine.config().root), clock, heard, trash, s3: figures::status() };
+    let host = HostFacts {
+        disk: Disk::of(&engine.config().root),
+        clock,
+        heard,
+        trash,
+        s3: figures::status(&health),
+    };
     Ok(metrics::text(&Sources {
         status: &status,
         level: &level,

@@ -11,6 +11,12 @@ pub(super) const FAMILIES: &[Family] = &[
     ),
     gauge("ringway_shard_segments", "Segments in the manifest.", Read::Shard(|shard| shard.segments)),
     gauge("ringway_shard_bytes", "Bytes of the segments in the manifest.", Read::Shard(|shard| shard.bytes)),
+    gauge("ringway_shard_uploads", "Open uploads in parts.", Read::Health(|shard| Some(shard.uploads))),
+    gauge(
+        "ringway_shard_upload_bytes",
+        "Bytes of the parts of uploads.",
+        Read::Health(|shard| Some(shard.upload_bytes)),
+    ),
     gauge(
         "ringway_shard_sessions",
         "Proposers' sessions in the manifest.",

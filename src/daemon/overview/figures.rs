@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ringway::ShardId;
 use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_on};
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +96,9 @@ impl Figures {
             let is_deserted = one.role == "leader" && 2 * votes <= one.voters.len();
             GroupFigures { is_deserted, group: one.group, leader: one.leader }
         });
+        let open = status.shards.iter().filter_map(|one| engine.shard(ShardId(one.shard)).ok());
+        let asked = Vec::from_iter(open.map(|shard| shard.admin().health()));
+        let health = Vec::from_iter(asked.into_iter().filter_map(|reply| reply.wait().ok()));
         let shards = status.shards.into_iter().map(|one| ShardFigures {
             shard: one.shard,
             ready: one.ready,
@@ -120,7 +124,7 @@ impl Figures {
             clock,
             endpoint,
             engines: run_keeper::figures(),
-            s3: figures::status(),
+            s3: figures::status(&health),
         })
     }
 

@@ -8,15 +8,16 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::future::{try_join, try_join_all};
 use futures_util::{FutureExt, TryStreamExt};
 use hyper::StatusCode;
+use ringway::ids::SegmentId;
 use ringway::{Batch, ChangeError, Condition, NodeId, Shard, ShardId};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_text};
 use super::attempt::Attempt;
 use super::call::Call;
 use super::commit::{RACES_MAX, conflict, find};
+use super::local_uploads;
 use super::payload::Payload;
 use super::relay::{self, Relayed};
-use super::uploads;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::names::{RECORDS, record_of};
@@ -34,9 +35,9 @@ pub(super) async fn check(shard: &Shard, bucket: &str) -> Result<()> {
 }
 
 /// Returns the id of a bucket that exists now. A bucket that is created again has another one.
-pub(super) async fn id(shard: &Shard, bucket: &str) -> Result<u64> {
+pub(super) async fn id(shard: &Shard, bucket: &str) -> Result<SegmentId> {
     let record = find(shard, &record_of(bucket)).await?;
-    Ok(record.ok_or_else(|| Code::NoSuchBucket.because("the bucket does not exist"))?.id.index.0)
+    Ok(record.ok_or_else(|| Code::NoSuchBucket.because("the bucket does not exist"))?.id)
 }
 
 /// Checks that a bucket has existed, without a question to the leader. It has no keys if it was deleted since.
@@ -150,7 +151,7 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
         Err(ChangeError::Refused { .. }) => Err(Code::BucketNotEmpty.because("the bucket has keys")),
         done => {
             done?;
-            uploads::end_everywhere(call, id).await;
+            local_uploads::end_everywhere(call, id.index.0).await;
             Ok(empty(StatusCode::NO_CONTENT))
         }
     }

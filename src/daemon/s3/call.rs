@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
 use super::attempt::INVOCATION;
+use super::local_uploads::OpenUploads;
 use super::novelties::note_ignored;
-use super::open_uploads::OpenUploads;
 use super::payload;
 use super::relay::{Peers, REQUEST, Relayed};
 use super::rules::{Key, Rules};

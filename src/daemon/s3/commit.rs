@@ -107,11 +107,16 @@ impl<'a> Change<'a> {
 
     /// Returns the index at which an earlier attempt has given the path a content, if one has.
     pub(super) async fn earlier(&self) -> Result<Option<LogIndex>> {
+        self.earlier_with(|batch| batch).await
+    }
+
+    /// Returns that index for a batch to which `rest` has added further changes.
+    pub(super) async fn earlier_with(&self, rest: impl Fn(Batch) -> Batch) -> Result<Option<LogIndex>> {
         if !self.may_be_done {
             return Ok(None);
         }
         // No bucket has this name. A copy without a source succeeds only as the repetition of its token.
-        let batch = || self.attempt.bind(Batch::new().copy(record_of("-"), self.path));
+        let batch = || self.attempt.bind(rest(Batch::new().copy(record_of("-"), self.path)));
         match repeat(self.shard, |_| self.shard.commit(batch())).await {
             Err(ChangeError::NotFound { .. }) => Ok(None),
             done => Ok(Some(done?.index)),

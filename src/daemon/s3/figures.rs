@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use ringway::engine::HistogramStatus;
+use ringway::engine::{HistogramStatus, ShardHealth};
 use serde::{Deserialize, Serialize};
 
 use super::call::Service;
@@ -24,7 +24,7 @@ static STATE: Mutex<State> = Mutex::new(State { service: Weak::new(), counts: BT
 #[derive(Serialize, Deserialize, Clone)]
 pub(crate) struct S3Status {
     pub(crate) url: String,
-    /// Open uploads, and those of them that a client has used in the last seconds.
+    /// Open uploads of this node and of its shards, and the local ones that a client has used in the last seconds.
     pub(crate) uploads: u64,
     pub(crate) uploads_moving: u64,
     pub(crate) operations: Vec<OperationStatus>,
@@ -38,7 +38,7 @@ pub(crate) struct S3Work {
     pub(crate) uploads: Vec<UploadStatus>,
 }
 
-/// Open upload in parts.
+/// Open upload that only this node has.
 #[derive(Serialize, Deserialize, Clone)]
 pub(crate) struct UploadStatus {
     bucket: String,
@@ -95,14 +95,14 @@ pub(super) fn note(operation: Option<Operation>, error: Option<Code>, time: Dura
 }
 
 /// Returns the status of the endpoint, if the node has one.
-pub(crate) fn status() -> Option<S3Status> {
+pub(crate) fn status(shards: &[ShardHealth]) -> Option<S3Status> {
     let state = lock();
     let service = state.service.upgrade()?;
     let (uploads, operations) =
         (service.uploads.all(), state.counts.iter().map(|(one, counts)| counts.status(*one)));
     Some(S3Status {
         url: service.rules().settings.url.clone(),
-        uploads: uploads.len() as u64,
+        uploads: uploads.len() as u64 + shards.iter().map(|shard| shard.uploads).sum::<u64>(),
         uploads_moving: uploads.iter().filter(|upload| upload.is_moving()).count() as u64,
         operations: operations.collect(),
     })

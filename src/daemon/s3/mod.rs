@@ -9,6 +9,7 @@
 //! 5. `attempt` and `sender` keep an attempt that its client has given up from undoing a later write.
 //! 6. `tls` and `places` belong to the port. `links` dials the ports of other nodes, and `probes` reports on them.
 //! 7. `precheck` and `long_answer` keep the connection of a long completion or copy alive.
+//! 8. `upload_id`, `parts` and `upload_lists` serve all uploads. `local_uploads` has those from below level 16.
 
 mod answer;
 mod attempt;
@@ -26,10 +27,11 @@ mod key_flaws;
 mod lacking;
 mod links;
 mod list;
+mod local_uploads;
 mod long_answer;
 mod novelties;
 mod offer;
-mod open_uploads;
+mod parts;
 mod payload;
 mod piece_size;
 mod places;
@@ -44,6 +46,8 @@ mod sender;
 mod server;
 mod spelling;
 mod tls;
+mod upload_id;
+mod upload_lists;
 mod uploads;
 mod wire;
 

@@ -19,13 +19,13 @@ use super::call::Call;
 use super::commit::check_conditions;
 use super::copy::Source;
 use super::long_answer::EarlyHead;
-use super::open_uploads::{conditions_of, node_of, unknown};
 use super::relay::{self, Relayed};
+use super::upload_id::{Home, conditions_of, home_of, is_replicated, unknown};
 use super::wire::error::{Code, Result};
 use super::wire::head::Head;
 use super::wire::names::path_of;
 use super::wire::operation::Operation;
-use super::{buckets, complete};
+use super::{buckets, complete, local_uploads, payload, uploads};
 
 /// Time before each round of checks.
 const BEFORE: Duration = Duration::from_millis(750);
@@ -71,7 +71,7 @@ pub(super) async fn release(call: &Call, body: &Bytes, early: EarlyHead) -> Infa
 
 /// Returns whether a request may be of the crate `object_store`, which ends each attempt after 30 s, and repeats only
 /// one that has got no head. Programs replace its `User-Agent`, so the other headers tell.
-fn needs_silence(head: &Head) -> bool {
+pub(super) fn needs_silence(head: &Head) -> bool {
     head.header("accept") == Some("*/*")
         && head.header("content-type").is_none()
         && head.header("amz-sdk-invocation-id").is_none()
@@ -89,10 +89,15 @@ pub(super) async fn ask(call: &Call, node: NodeId, subject: Subject, body: &Byte
 pub(super) async fn check_here(call: &Call, subject: Subject, body: Body) -> Result<Answer> {
     let head = &call.head;
     match subject {
-        Subject::Upload if call.operation == Operation::UploadPartCopy => {
-            drop(call.service.uploads.named(head)?)
-        }
-        Subject::Upload => drop(complete::content(call, body).await?),
+        Subject::Upload => match (is_replicated(head), call.operation == Operation::UploadPartCopy) {
+            (true, true) => drop(uploads::named(call, &call.shard().await?).await?),
+            (true, false) => {
+                let request = payload::whole(body, payload::DOCUMENT_BYTES_MAX).await?;
+                complete::assemble(call, &call.shard().await?, &request).await?;
+            }
+            (false, true) => drop(call.service.uploads.named(head)?),
+            (false, false) => drop(local_uploads::content(call, body).await?),
+        },
         Subject::Source => Source::of(call).await?.check_here().await?,
         Subject::Target => {
             let shard = call.shard().await?;
@@ -107,7 +112,10 @@ async fn check_all(call: &Call, body: &Bytes) -> Result<()> {
     let peers = &call.service.peers;
     for &subject in subjects(call.operation) {
         let node = match subject {
-            Subject::Upload => Some(node_of(&call.head).ok_or_else(unknown)?),
+            Subject::Upload => match home_of(&call.head).ok_or_else(unknown)? {
+                Home::Node(node) => Some(node),
+                Home::Shard(_) => peers.node_for(call.shard().await?.id(), Capability::Query).await?,
+            },
             Subject::Source => peers.node_for(Source::of(call).await?.shard_id(), Capability::Query).await?,
             Subject::Target => peers.node_for(call.shard().await?.id(), Capability::Ingest).await?,
         };

@@ -45,6 +45,6 @@ pub(super) fn describe(content: &str, metadata: &Metadata) -> String {
     digest_of(&Vec::from_iter(texts.chain([content])))
 }
 
-fn content_of(received: &Received) -> String {
+pub(super) fn content_of(received: &Received) -> String {
     format!("{}-{}", received.bytes, received.crc)
 }

@@ -11,18 +11,22 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use ringway::NodeId;
 use ringway::engine::Capability;
+use ringway::internal::Uploads;
 use tokio::time::sleep;
 
 use super::answer::{Answer, Body, body_of, empty};
 use super::call::Call;
 use super::copy::Source;
 use super::long_answer::EarlyHead;
-use super::open_uploads::{node_of, unknown};
 use super::relay::{self, Relayed};
+use super::upload_id::{Home, home_of, is_replicated};
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::operation::Operation;
-use super::{buckets, complete, copy, delete, get, lacking, list, payload, precheck, put, uploads};
+use super::{
+    buckets, complete, copy, delete, get, lacking, list, local_uploads, payload, precheck, put, upload_lists,
+    uploads,
+};
 
 /// Largest content that is kept. Its chunks may take as many bytes again.
 const KEPT_BYTES_MAX: usize = 512 << 10;
@@ -90,47 +94,42 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
     let mut body = || streamed.take().unwrap_or_else(|| body_of(kept.cloned().unwrap_or_default()));
     if operation == Operation::ListBuckets {
         return buckets::list(call).await;
-    } else if !operation.is_of_upload() {
-        let node =
-            node_for(call, if operation.changes_shard() { Capability::Ingest } else { Capability::Query })
-                .await?;
-        let node = match node {
-            None if operation == Operation::CreateMultipartUpload => {
-                Box::pin(call.service.peers.relief(call.shard().await?.id())).await?
-            }
-            node => node,
-        };
-        return at(call, node, Relayed::Whole, body()).await;
+    } else if operation.is_of_upload() && !is_replicated(&call.head) {
+        return local_uploads::attempt(call, body).await;
     }
-    let done = match node_of(&call.head) {
-        Some(node) if node == own => at(call, None, Relayed::Whole, body()).await,
-        Some(node) if !call.service.peers.is_stranger(node).await => {
-            at(call, Some(node), Relayed::Whole, body()).await
+    let changes = operation.changes_shard() || operation.is_of_upload() && operation.writes();
+    let mut node = node_for(call, if changes { Capability::Ingest } else { Capability::Query }).await?;
+    if node.is_none() && operation == Operation::CreateMultipartUpload {
+        let shard = call.shard().await?.stale();
+        if !Uploads(&shard).are_possible().await? {
+            node = Box::pin(call.service.peers.relief(shard.id())).await?;
         }
-        Some(_) | None => Err(unknown()),
-    };
-    match done {
-        Err(error)
-            if operation == Operation::CompleteMultipartUpload
-                && matches!(
-                    error.code,
-                    Code::NoSuchUpload | Code::ServiceUnavailable | Code::InternalError
-                ) =>
-        {
-            let ended =
-                async { at(call, node_for(call, Capability::Ingest).await?, Relayed::Ended, body()).await };
-            ended.await.map_err(|later| if error.code == Code::NoSuchUpload { later } else { error })
-        }
-        done => done,
     }
+    let mut doubt = None;
+    if let Some(first) = meeting_place(call).filter(|first| *first != own && Some(*first) != node) {
+        match at(call, Some(first), Relayed::Whole, body()).await {
+            Err(error) if error.code == Code::InternalError => doubt = Some(error),
+            Err(error) if error.code.status().is_server_error() => {}
+            done => return done,
+        }
+    }
+    at(call, node, Relayed::Whole, body()).await.map_err(|error| doubt.unwrap_or(error))
 }
 
-async fn node_for(call: &Call, work: Capability) -> Result<Option<NodeId>> {
+/// Returns the node that is asked first for a completion whose client ends each attempt after a fixed time. There the
+/// repetitions wait for the running join. Behind a balancer, each would begin another one.
+fn meeting_place(call: &Call) -> Option<NodeId> {
+    let Home::Shard(first) = home_of(&call.head)? else { return None };
+    (call.operation == Operation::CompleteMultipartUpload && precheck::needs_silence(&call.head))
+        .then_some(first)
+}
+
+pub(super) async fn node_for(call: &Call, work: Capability) -> Result<Option<NodeId>> {
     call.service.peers.node_for(call.shard().await?.id(), work).await
 }
 
 /// Has a task done by a node, or by this one.
-async fn at(call: &Call, node: Option<NodeId>, task: Relayed, body: Body) -> Result<Answer> {
+pub(super) async fn at(call: &Call, node: Option<NodeId>, task: Relayed, body: Body) -> Result<Answer> {
     match node {
         Some(node) => Box::pin(relay::send(call, node, task, body)).await,
         None => perform(call, task, body).await,
@@ -141,16 +140,16 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
     let operation = call.operation;
     match (task, operation) {
         (Relayed::Buckets(_), Operation::ListBuckets) => buckets::list(call).await,
-        (Relayed::Uploads, Operation::ListMultipartUploads) => Ok(uploads::tell(call)),
-        (Relayed::Deleted(bucket), Operation::DeleteBucket) => Ok(uploads::end_of_bucket(call, bucket)),
+        (Relayed::Uploads, Operation::ListMultipartUploads) => Ok(local_uploads::tell(call)),
+        (Relayed::Deleted(bucket), Operation::DeleteBucket) => Ok(local_uploads::end_of_bucket(call, bucket)),
         (Relayed::Source, Operation::CopyObject | Operation::UploadPartCopy) => {
             Ok(Box::pin(Source::of(call).await?.open_here()).await?.into_answer())
         }
         (Relayed::Source, Operation::CompleteMultipartUpload) => {
-            Ok(complete::content(call, body).await?.into_answer())
+            Ok(local_uploads::content(call, body).await?.into_answer())
         }
         (Relayed::Take(from), Operation::CompleteMultipartUpload) => {
-            Box::pin(complete::take(call, &call.shard().await?, NodeId(from), body)).await
+            Box::pin(local_uploads::take(call, &call.shard().await?, NodeId(from), body)).await
         }
         (Relayed::Ended, Operation::CompleteMultipartUpload) => {
             Box::pin(complete::repeat(call, &call.shard().await?, body)).await
@@ -165,6 +164,7 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
 
 async fn operate(call: &Call, body: Body) -> Result<Answer> {
     let (shard, bucket) = (&call.shard().await?, &call.head.bucket);
+    let is_local = !is_replicated(&call.head);
     match call.operation {
         Operation::ListBuckets => buckets::list(call).await,
         Operation::CreateBucket => buckets::create(call, shard, body).await,
@@ -183,11 +183,21 @@ async fn operate(call: &Call, body: Body) -> Result<Answer> {
             buckets::within(shard, bucket, Box::pin(delete::many(call, shard, body))).await
         }
         Operation::CopyObject => buckets::within(shard, bucket, Box::pin(copy::copy(call, shard))).await,
-        Operation::CreateMultipartUpload => uploads::create(call, shard).await,
-        Operation::UploadPart | Operation::UploadPartCopy => Box::pin(uploads::put_part(call, body)).await,
+        Operation::UploadPart | Operation::UploadPartCopy if is_local => {
+            Box::pin(local_uploads::put_part(call, body)).await
+        }
+        Operation::CompleteMultipartUpload if is_local => {
+            Box::pin(local_uploads::complete(call, shard, body)).await
+        }
+        Operation::AbortMultipartUpload if is_local => local_uploads::abort(call).await,
+        Operation::ListParts if is_local => local_uploads::list_parts(call),
+        Operation::CreateMultipartUpload => Box::pin(uploads::create(call, shard)).await,
+        Operation::UploadPart | Operation::UploadPartCopy => {
+            Box::pin(uploads::put_part(call, shard, body)).await
+        }
         Operation::CompleteMultipartUpload => Box::pin(complete::complete(call, shard, body)).await,
-        Operation::AbortMultipartUpload => uploads::abort(call).await,
-        Operation::ListMultipartUploads => Box::pin(uploads::list(call, shard)).await,
-        Operation::ListParts => uploads::list_parts(call),
+        Operation::AbortMultipartUpload => Box::pin(uploads::abort(call, shard)).await,
+        Operation::ListMultipartUploads => Box::pin(upload_lists::of_uploads(call, shard)).await,
+        Operation::ListParts => Box::pin(upload_lists::of_parts(call, shard)).await,
     }
 }

@@ -191,6 +191,7 @@ fn reflink(shared: Result<(), Errno>) -> HostCheck {
     let name = "copy on write";
     match shared {
         Ok(()) => HostCheck::good(name, "blocks are shared (FICLONE)"),
-        Err(_) => HostCheck::good(name, "none here: imports copy, and pins are hard links"),
+        Err(_) => HostCheck::good(name, "none here: imports copy, and pins are hard links")
+            .change("for large uploads in parts, use XFS: here each one is written twice"),
     }
 }

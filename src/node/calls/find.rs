@@ -82,7 +82,7 @@ pub(crate) fn find_in(
     FoundSegments { index, segments: entries.iter().map(|entry| info_of(shard, entry)).collect(), next }
 }
 
-pub(super) fn info_of(shard: &Shard, entry: &Entry) -> SegmentInfo {
+pub(crate) fn info_of(shard: &Shard, entry: &Entry) -> SegmentInfo {
     SegmentInfo {
         id: entry.id,
         path: entry.path().as_str().to_owned(),
@@ -219,7 +219,7 @@ pub(crate) async fn are_registered(
 pub(crate) fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> SegmentPage {
     let machine = shard.group().machine();
     let state = machine.borrow();
-    let mut entries = state.after_path(after).filter(|entry| !entry.is_hidden());
+    let mut entries = state.after_path(after).filter(|entry| !entry.is_interim());
     let page = Vec::from_iter(entries.by_ref().take(limit.clamp(1, PAGE_ENTRIES_MAX)));
     let next = entries.next().and(page.last()).map(|last| last.path().as_str().to_owned());
     let segments = page.iter().map(|entry| SegmentStatus {

@@ -22,6 +22,8 @@ pub(crate) fn figures(shard: &Shard) -> ShardHealth {
         changed_files: shard.health.changed_files(),
         parted: shard.health.parted().into_iter().map(|parted| parted.node.0).collect(),
         readable: shard.readers.readable().map(|index| index.0),
+        uploads: shard.uploads.count(),
+        upload_bytes: shard.uploads.bytes(),
     }
 }
 

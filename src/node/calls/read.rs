@@ -77,7 +77,7 @@ pub(crate) async fn page(shard: &Shard, mut request: PageRequest) -> Result<Page
             SegmentFilter::Label { name, value } => entry.labels().any(|of| of.0 == name && of.1 == value),
             SegmentFilter::All | SegmentFilter::Prefix(_) => true,
         };
-        has_label && entry.id.index <= index && !is_hidden(entry.path().as_str())
+        has_label && entry.id.index <= index && !is_own(entry)
     };
     let segments = entries.iter().filter(is_shown).map(|entry| info_of(shard, entry)).collect();
     let last = entries.last().filter(|_| entries.len() == request.count);
@@ -95,7 +95,7 @@ pub(crate) fn successor(path: &str) -> String {
 }
 
 /// Waits until the scope can be read, and returns the log index of its version.
-async fn enter(shard: &Shard, scope: &Scope) -> Result<LogIndex, LocateError> {
+pub(crate) async fn enter(shard: &Shard, scope: &Scope) -> Result<LogIndex, LocateError> {
     match scope {
         Scope::View(version) if version.has_ended() => return Err(LocateError::Gone),
         Scope::View(version) => return Ok(version.index()),
@@ -131,9 +131,10 @@ fn candidates(shard: &Shard, request: &PageRequest, index: LogIndex) -> Option<V
     Some(inside.take(*count).collect())
 }
 
-/// Returns whether a path is one of Ringway's own.
-fn is_hidden(path: &str) -> bool {
-    crate::manifest::is_hidden(path) || crate::tail::is_log_file(path) || crate::segment::is_cut_file(path)
+/// Returns whether a segment is one of Ringway's own.
+fn is_own(entry: &Entry) -> bool {
+    let path = entry.path().as_str();
+    entry.is_interim() || crate::tail::is_log_file(path) || crate::segment::is_cut_file(path)
 }
 
 /// Returns the caller's error for a version that was not read.

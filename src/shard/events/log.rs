@@ -315,7 +315,7 @@ impl EventLog {
     }
 
     fn push(&mut self, entry: Option<&Entry>, what: EventKind) {
-        if entry.is_some_and(Entry::is_hidden) {
+        if entry.is_some_and(Entry::is_interim) {
             return;
         }
         self.last += 1;

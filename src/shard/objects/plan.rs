@@ -10,7 +10,7 @@ use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::manifest::{
     Entry, InlineFile, NO_ORIGIN, Operation, PUTS_FOLDER, RENAME_REASON, Reason, Refusal, Registration,
-    State, check_labels,
+    State, UploadPath, check_labels,
 };
 use crate::segment::CUTS_FOLDER;
 use crate::shard::commits::{FileError, Pending, check_path, registration};
@@ -202,6 +202,9 @@ pub(super) fn check_batch(batch: &Batch) -> Result<(), ChangeError> {
     for (ordinal, step) in (0..).zip(&batch.steps) {
         for path in step.source().into_iter().chain([step.path()]) {
             check_path(path)?;
+            if batch.is_of_upload && UploadPath::parse(path).is_some() {
+                continue;
+            }
             let (top, is_deleted) = (path.split('/').next(), matches!(step, Step::Delete { .. }));
             if top == Some(PUTS_FOLDER) || (!is_deleted && (top == Some(CUTS_FOLDER) || is_log_file(path))) {
                 let why = "the name is reserved for the files of puts, cuts and logs".to_owned();

@@ -63,7 +63,7 @@ impl Readers {
         let missing = || installed.missing().map(|(id, _)| id).take_while(is_listed);
         let damaged = || installed.damaged().iter().copied().take_while(is_listed);
         let state = machine.borrow();
-        let is_seen = |id: &SegmentId| state.entry(id).is_none_or(|entry| !entry.is_hidden());
+        let is_seen = |id: &SegmentId| state.entry(id).is_none_or(|entry| !entry.is_interim());
         let lacked = || missing().chain(damaged().filter(|id| !installed.lacks_now(*id))).filter(is_seen);
         if lacked().any(|id| self.replication.absence(id).is_none()) {
             return None;

@@ -94,7 +94,7 @@ impl Readers {
         let is_removed = |entry: &&Rc<Entry>| state.entry(&entry.id).is_none();
         let retired = retired.map(|retired| &retired.entry).filter(has_label).filter(is_removed);
         let mut found: Vec<&Rc<Entry>> =
-            listed.filter(|entry| !entry.is_hidden()).take(PAGE_ENTRIES_MAX + 1).collect();
+            listed.filter(|entry| !entry.is_interim()).take(PAGE_ENTRIES_MAX + 1).collect();
         found.extend(retired.filter(|entry| after.is_none_or(|after| entry.id > after)));
         found.sort_unstable_by_key(|entry| entry.id);
         page(found.into_iter())
@@ -119,7 +119,7 @@ impl Readers {
 
 /// Returns the first page of these entries, without the files of puts in progress.
 fn page<'a>(entries: impl Iterator<Item = &'a Rc<Entry>>) -> VersionPage {
-    let mut entries = entries.filter(|entry| !entry.is_hidden());
+    let mut entries = entries.filter(|entry| !entry.is_interim());
     let found = entries.by_ref().take(PAGE_ENTRIES_MAX).cloned().collect();
     VersionPage { entries: found, has_more: entries.next().is_some() }
 }

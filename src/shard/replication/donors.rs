@@ -169,7 +169,7 @@ impl Replication {
         if is_displaced || entry.is_object() {
             self.replica.store.disown(entry.id);
         }
-        if is_renamed || entry.is_hidden() {
+        if is_renamed || entry.is_interim() {
             self.replica.store.skip_trash(entry.id, true);
         }
         let mut awaited = self.awaited.borrow_mut();

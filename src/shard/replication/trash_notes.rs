@@ -54,7 +54,7 @@ impl Replication {
         let is_useless = cause != TrashCause::GivenUp
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
-        if self.replica.store.has_trash() && !is_useless && !entry.is_hidden() && self.has_file_of(entry) {
+        if self.replica.store.has_trash() && !is_useless && !entry.is_interim() && self.has_file_of(entry) {
             let note = TrashNote {
                 tier: entry.tier.0,
                 path: entry.path().as_str().into(),

@@ -108,7 +108,7 @@ impl Operation {
         of_objects || matches!(self, Self::CreateBucket | Self::DeleteBucket | Self::CreateMultipartUpload)
     }
 
-    /// Returns whether the operation needs the node that has its upload.
+    /// Returns whether the operation names an upload.
     pub(crate) fn is_of_upload(self) -> bool {
         let of_part = matches!(self, Self::UploadPart | Self::UploadPartCopy | Self::ListParts);
         of_part || matches!(self, Self::CompleteMultipartUpload | Self::AbortMultipartUpload)

@@ -1,0 +1,92 @@
+//! State of a shard's uploads, and the look-ups in it.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use super::table::{Table, parts_after};
+use crate::ids::{Nanos, SegmentId};
+use crate::manifest::{Changes, Entry, State, UploadPath};
+use crate::replica::{Proposals, Replica};
+use crate::types::upload_record::UploadRecord;
+
+/// Owner of the index of a shard's uploads, and of the tasks that delete them.
+pub struct Uploads {
+    pub(super) replica: Rc<Replica>,
+    pub(super) proposals: Rc<Proposals>,
+    pub(super) table: RefCell<Table>,
+    /// Whether the table follows the manifest. The start reads the manifest as a whole.
+    is_following: Cell<bool>,
+    pub(super) is_sweeping: Cell<bool>,
+    pub(super) is_ageing: Cell<bool>,
+    pub(super) hour: Cell<Nanos>,
+}
+
+impl Uploads {
+    pub(crate) fn new(replica: &Rc<Replica>, proposals: &Rc<Proposals>) -> Self {
+        Self {
+            replica: Rc::clone(replica),
+            proposals: Rc::clone(proposals),
+            table: RefCell::default(),
+            is_following: Cell::default(),
+            is_sweeping: Cell::default(),
+            is_ageing: Cell::default(),
+            hour: Cell::new(Nanos::from_secs(3600)),
+        }
+    }
+
+    /// Reads the manifest of a start or of a snapshot.
+    pub(crate) fn follow(self: &Rc<Self>, state: &State) {
+        self.is_following.set(true);
+        self.table.replace(Table::of(state));
+        self.begin_tasks();
+    }
+
+    /// Notes the changes of an applied entry.
+    pub(crate) fn note(self: &Rc<Self>, changes: &Changes, state: &State) {
+        if self.is_following.get() {
+            self.table.borrow_mut().apply(changes, state);
+            self.begin_tasks();
+        }
+    }
+
+    /// Sets the length of the hours by which uploads age.
+    #[cfg(feature = "sim")]
+    pub fn set_hour(&self, length: Nanos) {
+        self.hour.set(length);
+        self.replica.changed.notify();
+    }
+
+    /// Returns an upload if it is open.
+    pub(crate) fn find(&self, name: &str) -> Option<UploadRecord> {
+        Some(self.table.borrow().open.get(name)?.record.clone())
+    }
+
+    /// Returns the first open uploads of an owner, from a key and a name on.
+    pub(crate) fn list(
+        &self,
+        owner: SegmentId,
+        key: String,
+        name: String,
+        count: usize,
+    ) -> Vec<UploadRecord> {
+        self.table.borrow().of_owner(owner, key, name).take(count).cloned().collect()
+    }
+
+    /// Returns the first parts after a number, if the upload is open.
+    pub(crate) fn parts(&self, name: &str, after: u16, count: usize) -> Option<Vec<(u16, Rc<Entry>)>> {
+        let state = self.replica.manifest();
+        let parts = parts_after(&state, UploadPath { name, part: Some(after) }).take(count);
+        let is_open = self.table.borrow().open.contains_key(name);
+        is_open.then(|| parts.map(|(number, entry)| (number, Rc::clone(entry))).collect())
+    }
+
+    /// Returns the number of open uploads.
+    pub(crate) fn count(&self) -> u64 {
+        self.table.borrow().open.len() as u64
+    }
+
+    /// Returns the bytes of all parts, also of those that wait for their deletion.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.table.borrow().bytes
+    }
+}
