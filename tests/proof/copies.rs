@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ringway::engine::{Backups, RestoreOptions};
-use ringway::manifest::PUTS_FOLDER;
+use ringway::manifest::{PUTS_FOLDER, UPLOADS_PREFIX};
 use ringway::tail::{LOG_HEADER_BYTES, Records, first_log_record, parse_log_path};
 use support::binary::files;
 
@@ -18,7 +18,13 @@ use crate::notes::{
     spare_path,
 };
 
-fn segments(dir: &Path, node: usize) -> PathBuf {
+/// Returns a draft, or a record or a part of an upload, that a shard's folder of segments or its private folder has.
+pub fn leftover(segments: &Path) -> Option<PathBuf> {
+    let folders = [UPLOADS_PREFIX, "../.ringway/drafts"].map(|name| segments.join(name));
+    folders.into_iter().flat_map(fs::read_dir).flatten().flatten().map(|file| file.path()).next()
+}
+
+pub fn segments(dir: &Path, node: usize) -> PathBuf {
     live(dir).join(format!("node-{node}/root/shard-0000/segments"))
 }
 

@@ -116,7 +116,7 @@ impl<'a> Endpoints<'a> {
                 let outcome = match (reply.status, reply.all("Code").concat().as_str()) {
                     (412, _) => Outcome::Refused,
                     (404, "NoSuchKey") => Outcome::Absent,
-                    // An upload ends with the process of its node.
+                    // An upload from below level 16 ends with the process of its node.
                     (404, code @ "NoSuchUpload") => Outcome::Declined(code.to_owned()),
                     (404 | 409, code @ ("NoSuchBucket" | "BucketNotEmpty"))
                         if message.is_bucket_temporary =>

@@ -105,6 +105,11 @@ pub fn run_s3(options: &Options, dir: &Path, history: &Shared, chance: &mut Chan
         run.cluster.until(&format!("node {node} has answered for the key {key}"), is_read);
     }
     history.lock().count("keys read at every node after that cut", keys.len() as u64);
+    run.cluster.until("no draft and no part is left", || {
+        own.abort_forgotten();
+        NODES.iter().all(|node| copies::leftover(&copies::segments(dir, *node)).is_none())
+            || history.lock().shows_fault()
+    });
 }
 
 impl Run<'_> {

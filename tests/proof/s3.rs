@@ -194,6 +194,10 @@ impl Client<'_> {
             if done.is_some() {
                 break done;
             }
+            // The mark before the node tells that the shard keeps the upload.
+            if self.was_declined && id.contains("-r") {
+                break self.wrong(&begin, &format!("the upload {id} is gone"));
+            }
             if self.balancer.is_none() || !self.was_declined {
                 self.abort(&target, &id);
                 break None;
@@ -201,7 +205,10 @@ impl Client<'_> {
             if self.endpoints.history.lock().ended_at < began {
                 break self.wrong(&begin, &format!("the upload {id} is gone, although no node has ended"));
             }
-            self.endpoints.history.lock().count("uploads begun again after the end of a node", 1);
+            self.endpoints
+                .history
+                .lock()
+                .count("uploads from below level 16 begun again after the end of a node", 1);
         };
         uploads.lock().expect("no client panics with the lock").remove(&(self.id % 10));
         done

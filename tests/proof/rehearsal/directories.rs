@@ -8,6 +8,7 @@ use ringway::shard::decode_readable;
 
 use super::nodes::Done;
 use super::options::COPIES;
+use crate::copies::leftover;
 use crate::notes::{EMPTY, PART_BYTES, parse_object};
 
 /// Values of files by their paths. A file with wrong bytes has no value.
@@ -19,6 +20,9 @@ pub fn compare(roots: &[PathBuf], listed: &BTreeMap<String, u64>) -> Done {
     for shard in roots.iter().flat_map(|root| shards(root)) {
         let mut files = Files::new();
         let folder = shard.join("segments");
+        if let Some(file) = leftover(&folder) {
+            return Err(format!("a put or an upload has left {}", file.display()));
+        }
         if folder.exists() {
             read(&folder, "", &mut files).map_err(|error| format!("{}: {error}", folder.display()))?;
         }

@@ -138,6 +138,7 @@ fn check_end(nodes: &mut Nodes<'_>, options: &Options, history: &Shared, own: &m
     let roots = Vec::from_iter(all.iter().map(|node| nodes.root(*node)));
     let mut compared = Ok(0);
     let waited = nodes.until("the directories are equal", || {
+        own.abort_forgotten();
         let listed = own.list_everything().ok_or("a list has failed".to_owned());
         compared = listed.and_then(|listed| directories::compare(&roots, &listed).map(|()| listed.len()));
         compared.as_ref().inspect_err(|_| thread::sleep(COMPARISON_PAUSE)).is_ok()

@@ -1,4 +1,4 @@
-//! Calls that only the rehearsal makes: on empty and large objects, on buckets, and on forgotten uploads.
+//! Calls beside those on the registers: on empty and large objects, on buckets, and on forgotten uploads.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -54,7 +54,7 @@ impl Client<'_> {
             history.count(BUCKET_USED_AGAIN, u64::from(is_deleted && former.is_some()));
             drop(history);
             former = (is_deleted && former.is_none()).then_some(id);
-            self.endpoints.buckets.iter().for_each(|bucket| self.abort_forgotten(bucket));
+            self.abort_forgotten();
             self.chance.sleep(2000);
         }
     }
@@ -123,8 +123,12 @@ impl Client<'_> {
         })
     }
 
-    /// Aborts the uploads whose ids have reached no client. A drain would wait for them.
-    fn abort_forgotten(&mut self, bucket: &str) {
+    /// Aborts the uploads at which no client works, such as those whose ids have reached none.
+    pub fn abort_forgotten(&mut self) {
+        self.endpoints.buckets.iter().for_each(|bucket| self.abort_forgotten_in(bucket));
+    }
+
+    fn abort_forgotten_in(&mut self, bucket: &str) {
         let Some(list) = self.ask("list of uploads", format!("GET /{bucket}?uploads=")) else { return };
         let in_use = self.endpoints.uploads.lock().expect("no client panics with the lock").clone();
         for (key, id) in list.all("Key").iter().zip(list.all("UploadId")) {

@@ -60,7 +60,7 @@ pub async fn follow(node: NodeId, shard: Shard, checks: SharedChecks) {
 
 /// Returns the entries that have events.
 fn visible(state: &State) -> impl Iterator<Item = &Rc<Entry>> {
-    state.entries(None).filter(|entry| !entry.is_hidden())
+    state.entries(None).filter(|entry| !entry.is_interim())
 }
 
 impl Follower {

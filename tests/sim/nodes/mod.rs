@@ -70,6 +70,7 @@ mod tails;
 mod unopened;
 mod updates;
 mod upgrade;
+mod uploads;
 mod versions;
 mod workload;
 

@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 
 use ringway::ids::{GroupId, LogIndex, Nanos, NodeId, SegmentId};
-use ringway::manifest::{Entry, is_hidden};
+use ringway::manifest::{Entry, UploadPath, is_hidden};
 use ringway::shard::{HeldVersion, Shard};
 use ringway::uring::{Core, Dir, sleep};
 
@@ -101,7 +101,8 @@ impl Log {
         }
         let checks = checks.borrow();
         let new = checks.log.range((Excluded((group, self.to)), Included((group, index))));
-        for fact in new.flat_map(|(_, facts)| facts).filter(|fact| !is_hidden(&fact.path)) {
+        let is_seen = |path: &str| !is_hidden(path) && UploadPath::parse(path).is_none();
+        for fact in new.flat_map(|(_, facts)| facts).filter(|fact| is_seen(&fact.path)) {
             match fact.content {
                 Some((id, _, _)) => drop(self.paths.insert(fact.path.clone(), id)),
                 None => drop(self.paths.remove(&fact.path)),

@@ -163,7 +163,7 @@ fn slow_no_relayed_attempt_commits_after_its_call_has_succeeded() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_completion_goes_on_while_its_repetition_waits() {
-    let mut store = Store::prepare(Fleet::temporary(2), "1");
+    let mut store = Store::prepare(Fleet::temporary(2).at_level(15), "1");
     store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
     store.fleet.found();
     store.done(1, "PUT /data", b"");

@@ -30,6 +30,8 @@ fn a_completion_meets_its_own_conditions_and_those_of_its_beginning() {
     }
     let reset = || store.done(1, "PUT /data/a", b"old").header("etag").expect("it has one").to_owned();
     let both = format!("\"other\", {}", reset());
+    // The id of such an upload once was too long for its label.
+    let both = format!("{both}, \"{}\"", "x".repeat(140));
     let conditions = [
         ("if-match", "*", true),
         ("if-match", &both, true),
@@ -67,7 +69,7 @@ fn a_repeated_copy_between_buckets_happens_once() {
 #[test]
 fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
     let proxy = TcpListener::bind(support::ports::addresses(1)[0]).expect("the port is free");
-    let mut store = Store::prepare(Fleet::temporary(2), "1");
+    let mut store = Store::prepare(Fleet::temporary(2).at_level(15), "1");
     add_config(&store.fleet.root, 1, &format!("url = 'http://{}'\n", proxy.local_addr().expect("bound")));
     thread::spawn(move || {
         for mut stream in proxy.incoming().flatten() {
@@ -87,7 +89,7 @@ fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_repeated() {
-    let mut store = Store::prepare(Fleet::temporary(2), "2");
+    let mut store = Store::prepare(Fleet::temporary(2).at_level(15), "2");
     store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
     store.fleet.found();
     // These buckets are in different shards.

@@ -41,7 +41,7 @@ fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
-    let (mut store, bytes) = (Store::found(3, "1"), content(3, (5 << 20) + 9));
+    let (mut store, bytes) = (Store::found_at(15, 3, "1"), content(3, (5 << 20) + 9));
     store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.retry_line(2, "cluster hand-over writer --to 1");
     store.done(2, "PUT /data", b"");
@@ -96,7 +96,7 @@ fn slow_a_restore_brings_buckets_back_only_into_the_same_shards() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_part_waits_for_the_node_of_its_upload_that_pauses_briefly() {
-    let store = Store::found(3, "1");
+    let store = Store::found_at(15, 3, "1");
     store.done(1, "PUT /data", b"");
     let id = store.done(3, "POST /data/a?uploads=", b"").all("UploadId").concat();
     let line = format!("PUT /data/a?partNumber=1&uploadId={id}");

@@ -18,3 +18,4 @@ mod repeats;
 mod settings;
 mod stops;
 mod store;
+mod uploads;

@@ -54,7 +54,7 @@ fn require_tls(store: &Store, issued: &Issued, more: &str) {
     }
 }
 
-/// Begins an upload at a node, and returns a request that only this node can answer.
+/// Begins an upload at a node. Below level 16, only this node can answer the returned request.
 fn request_for(store: &Store, node: u64) -> String {
     format!(
         "GET /data/a?uploadId={}",
@@ -79,7 +79,7 @@ fn wait_for_verdict(store: &Store, words: &[&str]) {
 #[ignore = "CI tier"]
 fn slow_nodes_are_reached_by_their_names_or_their_proxies_and_a_wrong_url_is_told() {
     let Some(issued) = Issued::new() else { return };
-    let mut store = Store::prepare(Fleet::temporary(3), "1");
+    let mut store = Store::prepare(Fleet::temporary(3).at_level(15), "1");
     issued.shell("sign proxy ca subjectAltName=IP:127.0.0.1");
     require_tls(&store, &issued, "");
     let by_proxy = format!("https://{}", proxy(&issued, store.addresses[2]));

@@ -56,7 +56,7 @@ fn a_repeated_conditional_copy_tells_its_own_result() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_upload_ends_with_its_bucket_also_at_a_node_that_misses_the_deletion() {
-    let store = Store::found(3, "1");
+    let store = Store::found_at(15, 3, "1");
     store.done(1, "PUT /data", b"");
     let uploads = [2, 3].map(|node| upload(&store, node, "/data/a", &[&content(node, 9)]));
     store.fleet.while_frozen(3, || {

@@ -34,7 +34,7 @@ fn download(store: &Store) -> (Sender<()>, JoinHandle<bool>) {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
-    let store = Store::found(3, "1");
+    let store = Store::found_at(15, 3, "1");
     store.done(1, "PUT /data", b"");
     for target in ["/data/one", "/data/two"] {
         upload(&store, 1, target, &[b"part"]);
@@ -59,7 +59,7 @@ fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_stop_turns_unready_hands_over_and_finishes_a_download_and_an_upload() {
-    let mut store = Store::found(3, "1");
+    let mut store = Store::found_at(15, 3, "1");
     store.done(1, "PUT /data", b"");
     store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.retry_line(2, "cluster hand-over writer --to 1");
