@@ -13,7 +13,7 @@ use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::OPEN_ATTEMPTS_MAX;
 use crate::node::calls::events::answer_events;
-use crate::node::calls::find::{Located, are_registered, chunks, find, locate, segments};
+use crate::node::calls::find::{Located, are_registered, chunks, find, land_and_locate, locate, segments};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
@@ -175,7 +175,7 @@ impl Shard {
 
     /// Returns the location of a segment's verified file.
     pub(crate) fn locate(&self, which: SegmentRef) -> Reply<Located, LocateError> {
-        self.ask(async move |shard| locate(shard, &which))
+        self.ask(async move |shard| land_and_locate(shard, &which).await)
     }
 
     /// Returns the locations of those segments among these paths whose files this node has verified.

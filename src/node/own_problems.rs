@@ -202,6 +202,7 @@ fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
     }
     let is_writer = || node.parts.duties.held(LeaseId::writer(shard.id())).is_some();
     shard.replication.full_problem(is_writer).into_iter().for_each(&mut add);
+    shard.replication.draft_problem().into_iter().for_each(&mut add);
     shard.replication.owner_problem().into_iter().for_each(&mut add);
     if let Err(full) = shard.store().check_pins_have_room() {
         add(Problem::new(ProblemKind::TooManyFiles, full.to_string(), ""));

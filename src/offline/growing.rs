@@ -138,7 +138,7 @@ impl StoppedShard {
             .map_err(|error| failed(error.errno))
     }
 
-    fn private(&self) -> PathBuf {
+    pub(super) fn private(&self) -> PathBuf {
         beside(&self.segments).join(PRIVATE_FOLDER)
     }
 

@@ -15,7 +15,9 @@ use crate::host::digests::{open_regular, tree_digest_of};
 use crate::ids::Digest;
 use crate::root::identity;
 use crate::root::layout::beside;
-use crate::segment::{INVENTORY, Ownership, PRIVATE_FOLDER, Record, SegmentVersion, records_in};
+use crate::segment::{
+    DRAFTS_FOLDER, INVENTORY, Ownership, PRIVATE_FOLDER, Record, SegmentVersion, records_in,
+};
 
 /// RWF_DONTCACHE (Linux 6.14): pages that a read has to load are dropped after it.
 const DONT_CACHE: ReadWriteFlags = ReadWriteFlags::from_bits_retain(0x80);
@@ -122,6 +124,14 @@ pub fn verify_segments(segments: &Path, mut tell: impl FnMut(u64)) -> io::Result
         verified.bytes += record.len;
         tell(record.len);
         named.insert(PathBuf::from(record.path.as_str()));
+    }
+    let folder = private.join(DRAFTS_FOLDER);
+    if let Ok(drafts @ 1..) = fs::read_dir(&folder).map(Iterator::count) {
+        tracing::warn!(
+            ?folder,
+            drafts,
+            "drafts of puts were not compared; keep them, because they may be copies of objects"
+        );
     }
     verified.damaged = still_held(&private, damaged);
     if let Some(Cut { why, is_gone }) = cut {

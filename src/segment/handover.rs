@@ -56,6 +56,11 @@ impl Store {
         let _has_changed = if skips { untrashed.insert(id) } else { untrashed.remove(&id) };
     }
 
+    /// Returns whether the removal of a segment passes the trash by.
+    pub(crate) fn skips_trash(&self, id: SegmentId) -> bool {
+        self.0.handover.untrashed.borrow().contains(&id)
+    }
+
     /// Stages a segment completely from any file of this store with its content. Returns `None` if there is none.
     ///
     /// # Errors

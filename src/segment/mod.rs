@@ -58,7 +58,7 @@ pub use attributes::{ATTRIBUTES_LABEL, Attributes};
 pub use disk::identity::Identity;
 pub use disk_error::{DiskError, Doing};
 pub use drafts::Draft;
-pub(crate) use drafts::{Applied, Arrival, DRAFTS_FOLDER, Demand, Needs, mark_drafts_recovered};
+pub(crate) use drafts::{Applied, Arrival, DRAFTS_FOLDER, Needs, mark_drafts_recovered};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
 pub use file::reader::{ReadError, Reader};
 pub use file::version::VersionFile;

@@ -6,7 +6,7 @@
 
 use super::parts::Shard;
 use crate::ids::{Nanos, NodeId};
-use crate::shard::replication::LOAD_FULL;
+use crate::shard::replication::{LOAD_FULL, LOAD_IMPATIENT};
 use crate::transfer::{Announced, Driver};
 use crate::transport::Stream;
 use crate::uring::{Core, Priority, Task, sleep, timeout};
@@ -42,13 +42,16 @@ impl Shard {
             if told.shard != self.replica.id {
                 return;
             }
+            if told.load & LOAD_IMPATIENT != 0 {
+                self.replication.end_gathering(told.applied.max(told.held_to));
+            }
             let announced = Announced {
                 incarnation: told.incarnation,
                 installed: told.installed,
                 applied: told.applied,
                 held_to: told.held_to,
                 exceptions: told.exceptions,
-                load: told.load & !LOAD_FULL,
+                load: told.load & !(LOAD_FULL | LOAD_IMPATIENT),
                 is_full: told.load & LOAD_FULL != 0,
             };
             if let Some(driver) = self.replication.driver() {
@@ -118,7 +121,8 @@ impl Shard {
             // A change of the load alone causes no announcement. The load is sent with the next change, or after the
             // interval.
             let is_told = |last: &Announce| {
-                Announce { load: (now.load & !LOAD_FULL) | (last.load & LOAD_FULL), ..last.clone() } == now
+                let news = LOAD_FULL | (now.load & LOAD_IMPATIENT);
+                Announce { load: (now.load & !news) | (last.load & news), ..last.clone() } == now
             };
             if !last.as_ref().is_some_and(is_told) {
                 if stream.send(now.clone()).await.is_err() {

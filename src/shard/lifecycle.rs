@@ -185,6 +185,7 @@ impl Shard {
 
     /// Stops all tasks of the shard and shuts its group down. Staged files stay.
     pub async fn stop(&self) {
+        self.replication.land_before_stop().await;
         self.replica.stop();
         self.replication.stop();
         self.tails.wake();

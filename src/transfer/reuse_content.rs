@@ -86,6 +86,13 @@ pub(super) enum Place {
     Other(Spare),
 }
 
+impl Fetched {
+    /// Returns this outcome for a segment of this length whose content the node had already.
+    pub(crate) fn without_transfer(self, bytes: u64) -> Self {
+        if self == Self::Landed { Self::Linked(bytes) } else { self }
+    }
+}
+
 impl Fetcher {
     /// Links content that the node holds already, in this shard or another one, instead of fetching it.
     #[must_use]
@@ -148,11 +155,16 @@ impl Fetcher {
         Some(landed)
     }
 
-    /// Lands an object from any file of the shard with its content. Returns `None` if there is none.
+    /// Lands an object from any file of the shard with its content. Returns `None` if there is none. A landing from a
+    /// draft awaits `is_wanted`, and is given up if that is false.
     ///
     /// # Errors
     /// The disk is full or refuses an operation, or a fetch is staging the object.
-    pub async fn land_from_content(&self, want: &segment::Want) -> Result<Option<Fetched>, Failure> {
+    pub async fn land_from_content(
+        &self,
+        want: &segment::Want,
+        is_wanted: impl Future<Output = bool>,
+    ) -> Result<Option<Fetched>, Failure> {
         if self.stands(want).await? {
             return Ok(Some(Fetched::Held));
         }
@@ -161,7 +173,14 @@ impl Fetcher {
             self.store.stage_from_content(want).await
         };
         match staged.await {
-            Ok(Some(landing)) => self.lander.land(vec![landing]).await.pop().transpose(),
+            Ok(Some(landing)) if landing.is_drafted() => match is_wanted.await {
+                true => self.lander.land(vec![landing]).await.pop().transpose(),
+                false => Ok(None),
+            },
+            Ok(Some(landing)) => {
+                let landed = self.lander.land(vec![landing]).await.pop().transpose()?;
+                Ok(landed.map(|fetched| fetched.without_transfer(want.len)))
+            }
             Ok(None) => Ok(None),
             Err(LinkError::Write(WriteError::DiskFull(_))) => Err(Failure::DiskFull),
             Err(LinkError::Begin(error)) if error.is_disk_full() => Err(Failure::DiskFull),

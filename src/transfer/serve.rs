@@ -49,6 +49,8 @@ enum Open {
     Held(Reader),
     /// File of a plain directory, or a version that has lost its name and is kept for readers.
     Plain(ChunkedFile),
+    /// Draft of an object that has not landed.
+    Drafted(ChunkedFile, VerifiedChunks),
     /// Segment under repair. Its sound chunks are served, so that nodes with different damage repair each other.
     Damaged(ChunkedFile, VerifiedChunks, Kernel),
     /// Segment that is still being fetched. Its chunks are served as they arrive.
@@ -307,7 +309,7 @@ impl Holdings {
                 let (read, content) = reader.read_chunk(0, Buffer::heap(reader.span(0))).await;
                 (read.is_ok(), content)
             }
-            Open::Plain(file) => {
+            Open::Plain(file) | Open::Drafted(file, _) => {
                 let (read, content) = file.read(0, Buffer::heap(file.span(0))).await;
                 (read.is_ok(), content)
             }
@@ -317,6 +319,14 @@ impl Holdings {
     }
 
     async fn open(&self, id: SegmentId, root: Digest) -> Result<Open, Refusal> {
+        // The entry need not be applied here. The draft of a segment under repair may be its damaged file.
+        if let Self::Store(store) = self
+            && store.has_draft(root)
+            && store.root_of(id).is_none()
+            && let Some((file, chunks)) = Box::pin(store.open_drafted(root)).await
+        {
+            return Ok(Open::Drafted(file, chunks));
+        }
         match self {
             Self::Store(store) => match (store.record(id), store.partial(id, root)) {
                 (None, Some(partial)) => Ok(Open::Partial(partial, Rc::clone(store), id, root)),
@@ -347,7 +357,9 @@ impl Open {
     fn chunk_count(&self) -> u32 {
         match self {
             Self::Held(reader) => reader.chunk_count(),
-            Self::Plain(reader) | Self::Damaged(reader, ..) => reader.chunk_count(),
+            Self::Plain(reader) | Self::Drafted(reader, _) | Self::Damaged(reader, ..) => {
+                reader.chunk_count()
+            }
             Self::Partial(partial, ..) => partial.chunk_count(),
         }
     }
@@ -355,7 +367,7 @@ impl Open {
     async fn chunk_list(&self, holdings: &Holdings, fetch: &Fetch) -> Result<VerifiedChunks, Refusal> {
         let kept = match self {
             Self::Partial(partial, ..) => partial.chunks(),
-            Self::Damaged(_, chunks, _) => Some(chunks.clone()),
+            Self::Damaged(_, chunks, _) | Self::Drafted(_, chunks) => Some(chunks.clone()),
             Self::Held(_) | Self::Plain(_) => None,
         };
         match kept {
@@ -397,7 +409,7 @@ impl Open {
         }
         let span = match self {
             Self::Held(reader) => reader.span(chunk),
-            Self::Plain(file) | Self::Damaged(file, ..) => file.span(chunk),
+            Self::Plain(file) | Self::Drafted(file, _) | Self::Damaged(file, ..) => file.span(chunk),
             Self::Partial(..) => CHUNK_BYTES,
         };
         if let Err(code) = permit.pay(span, until).await {
@@ -405,7 +417,7 @@ impl Open {
         }
         let cached = match self {
             Self::Held(reader) => reader.cached_chunk(chunk).await,
-            Self::Plain(file) => file.cached(chunk).await,
+            Self::Plain(file) | Self::Drafted(file, _) => file.cached(chunk).await,
             Self::Partial(..) | Self::Damaged(..) => None,
         };
         if let Some(extent) = cached {
@@ -420,7 +432,7 @@ impl Open {
                 let (read, buffer) = reader.read_chunk(chunk, buffer).await;
                 (read.map_err(|error| refusal(id, &error)), buffer)
             }
-            Self::Plain(file) => {
+            Self::Plain(file) | Self::Drafted(file, _) => {
                 let (read, buffer) = file.read(chunk, buffer).await;
                 (read.map_err(unread), buffer)
             }

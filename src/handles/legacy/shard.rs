@@ -7,7 +7,7 @@ use crate::handles::shard::{PinnedSegment, Shard};
 use crate::handles::view::View;
 use crate::ids::{LogIndex, Nanos};
 use crate::node::calls::events::wait_installed;
-use crate::node::calls::find::locate;
+use crate::node::calls::find::land_and_locate;
 use crate::node::state::request::Need;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::error::{LocateError, ViewError, WaitError};
@@ -79,7 +79,8 @@ impl Shard {
     pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
         let (which, directory) = (which.into(), self.directory().to_owned());
         let pinned = self.ask_with(Need::Pin, async move |shard, replier| {
-            replier.answer(locate(shard, &which).map(|located| (shard.replication.pin(located.id), located)));
+            let located = land_and_locate(shard, &which).await;
+            replier.answer(located.map(|located| (shard.replication.pin(located.id), located)));
         });
         Reply::of(async move {
             let (pin, located) = pinned.await?;

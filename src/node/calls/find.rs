@@ -162,17 +162,24 @@ pub(crate) fn locate_in(
 
 /// Returns the location of a segment's file in the present manifest.
 pub(crate) fn locate(shard: &Shard, which: &SegmentRef) -> Result<Located, LocateError> {
-    let machine = shard.group().machine();
-    let entry = match which {
-        SegmentRef::Id(id) => find_id(shard, *id),
-        SegmentRef::Path(path) => machine.borrow().by_path(path).cloned(),
-    };
-    let entry = entry.ok_or(LocateError::NotFound)?;
+    let entry = listed(shard, which).ok_or(LocateError::NotFound)?;
     located(shard, &entry)
 }
 
-fn find_id(shard: &Shard, id: SegmentId) -> Option<Rc<Entry>> {
-    shard.group().machine().borrow().entry(&id).cloned()
+/// Returns the location as `locate` does. An object that only waits for other landings lands first.
+pub(crate) async fn land_and_locate(shard: &Shard, which: &SegmentRef) -> Result<Located, LocateError> {
+    if let Some(entry) = listed(shard, which) {
+        shard.replication.land_gathered(&entry).await;
+    }
+    locate(shard, which)
+}
+
+fn listed(shard: &Shard, which: &SegmentRef) -> Option<Rc<Entry>> {
+    let state = shard.replica.manifest();
+    match which {
+        SegmentRef::Id(id) => state.entry(id).cloned(),
+        SegmentRef::Path(path) => state.by_path(path).cloned(),
+    }
 }
 
 fn located(shard: &Shard, entry: &Entry) -> Result<Located, LocateError> {
@@ -195,7 +202,7 @@ fn located(shard: &Shard, entry: &Entry) -> Result<Located, LocateError> {
 
 /// Returns the digests of a segment's chunks.
 pub(crate) async fn chunks(shard: &Shard, which: &SegmentRef) -> Result<SegmentChunks, LocateError> {
-    let id = locate(shard, which)?.id;
+    let id = land_and_locate(shard, which).await?.id;
     let list = shard.store().chunk_list(id).await;
     let list = list.map_err(|error| LocateError::File { why: error.to_string() })?;
     Ok(SegmentChunks::new(id, list))

@@ -78,7 +78,9 @@ fn find(shard: &Shard, which: &SegmentRef) -> Result<crate::ids::SegmentId, Loca
 /// that was committed when the request came.
 pub(crate) async fn bring(shard: &Shard, which: &SegmentRef, within: Nanos) -> Result<Located, LocateError> {
     let until = Core::current().now().plus(within);
-    let (mut is_caught_up, mut is_hurried) = (false, false);
+    let mut is_caught_up = false;
+    // The path may get a newer version during the wait.
+    let mut impatience = None;
     loop {
         let found = locate(shard, which);
         match &found {
@@ -90,7 +92,7 @@ pub(crate) async fn bring(shard: &Shard, which: &SegmentRef, within: Nanos) -> R
                 is_caught_up = true;
             }
             Err(LocateError::NotHere { .. }) => {
-                if !std::mem::replace(&mut is_hurried, true) {
+                if impatience.replace(shard.replication.hurry_here()).is_none() {
                     shard.replication.hurry(find(shard, which)?);
                 }
                 if deadline(until, shard.changed()).await.is_err() {

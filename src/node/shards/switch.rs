@@ -21,7 +21,7 @@ use crate::node::state::placement::Placement;
 use crate::node::state::request::ask_control;
 use crate::offline::generation::growing::Plan;
 use crate::offline::generation::rewrite::{
-    finish_rename, forget_segments, new_name, open_store, read_group, write_group,
+    finish_rename, forget_segments, mark_drafts, new_name, open_store, read_group, write_group,
 };
 use crate::offline::generation::taken::Extent;
 use crate::offline::growing::StoppedShard;
@@ -220,7 +220,10 @@ fn offer_files(node: &CoreNode, shard: ShardId, now: &Placement) -> Result<(), S
     let replica = now.replica(own, shard);
     // A node that has returned with another incarnation has no replica any more.
     let has_none = replica.is_none()
-        && node.shards.get(&shard).is_some_and(|open| open.store().next_held(None).is_none());
+        && node
+            .shards
+            .get(&shard)
+            .is_some_and(|open| open.store().next_held(None).is_none() && open.store().draft_count() == 0);
     if now.runs(own, shard) || has_none {
         return Ok(());
     }
@@ -260,6 +263,7 @@ async fn leave(
     add_to_list(&node.root, id, paths).await.map_err(text)?;
     close(node, id).await?;
     forget_segments(config, id, first..start).await.map_err(text)?;
+    mark_drafts(config, group).await.map_err(text)?;
     for copy in copies {
         copy.set_aside(LEFT).await.map_err(text)?;
     }

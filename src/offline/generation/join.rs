@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::growing::is_further;
 use super::query::asking_transport;
-use super::rewrite::{open_store, stopped_store_options};
+use super::rewrite::{mark_drafts, open_store, stopped_store_options};
 use super::taken::{Extent, Taken};
 use crate::auth::SecretSet;
 use crate::broken::{self, Broken};
@@ -225,6 +225,7 @@ pub(crate) async fn join(
 ) -> Result<(Identity, Lineage), RootError> {
     let taken = taken_shards(config, &stored);
     for group in std::iter::once(GroupId::CLUSTER).chain(taken.keys().map(|shard| shard.group())) {
+        mark_drafts(config, group).await?;
         group_aside(config, group).await?;
     }
     let identity = Identity { is_recovered: true, ..identity };

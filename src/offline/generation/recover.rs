@@ -13,7 +13,7 @@ use super::growing::{FurtherCopy, LEFT, Plan, RecoveryFile};
 use super::join::{OnlyHere, appends_only_here, join, land_objects, only_here};
 use super::query::{COPIES, NoStanding, ask, ask_growing, asking_transport};
 use super::rewrite::{
-    finish_rename, forget_segments, open_store, read_group, stopped_store_options, write_group,
+    finish_rename, forget_segments, import_drafts, open_store, read_group, stopped_store_options, write_group,
 };
 use super::taken::{Extent, Taken};
 use crate::auth::SecretSet;
@@ -476,6 +476,7 @@ async fn take_over(
                 forget_segments(config, shard, end.index..LogIndex(u64::MAX)).await?;
             }
             let store = open_store(config, root, shard, stopped_store_options(config, shard)?, None).await?;
+            import_drafts(&store, shard, &request.roots, &state).await?;
             for path in &found.logs {
                 let (log, start) = (open(path).await?, LogPosition::START);
                 let landed =

@@ -7,12 +7,14 @@ use std::rc::Rc;
 use crate::config::NodeConfig;
 use crate::host::digests::kernel;
 use crate::ids::{GroupId, LogIndex, ShardId};
+use crate::manifest::State;
+use crate::offline::growing::StoppedShard;
 use crate::offline::stopped_root::{
     RootError, disk, group_error, open, open_if_there, private_folder, set_aside,
 };
 use crate::raft::{LogPosition, Machine, Member, StoppedGroup, begin_anew};
 use crate::root::layout::{beside, folder, group_place};
-use crate::segment::{Ownership, Store, StoreOptions, Trash, forget};
+use crate::segment::{Ownership, Store, StoreOptions, Trash, forget, mark_drafts_recovered};
 use crate::uring::{Dir, Errno, WriteScheduler};
 
 /// Reads the group in a folder to the end of its log.
@@ -41,8 +43,36 @@ pub(crate) async fn write_group<M: Machine>(
     written.map_err(|error| group_error(&path, error))?;
     to.sync().await.map_err(disk("flush the new log in", &above))?;
     read_group::<M>(&path, group).await?;
+    mark_drafts(config, group).await?;
     set_aside(&above, name).await?;
     finish_rename(&above, name).await
+}
+
+/// Keeps the drafts of a group's shard from being deleted after its log is replaced.
+pub(crate) async fn mark_drafts(config: &NodeConfig, group: GroupId) -> Result<(), RootError> {
+    let Some(path) = group.shard().map(|shard| private_folder(config, shard)) else { return Ok(()) };
+    let Some(private) = open_if_there(&path).await? else { return Ok(()) };
+    mark_drafts_recovered(&private).await.map_err(|error| group_error(&path, error))
+}
+
+/// Copies the drafts of a manifest's missing objects from the copies of other roots.
+pub(super) async fn import_drafts(
+    store: &Store,
+    shard: ShardId,
+    roots: &[PathBuf],
+    state: &State,
+) -> Result<(), RootError> {
+    let missing =
+        state.entries(None).filter(|entry| entry.is_object() && !store.is_held(entry.id, entry.root));
+    let wanted = missing.map(|entry| (entry.bytes, entry.root)).collect();
+    for path in roots.iter().map(|root| StoppedShard::copied(root, shard).private()) {
+        if let Some(private) = open_if_there(&path).await? {
+            Box::pin(store.import_drafts(&private, &wanted))
+                .await
+                .map_err(|error| group_error(&path, error))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the name of a group's folder while it is being written.

@@ -7,7 +7,6 @@ use futures_util::stream::{self, StreamExt};
 
 use super::rule::Applied;
 use super::table::{Arrival, DraftName, Due, Links, Needs, Phase, Table};
-use crate::broken::{self, Broken};
 use crate::ids::{Digest, Nanos};
 use crate::limits::STORE_OPERATIONS_MAX;
 use crate::segment::disk::folder_sync::FolderSync;
@@ -117,9 +116,9 @@ impl Store {
         self.0.streamed.table.borrow().ended().next().is_some()
     }
 
-    /// Returns the number of drafts that only a sweep can free.
-    pub(crate) fn orphan_count(&self, applied: Applied) -> usize {
-        self.0.streamed.table.borrow().ended().filter(|row| row.promise.needs_sweep(applied)).count()
+    /// Returns whether only a sweep can free some draft.
+    pub(crate) fn has_orphans(&self, applied: Applied) -> bool {
+        self.0.streamed.table.borrow().ended().any(|row| row.promise.needs_sweep(applied))
     }
 
     /// Returns the streams whose drafts are not finished.
@@ -206,26 +205,6 @@ impl Inner {
         let whence = "the content of a put that the recovered shard does not list";
         self.set_aside_from(dir, &name.to_string(), whence, &found, &Why::Unknown(found)).await
     }
-}
-
-/// Marks the drafts in a private folder before a recovery replaces their log, which may lose acknowledged entries. The
-/// drafts still serve the objects of the new log. A sweep moves the others to the quarantine.
-pub(crate) async fn mark_drafts_recovered(private: &Dir) -> Result<(), DiskError> {
-    let dir = open_drafts(private).await?.filter(|_| !broken::is(Broken::RecoveryDeletesDrafts));
-    let Some(dir) = dir else { return Ok(()) };
-    let names = dir.list().await.map_err(failed(Doing::List, DRAFTS_FOLDER))?;
-    let names = names.iter().filter_map(|found| DraftName::parse(&found.bytes));
-    for name in names.filter(|name| !name.is_recovered) {
-        match dir.link(&name.to_string(), &dir, &name.recovered().to_string()).await {
-            Ok(()) | Err(Errno::EXISTS) => {
-                dir.sync().await.map_err(failed(Doing::SyncFolder, DRAFTS_FOLDER))?;
-                dir.remove(&name.to_string()).await
-            }
-            Err(_) => dir.rename(&name.to_string(), &dir, &name.recovered().to_string()).await,
-        }
-        .map_err(failed(Doing::Rename, name))?;
-    }
-    dir.sync().await.map_err(failed(Doing::SyncFolder, DRAFTS_FOLDER))
 }
 
 /// Opens the folder of drafts in a private folder, if it exists.

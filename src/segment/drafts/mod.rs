@@ -9,6 +9,7 @@
 //! | `share` | gives a draft the extents of another file |
 //! | `find` | finds a draft by its root, and hashes those of earlier processes |
 //! | `stage` | gives a draft further names: a staging file, or a pin |
+//! | `recover` | marks the drafts of a log that a recovery replaces, and copies those of other roots |
 //!
 //! A draft is linked and never renamed into its place. Without a journal, the next flush of `drafts/` could persist
 //! only the loss of the old name. The digested files of an engine are drafts of another kind, which `pins` keeps.
@@ -16,6 +17,7 @@
 mod draft;
 mod find;
 mod folder;
+mod recover;
 mod rule;
 mod share;
 mod stage;
@@ -24,7 +26,8 @@ mod table;
 mod table_tests;
 
 pub use draft::Draft;
+pub(crate) use folder::DRAFTS_FOLDER;
 pub(super) use folder::DraftFolder;
-pub(crate) use folder::{DRAFTS_FOLDER, mark_drafts_recovered};
+pub(crate) use recover::mark_drafts_recovered;
 pub(crate) use rule::Applied;
-pub(crate) use table::{Arrival, Demand, Needs};
+pub(crate) use table::{Arrival, Needs};

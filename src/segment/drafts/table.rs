@@ -64,22 +64,13 @@ pub(super) enum Links {
     Unknown,
 }
 
-/// Need of the unlanded versions of one length.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Demand {
-    /// There is no such version.
-    None,
-    Awaited,
-    /// This node has not found the content of one of them.
-    Sourceless,
-}
-
 /// Facts of a shard that decide about its drafts. All are of one moment.
 pub(crate) struct Needs<'a> {
     pub(crate) applied: Applied,
     /// Returns the number of unlanded versions with a root.
     pub(crate) of_root: &'a dyn Fn(Digest) -> usize,
-    pub(crate) of_length: &'a dyn Fn(u64) -> Demand,
+    /// Returns the roots of the unlanded versions with a length.
+    pub(crate) of_length: &'a dyn Fn(u64) -> &'a [Digest],
 }
 
 /// Drafts to remove, and the lengths of those whose roots decide that.
@@ -178,6 +169,7 @@ impl Table {
     /// Makes the drafts void that may go, and returns the work that is due.
     pub(super) fn take_due(&mut self, needs: &Needs<'_>) -> Due {
         let mut due = Due::default();
+        let mut is_lacking = BTreeMap::new();
         let mut spares = BTreeMap::new();
         let mut ended = Vec::from_iter(self.ended.iter().copied());
         // Of equal drafts, those that have served a version go first.
@@ -188,7 +180,7 @@ impl Table {
                 Phase::Void | Phase::Arriving(_) => true,
                 Phase::Whole(_) | Phase::Unhashed(_) if !row.promise.has_ended(needs.applied) => false,
                 Phase::Whole(_) | Phase::Unhashed(_) if broken::is(Broken::AwaitedDraftDropped) => true,
-                Phase::Unhashed(bytes) if (needs.of_length)(*bytes) == Demand::None => true,
+                Phase::Unhashed(bytes) if (needs.of_length)(*bytes).is_empty() => true,
                 Phase::Unhashed(bytes) => {
                     due.hashes.insert(*bytes);
                     false
@@ -196,7 +188,10 @@ impl Table {
                 Phase::Whole(whole) if Rc::strong_count(whole) > 1 => false,
                 // The file may be the damaged last copy of a version of its length.
                 Phase::Whole(whole)
-                    if row.is_doubted && (needs.of_length)(whole.chunks.len()) == Demand::Sourceless =>
+                    if row.is_doubted
+                        && *is_lacking
+                            .entry(whole.chunks.len())
+                            .or_insert_with_key(|bytes| self.lacks_any((needs.of_length)(*bytes))) =>
                 {
                     false
                 }
@@ -263,6 +258,10 @@ impl Table {
             *left = others;
         }
         others >= needed
+    }
+
+    fn lacks_any(&self, roots: &[Digest]) -> bool {
+        roots.iter().any(|root| self.with_root(*root).next().is_none())
     }
 
     fn insert(&mut self, name: DraftName, row: Row) {

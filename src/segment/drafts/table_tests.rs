@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::rule::Applied;
-use super::table::{Demand, DraftName, Links, Needs, Phase, Table, Whole};
+use super::table::{DraftName, Links, Needs, Phase, Table, Whole};
 use crate::digest::{ChunkList, VerifiedChunks, root_digest};
 use crate::ids::{Digest, LogIndex, Nanos, UnixNanos};
 use crate::segment::disk::identity::Identity;
@@ -116,12 +116,13 @@ impl World {
     fn remove_due(&mut self) {
         let unlanded = self.log[..self.applied].iter().flatten().filter(|(_, has_landed)| !has_landed);
         let unlanded = Vec::from_iter(unlanded.map(|(content, _)| &self.contents[usize::from(*content)]));
+        let roots = [1, 2, 3].map(|bytes| {
+            Vec::from_iter(unlanded.iter().filter(|one| one.len() == bytes).map(|one| one.root()))
+        });
         let due = self.table.take_due(&Needs {
             applied: self.position(),
             of_root: &|root| unlanded.iter().filter(|one| one.root() == root).count(),
-            of_length: &|bytes| {
-                if unlanded.iter().any(|one| one.len() == bytes) { Demand::Awaited } else { Demand::None }
-            },
+            of_length: &|bytes| &roots[bytes as usize - 1],
         });
         for name in due.removals {
             self.table.remove(name);

@@ -78,7 +78,16 @@ impl Store {
         }
     }
 
-    /// Removes the versions that have a pin and no record.
+    /// Reports that a removed version has not got the pin from which it would enter the trash.
+    pub(crate) fn report_untrashed(&self, error: &DiskError) {
+        tracing::warn!(%error, "a version that was removed before it landed could not be kept");
+        if let Some((trash, shard)) = &self.0.trash {
+            let loss = if error.is_disk_full() { Loss::Space } else { Loss::Failure(error.to_string()) };
+            trash.index().lock().report(*shard, loss, Core::current().wall());
+        }
+    }
+
+    /// Removes the versions that have a pin and no record, and the drafts.
     ///
     /// # Errors
     /// A disk operation fails.
@@ -87,7 +96,7 @@ impl Store {
         for id in self.kept() {
             self.remove(id).await?;
         }
-        Ok(())
+        self.remove_all_drafts().await
     }
 }
 

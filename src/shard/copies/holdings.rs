@@ -144,6 +144,7 @@ impl Copies {
             Some(index) => index,
             None => self.replica.group().read_barrier(ROUND_TRIP).await.ok()?,
         };
+        self.replication.end_gathering(index);
         let has_arrived = || {
             (self.replication.watermarks().installed >= index && !self.replication.lacks_renamed(index))
                 .then_some(())

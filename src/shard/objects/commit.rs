@@ -308,6 +308,7 @@ impl Objects {
         durability: Durability,
         timeout: Nanos,
     ) -> Result<(), usize> {
+        let _impatience = self.replication.hurry_for(ids, durability);
         let stats = self.replication.stats();
         let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
         let (mut done, mut most, first) = (0, None, moved());

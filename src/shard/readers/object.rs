@@ -1,5 +1,6 @@
 //! Reads one version of a segment, chunk by chunk. Each chunk comes from the first place that has it: the cache, a file
-//! on this disk, the log, the staging file, or a peer. Every chunk is verified before any byte of it is returned.
+//! on this disk, the log, a draft, the staging file, or a peer. Every chunk is verified before any byte of it is
+//! returned.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -152,8 +153,9 @@ impl Readers {
         self.replica.store.is_held(version.want.id, version.want.root)
     }
 
-    fn has_replaced_file(&self, version: &ObjectVersion) -> bool {
-        self.replica.store.place_of_kept(version.want.id, version.want.root).is_some()
+    fn has_private_file(&self, version: &ObjectVersion) -> bool {
+        let Want { id, root, .. } = version.want;
+        self.replica.store.place_of_kept(id, root).is_some() || self.replica.store.has_draft(root)
     }
 
     async fn open_here(&self, version: &ObjectVersion) -> Result<VersionFile, ReadError> {
@@ -186,7 +188,9 @@ impl Readers {
         is_read: bool,
     ) -> Result<(), Unread> {
         let now = Core::current().now();
-        let may_come = self.lists(version) || (is_read && self.is_kept_elsewhere(version.want.id));
+        let may_come = self.lists(version)
+            || self.replication.is_being_rescued(version.want.id)
+            || (is_read && self.is_kept_elsewhere(version.want.id));
         let why = if self.replica.is_stopped() {
             return Err(Unread::Stopped);
         } else if !may_come {
@@ -206,7 +210,7 @@ impl Reading<'_> {
     async fn attempt(&mut self, index: u32, part: Range<usize>, until: Nanos) -> Result<bool, Unread> {
         let (readers, version) = (self.readers, self.version);
         let was_held = readers.holds(version);
-        if !was_held && Core::current().now() < until && !readers.has_replaced_file(version) {
+        if !was_held && Core::current().now() < until && !readers.has_private_file(version) {
             let _late = deadline(until, Box::pin(readers.borrow_version(&version.want))).await;
         }
         if let Some(chunk) = readers.cache.chunk(version.want.root, index) {
@@ -314,7 +318,7 @@ impl Reading<'_> {
         error
     }
 
-    /// Returns a chunk from the log or from the staging file.
+    /// Returns a chunk from the log, a draft or the staging file.
     async fn unlanded(&self, index: u32) -> Option<Buffer> {
         let (store, want) = (&self.readers.replica.store, &self.version.want);
         if want.len <= INLINE_FILE_BYTES_MAX
@@ -322,6 +326,9 @@ impl Reading<'_> {
             && VerifiedChunks::of_content(store.kernel(), content.filled(), want.root).is_ok()
         {
             return Some(content);
+        }
+        if let Some(chunk) = store.read_drafted(want.root, index).await {
+            return Some(chunk);
         }
         let partial = store.partial(want.id, want.root).filter(|partial| partial.is_there(index))?;
         let list = partial.chunks()?;

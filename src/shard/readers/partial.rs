@@ -21,6 +21,7 @@ impl Readers {
         from: LogIndex,
         until: Nanos,
     ) -> Result<Arc<HeldVersion>, Option<LogIndex>> {
+        let _impatience = self.replication.hurry_here();
         let mut held: Option<Arc<HeldVersion>> = None;
         while !self.replica.is_stopped() {
             if let Some(applied) = self.offered_index().filter(|applied| *applied >= from) {

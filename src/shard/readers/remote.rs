@@ -89,7 +89,7 @@ impl Readers {
     fn lend(&self, SegmentVersion { id, root }: SegmentVersion) -> bool {
         let has_file =
             self.replica.store.is_held(id, root) || self.replica.store.place_of_kept(id, root).is_some();
-        let may_land = || !self.replica.manifest().has_removed(&id);
+        let may_land = || !self.replica.manifest().has_removed(&id) || self.replication.is_being_rescued(id);
         if !(has_file || may_land()) || self.replication.is_being_removed(id) {
             return false;
         }
@@ -102,7 +102,7 @@ impl Readers {
             removed: None,
         });
         (lent.asked, lent.bytes) = (asked, lent.bytes.max(bytes));
-        has_file
+        has_file || self.replica.store.has_draft(root)
     }
 
     /// Releases the versions for which no node asks any more, and applies the limits.

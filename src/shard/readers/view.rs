@@ -30,6 +30,7 @@ impl Readers {
         from: LogIndex,
         until: Nanos,
     ) -> Result<Arc<HeldVersion>, Option<LogIndex>> {
+        let _impatience = self.replication.hurry_here();
         let index = || self.versions.borrow().index();
         let ready = self.replica.changed.until(|| {
             if self.replica.is_stopped() {

@@ -20,6 +20,7 @@ impl Replication {
 
     /// Notes a new segment that is missing here.
     pub(crate) fn note_missing(&self, entry: &Entry) {
+        self.note_for_gathering(entry);
         if !broken::is(Broken::InstalledEarly) {
             let lack = MissingSegment { bytes: entry.bytes, since: Core::current().now(), by_walk: false };
             self.installed.borrow_mut().lacks(entry.id, lack);

@@ -58,8 +58,11 @@ impl Replication {
         self.is_repairing(id) || self.checking().contains(&id) || self.replica.store.is_found_damaged(id)
     }
 
-    /// Makes the fetch of a segment due at once, if it rests.
+    /// Makes the landing of a segment due at once, and its fetch if that rests.
     pub fn hurry(&self, id: SegmentId) {
+        if self.is_gathered(id) {
+            self.end_gathering(id.index);
+        }
         if let Some(driver) = self.driver() {
             driver.hurry_one(id);
         }

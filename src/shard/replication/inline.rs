@@ -63,6 +63,9 @@ impl Replication {
             return false;
         }
         self.inline.borrow_mut().add(entry.id);
+        if self.inline.borrow().waiting() >= ROUND_FILES_MAX {
+            self.end_gathering(entry.id.index);
+        }
         self.inline_due.notify();
         true
     }
@@ -80,6 +83,10 @@ impl Replication {
                 Some(at) => deadline(at, due).await.unwrap_or_default(),
                 None => due.await,
             };
+            if let Some(first) = ids.iter().min().filter(|first| self.is_gathered(**first)) {
+                self.gather(*first).await;
+                continue;
+            }
             let count = ids.len();
             if self.land_rounds(ids).await {
                 rest = BACKOFF_FIRST;
@@ -270,7 +277,8 @@ impl Replication {
         };
         let missing = self.installed().missing().find(is_kept).map(|(id, _)| id.index);
         let unsynced = self.replica.store.first_unsynced().map(|id| id.index);
-        missing.into_iter().chain(unsynced).chain(self.first_logged_for_objects()).min()
+        let removed = self.first_to_rescue().map(|id| id.index);
+        missing.into_iter().chain(unsynced).chain(removed).chain(self.first_logged_for_objects()).min()
     }
 
     /// Returns whether a missing object has no content in its entry, although other files of that entry have.
@@ -279,9 +287,9 @@ impl Replication {
         root.is_some_and(|root| self.awaited.borrow().is_sourceless(id, root))
     }
 
-    /// Returns the number of small files that wait to land from the log, and have not failed.
+    /// Returns the number of small files that wait to be written from the log, and have not failed.
     pub(crate) fn waiting_in_log(&self) -> usize {
-        self.inline.borrow().waiting()
+        self.inline.borrow().waiting() + self.rescues.borrow().len()
     }
 
     /// Returns whether the content of a segment may be here although the inventory has no record of it yet.

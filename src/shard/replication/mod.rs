@@ -7,12 +7,15 @@
 //! | `inline`, `inline_queue`, `inline_memory` | land small files from the log |
 //! | `before_snapshot`, `stopped_log` | save those files before their log is dropped |
 //! | `awaited`, `donors`, `objects` | land objects from content that this node has under other names |
+//! | `await_streams`, `gather` | delay the fetch of an object for its stream, and its landing for other landings |
+//! | `sweep_drafts`, `rescue` | remove drafts; keep the versions that are removed before they land |
 //! | `delete_files`, `removals`, `trash_notes` | decide which files may go, and remove them |
 //! | `stuck`, `damage` | segments that do not come, and those that are damaged |
 //! | `watermark`, `readiness`, `sync`, `status` | how far this node is |
 //! | `durability`, `space` | which nodes have a segment, and which take new ones |
 
 mod acquire;
+mod await_streams;
 mod awaited;
 mod before_snapshot;
 mod changes;
@@ -21,6 +24,7 @@ mod delete_files;
 mod donors;
 mod durability;
 mod fetch_backlog;
+mod gather;
 mod inline;
 mod inline_memory;
 mod inline_queue;
@@ -29,12 +33,14 @@ mod owner;
 mod readiness;
 mod reconcile;
 mod removals;
+mod rescue;
 mod space;
 mod start;
 mod state;
 mod status;
 mod stopped_log;
 mod stuck;
+mod sweep_drafts;
 mod sync;
 mod trash_notes;
 mod watermark;
@@ -43,6 +49,6 @@ pub use delete_files::{LeftPins, Pin};
 pub(crate) use space::Grants;
 pub use state::Replication;
 pub(crate) use state::{ReplicationEvent, ReplicationOptions};
-pub(crate) use status::LOAD_FULL;
+pub(crate) use status::{LOAD_FULL, LOAD_IMPATIENT};
 pub(crate) use stopped_log::land_logged_files;
 pub use watermark::Watermarks;

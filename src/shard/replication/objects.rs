@@ -1,4 +1,4 @@
-//! Lands objects from content that this node has under another segment: in a file, or in an earlier log entry. An
+//! Lands objects from content that this node has already: in a draft, a file or an earlier log entry. An
 //! object without such a source is fetched, and is tried again here when a source appears.
 
 use std::collections::BTreeSet;
@@ -57,6 +57,9 @@ impl Replication {
         {
             awaited.workers += 1;
             self.replica.spawn(Priority::Bulk, Rc::clone(&this).land_objects(Rc::clone(driver)));
+        }
+        if awaited.workers == WORKERS_MAX {
+            self.end_gathering(LogIndex(0));
         }
     }
 
@@ -121,7 +124,8 @@ impl Replication {
     /// Returns `None` if this node does not have the content.
     async fn land_from_here(&self, driver: &Driver, want: &Want) -> Result<Option<Fetched>, Failure> {
         let awaited = &self.awaited;
-        if !self.replica.store.may_have_content(want.root) {
+        self.prefer_stream(want).await;
+        if !self.replica.store.has_draft(want.root) && !self.replica.store.may_have_content(want.root) {
             let donors = awaited.borrow().contents.get(&want.root).map(|content| content.donors.clone());
             for donor in donors.into_iter().flatten() {
                 let is_pinned = || (!self.pinning.borrow().contains(&donor)).then_some(());
@@ -129,7 +133,16 @@ impl Replication {
                 self.replica.store.inherit_staged(donor, want).await;
             }
         }
-        let from_file = driver.fetcher().land_from_content(want).await;
+        let gathered = async {
+            self.gather(want.id).await;
+            // A reader may have found the draft damaged. The next attempt hashes it.
+            let is_trusted = self.replica.store.has_draft(want.root);
+            if !is_trusted {
+                awaited.borrow_mut().offer(want.root);
+            }
+            is_trusted && self.replica.manifest().entry(&want.id).is_some()
+        };
+        let from_file = driver.fetcher().land_from_content(want, gathered).await;
         let logged = || awaited.borrow().contents.get(&want.root)?.logged.first().copied();
         while let Some(id) = logged().filter(|_| !matches!(from_file, Ok(Some(_)))) {
             let command = self.replica.group().command_with_files(id.index).await;
@@ -140,7 +153,7 @@ impl Replication {
                 let files = vec![(want.clone(), content)];
                 match driver.fetcher().land_contents(files).await.pop() {
                     Some((_, Err(Failure::Corrupt))) | None => {}
-                    Some((_, done)) => return done.map(Some),
+                    Some((_, done)) => return done.map(|fetched| Some(fetched.without_transfer(want.len))),
                 }
             }
             awaited
@@ -162,9 +175,13 @@ impl Replication {
             return; // a fetch was faster
         }
         match done {
-            Ok(Some(_)) => {
+            Ok(Some(fetched)) => {
                 driver.forget(id);
-                self.count_linked(entry.bytes);
+                match fetched {
+                    // The stream has counted its bytes.
+                    Fetched::Landed => self.stats.landed.count(),
+                    Fetched::Linked(_) | Fetched::Held => self.count_linked(entry.bytes),
+                }
                 self.note_disk_space(Ok(()));
                 self.landed(id);
                 self.refill();
@@ -172,6 +189,9 @@ impl Replication {
             Ok(None) => {
                 awaited.borrow_mut().resting.remove(id);
                 awaited.borrow_mut().contents.entry(entry.root).and_modify(|of| _ = of.sourceless.insert(id));
+                if self.await_stream(id) {
+                    return;
+                }
                 let is_late = self.installed().lacks_by_walk(id);
                 self.fetch_from_others(entry, if is_late { Work::CatchUp } else { self.work_of_applied() });
             }

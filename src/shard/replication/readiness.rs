@@ -50,8 +50,10 @@ impl Replication {
     fn puts_on_their_way(&self, due: LogIndex) -> u64 {
         let installed = self.installed();
         let state = self.replica.manifest();
-        let arrives =
-            |id| self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.source_of(id).is_some()));
+        let arrives = |id| {
+            self.streaming.borrow().contains_key(&id)
+                || self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.source_of(id).is_some()))
+        };
         let late = installed.missing().take_while(|(id, _)| id.index <= due).take(LATE_PUTS_MAX);
         let moving =
             late.filter(|(id, _)| self.absence(*id).is_none()).filter_map(|(id, _)| state.entry(&id));

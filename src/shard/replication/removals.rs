@@ -113,7 +113,7 @@ impl Replication {
             return true;
         }
         // A removal that found no file would make the trash forget its note.
-        if self.is_pinned(*id) || self.is_arriving(*id) {
+        if self.is_pinned(*id) || self.is_arriving(*id) || self.is_being_rescued(*id) {
             return false;
         }
         *is_offered = *is_offered || self.offer_as_donor(*id);

@@ -71,6 +71,12 @@ impl Replication {
         self.replica.spawn_to_end(Priority::Bulk, driver.run());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever());
         self.replica.spawn(Priority::Bulk, Rc::clone(self).derive_forever());
+        let this = Rc::downgrade(self);
+        self.replica
+            .store
+            .offer_drafts_to(move |root| this.upgrade().into_iter().for_each(|this| this.offer_draft(root)));
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).remove_drafts_forever());
+        self.replica.spawn(Priority::Bulk, Rc::clone(self).sweep_drafts_forever());
         if self.replica.store.gives_files_away() {
             self.replica.spawn(Priority::Bulk, Rc::clone(self).give_objects_forever());
         }
@@ -81,6 +87,7 @@ impl Replication {
         self.driver().into_iter().for_each(|driver| driver.stop());
         self.replica.changed.notify();
         self.inline_due.notify();
+        self.replica.store.drafts_changed().notify();
         self.problems.clear();
         self.removals.wake.notify();
     }

@@ -6,8 +6,10 @@ use std::rc::{Rc, Weak};
 use std::sync;
 
 use super::awaited::Awaited;
+use super::gather::Gathering;
 use super::inline_memory::InlineMemory;
 use super::inline_queue::InlineQueue;
+use super::rescue::Rescue;
 use super::watermark::Installed;
 use crate::config::Spread;
 use crate::growing::Tails;
@@ -57,7 +59,14 @@ pub struct Replication {
     pub(super) inline_memory: RefCell<InlineMemory>,
     /// Missing objects. The store asks this table too.
     pub(super) awaited: Rc<RefCell<Awaited>>,
-    /// Notified when a hidden segment has landed. A put waits for its announcement.
+    pub(super) gathering: Gathering,
+    /// Objects that are not fetched because their streams may still arrive, with the beginning of that wait.
+    pub(super) streaming: RefCell<BTreeMap<SegmentId, Nanos>>,
+    /// Removed objects that are yet to get a pin from a draft or from the log.
+    pub(super) rescues: RefCell<BTreeMap<SegmentId, Rescue>>,
+    /// Time since which sweeps fail, and the last reason.
+    pub(super) unswept: RefCell<Option<(Nanos, String)>>,
+    /// Notified when a put waits for this node's next announcement, as after the landing of a hidden segment.
     pub(crate) hidden_landed: Notify,
     /// This value, for the tasks of callers that only borrow it.
     pub(super) this: Weak<Self>,
@@ -190,6 +199,10 @@ impl Replication {
             inline_due: Notify::default(),
             inline_memory: RefCell::default(),
             awaited,
+            gathering: Gathering::default(),
+            streaming: RefCell::default(),
+            rescues: RefCell::default(),
+            unswept: RefCell::default(),
             hidden_landed: Notify::default(),
             this: Weak::clone(this),
             removals: Removals::default(),

@@ -15,6 +15,8 @@ use crate::wire::Announce;
 
 /// Bit of the load that tells a full disk. An earlier build takes such a node for a busy one.
 pub(crate) const LOAD_FULL: u32 = 1 << 31;
+/// Bit of the load that asks the receiver to land its objects at once, from level 16 on.
+pub(crate) const LOAD_IMPATIENT: u32 = 1 << 30;
 
 /// Readiness target of a node, and what is missing below it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -132,7 +134,9 @@ impl Replication {
         Announce {
             incarnation: self.replica.incarnation,
             shard: self.replica.id,
-            load: self.replica.serve_limiter.serving() | if self.takes_no_data() { LOAD_FULL } else { 0 },
+            load: self.replica.serve_limiter.serving()
+                | if self.takes_no_data() { LOAD_FULL } else { 0 }
+                | if self.is_impatient() { LOAD_IMPATIENT } else { 0 },
             installed: installed.installed(),
             applied: self.watermarks().applied,
             held_to,

@@ -81,7 +81,7 @@ pub(crate) async fn land_logged_files(
         }
     }
     for want in objects.take().into_values().flatten() {
-        if let Err(failure) = Box::pin(fetcher.land_from_content(&want)).await {
+        if let Err(failure) = Box::pin(fetcher.land_from_content(&want, async { true })).await {
             tracing::warn!(path = %want.path, why = failure.word(), "an object stays under its former name");
         }
     }

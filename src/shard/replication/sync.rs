@@ -21,6 +21,7 @@ impl Replication {
         let (landed, fetched) = (self.stats.landed.get(), self.stats.bytes_fetched.get());
         let snapshot = self.installed_snapshot.get();
         let due = self.replica.committed_index(until).await?;
+        let _impatience = self.hurry_here();
         Rc::clone(self).derive().await;
         if let Some(driver) = self.driver() {
             driver.hurry();
@@ -51,6 +52,7 @@ impl Replication {
         }
         let until = Core::current().now().plus(within);
         let due = self.replica.committed_index(until).await?;
+        let _impatience = self.hurry_everywhere();
         let installed = || self.installed_at(node);
         let done = self.replica.changed.until(|| {
             if self.replica.is_stopped() {

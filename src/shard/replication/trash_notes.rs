@@ -1,5 +1,7 @@
 //! Tells the trash why files are going to be removed, with the labels that only the manifest knows.
 
+use std::rc::Rc;
+
 use super::state::Replication;
 use crate::manifest::{Change, Entry, State};
 use crate::segment::{ATTRIBUTES_LABEL, CUT_OUTDATED, SegmentVersion, TrashCause, TrashNote, is_cut_file};
@@ -25,7 +27,8 @@ impl Replication {
 
     /// Notes the segments that a snapshot has removed.
     pub(crate) fn note_snapshot_for_trash(&self, previous: &State, state: &State) {
-        let entries = previous.entries(None).take_while(|_| self.replica.store.has_trash());
+        let store = &self.replica.store;
+        let entries = previous.entries(None).take_while(|_| store.has_trash() || store.draft_count() > 0);
         for entry in entries.filter(|entry| state.entry(&entry.id).is_none()) {
             let is_replaced = state.by_path(entry.path().as_str()).is_some();
             self.note_for_trash(entry, if is_replaced { TrashCause::Replaced } else { TrashCause::Deleted });
@@ -43,12 +46,18 @@ impl Replication {
             after = Some(last.id);
             yield_now().await;
         }
+        Box::pin(self.rescue_all()).await;
         self.replica.store.expect_all_in_trash().await;
+    }
+
+    fn note_for_trash(&self, entry: &Rc<Entry>, cause: TrashCause) {
+        self.rescue(entry, cause);
+        self.expect_in_trash(entry, cause);
     }
 
     /// Notes a segment if its file is here or on its way. A node that catches up applies many removals of files that it
     /// never had.
-    fn note_for_trash(&self, entry: &Entry, cause: TrashCause) {
+    pub(super) fn expect_in_trash(&self, entry: &Entry, cause: TrashCause) {
         let version = SegmentVersion { id: entry.id, root: entry.root };
         // Of the segments of a cut, only whole files have attributes. A copy that is given up may be needed as a whole.
         let is_useless = cause != TrashCause::GivenUp

@@ -1,0 +1,68 @@
+//! Prepares drafts for a recovery, which may lose acknowledged entries and all other copies.
+
+use std::collections::BTreeSet;
+
+use super::folder::{DRAFTS_FOLDER, open_drafts};
+use super::table::DraftName;
+use crate::broken::{self, Broken};
+use crate::digest::ChunkList;
+use crate::ids::Digest;
+use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::grown::copy_start;
+use crate::segment::store::Store;
+use crate::uring::{Dir, OpenOptions};
+
+impl Store {
+    /// Copies the drafts with these lengths and roots from the private folder of another node's root. The store of
+    /// a stopped node uses no direct I/O.
+    pub(crate) async fn import_drafts(
+        &self,
+        private: &Dir,
+        wanted: &BTreeSet<(u64, Digest)>,
+    ) -> Result<(), DiskError> {
+        let Some(dir) = open_drafts(private).await? else { return Ok(()) };
+        let lengths = BTreeSet::from_iter(wanted.iter().map(|(bytes, _)| *bytes));
+        for name in names_in(&dir).await?.iter().map(DraftName::to_string) {
+            let (file, stat) = dir
+                .open_with_stat(&name, OpenOptions::default())
+                .await
+                .map_err(failed(Doing::Open, &name))?;
+            if !lengths.contains(&stat.bytes) {
+                continue;
+            }
+            let tree = self.0.tree(&(file.clone(), false), &name, stat.bytes).await?;
+            let root = tree.root;
+            if wanted.contains(&(stat.bytes, root))
+                && !self.has_draft(root)
+                && let Ok(chunks) = ChunkList::from(tree).verify(root)
+            {
+                let draft = self.create_draft(Some(stat.bytes)).await?;
+                copy_start(&file, &draft.file()?, stat.bytes).await?;
+                draft.finish(chunks).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Marks the drafts in a private folder that no store uses, before their log is replaced. The drafts still serve the
+/// objects of the new log. A sweep moves the others to the quarantine.
+pub(crate) async fn mark_drafts_recovered(private: &Dir) -> Result<(), DiskError> {
+    let dir = open_drafts(private).await?.filter(|_| !broken::is(Broken::RecoveryDeletesDrafts));
+    let Some(dir) = dir else { return Ok(()) };
+    for name in names_in(&dir).await?.into_iter().filter(|name| !name.is_recovered) {
+        dir.rename(&name.to_string(), &dir, &name.recovered().to_string())
+            .await
+            .map_err(failed(Doing::Rename, name))?;
+    }
+    dir.sync().await.map_err(failed(Doing::SyncFolder, DRAFTS_FOLDER))
+}
+
+async fn names_in(dir: &Dir) -> Result<Vec<DraftName>, DiskError> {
+    let names = dir.list().await.map_err(failed(Doing::List, DRAFTS_FOLDER))?;
+    Ok(names
+        .iter()
+        .filter(|found| !found.is_dir)
+        .filter_map(|found| DraftName::parse(&found.bytes))
+        .collect())
+}

@@ -1,0 +1,120 @@
+//! Delays the fetch of a new object while its stream may still arrive. An entry names only the root, and may overtake
+//! the bytes of its stream or its opening. So the length is the only hint, and a wrong guess costs only time.
+
+use std::rc::Rc;
+
+use super::state::Replication;
+use crate::cluster::Level;
+use crate::config::Work;
+use crate::ids::{Digest, Nanos, SegmentId};
+use crate::segment::{Arrival, Want};
+use crate::uring::{Core, Priority, sleep, timeout};
+
+/// Time after its entry in which a stream is expected to open.
+const OPENS_WITHIN: Nanos = Nanos::from_millis(100);
+/// Time without a write after which a stream is not waited for, and the whole wait for one of unknown length. A
+/// proposer cuts a trailing stream earlier.
+const SILENCE_MAX: Nanos = Nanos::from_secs(3);
+/// Longest wait for a stream of the object's length, which may be that of another, slow client.
+const WAIT_MAX: Nanos = Nanos::from_secs(30);
+/// Interval of the looks at the objects that wait.
+const LOOK: Nanos = Nanos::from_millis(25);
+
+impl Replication {
+    /// Lets the objects without a source try a draft that a stream has finished.
+    pub(super) fn offer_draft(&self, root: Digest) {
+        self.awaited.borrow_mut().offer(root);
+        self.begin_objects();
+    }
+
+    /// Has an object without a source fetched later, unless a draft comes. Returns false if no stream is expected.
+    pub(super) fn await_stream(self: &Rc<Self>, id: SegmentId) -> bool {
+        if !self.may_be_streamed(id) {
+            return false;
+        }
+        let mut streaming = self.streaming.borrow_mut();
+        if streaming.is_empty() {
+            self.replica.spawn(Priority::Bulk, Rc::clone(self).fetch_unstreamed());
+        }
+        streaming.entry(id).or_insert_with(|| Core::current().now());
+        true
+    }
+
+    /// Waits a moment for a busy stream of an object's length. An older file with equal content would be read again.
+    pub(super) async fn prefer_stream(&self, want: &Want) {
+        let store = &self.replica.store;
+        let start = Core::current().now();
+        let is_busy = |one: &Arrival| {
+            one.expected_bytes == Some(want.len)
+                && one.began <= start
+                && one.progressed.is_none_or(|at| at.plus(OPENS_WITHIN) > start)
+        };
+        let is_over =
+            || (store.has_unused_draft(want.root) || !store.arrivals().iter().any(is_busy)).then_some(());
+        if is_over().is_none() && self.may_be_streamed(want.id) && store.may_have_content(want.root) {
+            let _either = timeout(OPENS_WITHIN, store.drafts_changed().until(is_over)).await;
+        }
+    }
+
+    fn may_be_streamed(&self, id: SegmentId) -> bool {
+        self.replica.level() >= Level::STREAMS
+            && self.installed().lacks_by_entry(id)
+            && self.work_of_applied() == Work::Live
+    }
+
+    async fn fetch_unstreamed(self: Rc<Self>) {
+        while !self.streaming.borrow().is_empty() && !self.replica.is_stopped() {
+            sleep(LOOK).await;
+            let now = Core::current().now();
+            let arrivals = self.replica.store.arrivals();
+            let state = self.replica.manifest();
+            self.streaming.borrow_mut().retain(|id, since| {
+                let entry =
+                    state.entry(id).filter(|entry| self.awaited.borrow().is_sourceless(*id, entry.root));
+                let Some(entry) = entry else { return false };
+                let waits = may_arrive(entry.bytes, *since, now, &arrivals);
+                if !waits {
+                    self.fetch_from_others(entry, self.work_of_applied());
+                }
+                waits
+            });
+        }
+    }
+}
+
+/// Returns whether a stream may still bring an object of this length, which has waited from `since` on.
+fn may_arrive(bytes: u64, since: Nanos, now: Nanos, arrivals: &[Arrival]) -> bool {
+    let opened_by = since.plus(OPENS_WITHIN);
+    let may_bring = |one: &Arrival| {
+        one.began <= opened_by
+            && one.expected_bytes.is_none_or(|expected| expected == bytes)
+            && one.progressed.is_none_or(|at| now.since(at) < SILENCE_MAX)
+            && now.since(since) < if one.expected_bytes.is_some() { WAIT_MAX } else { SILENCE_MAX }
+    };
+    now < opened_by || arrivals.iter().any(may_bring)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_waits_only_for_an_early_stream_that_moves_and_may_have_its_length() {
+        // Each case has the stream's length, its opening, its last write, and the end of the wait.
+        let cases = [
+            (Some(8), 0, u64::MAX, 100),
+            (Some(7), 101, u64::MAX, 100),
+            (Some(7), 100, 500, 3500),
+            (Some(7), 0, u64::MAX, 30_000),
+            (None, 0, u64::MAX, 3000),
+        ];
+        for (expected_bytes, began, last, end) in cases {
+            let waits = |now: u64| {
+                let progressed = Some(Nanos::from_millis(now.min(last)));
+                let arrival = Arrival { expected_bytes, began: Nanos::from_millis(began), progressed };
+                may_arrive(7, Nanos(0), Nanos::from_millis(now), &[arrival])
+            };
+            assert!(waits(end - 1) && !waits(end), "{expected_bytes:?} from {began} to {last}");
+        }
+    }
+}
