@@ -189,7 +189,9 @@ impl State {
     ) -> Effect {
         let attempts = || terms.attempts.iter().map(ArchivedCallAttempt::native);
         if attempts().any(|attempt| self.attempts.has_later_than(attempt)) {
-            return Effect::new(Outcome::Refused(Refusal::Superseded));
+            // Another process may share the name of the call. A failed condition saves it a further attempt.
+            let refusal = self.check(&command.conditions).err().unwrap_or(Refusal::Superseded);
+            return Effect::new(Outcome::Refused(refusal));
         }
         // The client has given the earlier attempts up, whatever becomes of this one.
         attempts().for_each(|attempt| self.attempts.keep(attempt, index));

@@ -69,6 +69,8 @@ pub struct Client<'a> {
     doubts: Vec<u64>,
     /// Whether the outcome of the latest call is `Outcome::Declined`.
     was_declined: bool,
+    /// Whether the cluster commits no attempt after its call has succeeded.
+    orders_attempts: bool,
 }
 
 impl Version {
@@ -86,12 +88,21 @@ impl<'a> Client<'a> {
     pub fn new(endpoints: &'a Endpoints<'a>, number: u64, seed: u64) -> Self {
         let node = 1 + number as usize % endpoints.addresses.len();
         let chance = Chance(seed.wrapping_mul(10).wrapping_add(number));
-        Self { endpoints, balancer: None, chance, node, id: number, doubts: Vec::new(), was_declined: false }
+        Self {
+            endpoints,
+            balancer: None,
+            chance,
+            node,
+            id: number,
+            doubts: Vec::new(),
+            was_declined: false,
+            orders_attempts: false,
+        }
     }
 
     /// Returns a client that goes to ready nodes only, and repeats its calls.
-    pub fn behind(self, balancer: &'a Balancer) -> Self {
-        Self { balancer: Some(balancer), ..self }
+    pub fn behind(self, balancer: &'a Balancer, orders_attempts: bool) -> Self {
+        Self { balancer: Some(balancer), orders_attempts, ..self }
     }
 
     /// Returns whether the bucket exists now.
@@ -264,6 +275,12 @@ impl Client<'_> {
         // Each attempt is a write of its own, but the attempts with one token take effect once.
         if has_token {
             self.doubts.truncate(usize::from(!matches!(outcome, Outcome::Done(_))));
+        }
+        if self.has_ended_attempts(&outcome) {
+            // An attempt without an effect cannot be told from one that commits just before the successful one.
+            for _ in std::mem::take(&mut self.doubts) {
+                self.note(key, began, Op::Write { to, is_certain: true });
+            }
         }
         let doubt =
             from.map_or(Op::Write { to, is_certain: false }, |from| Op::Swap { from, to, is_applied: None });

@@ -9,6 +9,7 @@ use ringway::{Batch, ChangeError, Shard, repeat};
 
 use super::call::{Call, digest_of};
 use super::wire::conditions::Conditions;
+use super::wire::names::record_of;
 
 /// Header with the name that an SDK gives to all attempts of a call.
 pub(super) const INVOCATION: &str = "amz-sdk-invocation-id";
@@ -17,7 +18,7 @@ pub(super) const INVOCATION: &str = "amz-sdk-invocation-id";
 #[derive(Clone)]
 pub(super) struct Attempt {
     pub(super) token: Option<Token>,
-    /// Token of a plain write, and the number of this attempt. Lower numbers do not commit after it.
+    /// Token of the call, and the number of this attempt. Lower numbers do not commit after it.
     pub(super) turn: Option<(String, u32)>,
     /// Function that returns whether no sender waits for the commit any more.
     pub(super) has_left: Arc<dyn Fn() -> bool + Send + Sync>,
@@ -61,8 +62,8 @@ impl Attempt {
             [&conditions.matches, &conditions.none_matches].map(|tag| tag.as_deref().unwrap_or_default());
         let token = digest_of(&[&former, call.head.method.as_str(), tags[0], tags[1], &asked()]);
         let number = call.head.header("amz-sdk-request").and_then(attempt_in);
-        // A relayed attempt has its turn too, because the other attempts of its call may come straight.
-        let turn = number.filter(|_| is_plain).map(|number| (token.clone(), number));
+        // A receipt is not enough: another attempt may come straight, or succeed without a change.
+        let turn = number.map(|number| (token.clone(), number));
         let needs_receipt = !is_plain || call.relayed.is_some() || may_take_long(call);
         let token = needs_receipt.then(|| match number {
             Some(1) => Token::First(token, number_of(&call.request)),
@@ -84,12 +85,20 @@ impl Attempt {
             }
             match shard.commit(self.bind(make().await?)).await {
                 Err(error @ ChangeError::OutcomeUnknown) if self.token.is_none() => Ok(Err(error)),
-                // A client that still waits shares its id with another process. Its next attempts get through.
-                Err(error) if error.is_superseded() => Ok(Err(ChangeError::TooMany)),
                 done => done.map(|_| Ok(())),
             }
         };
         repeat(shard, attempt).await?
+    }
+
+    /// Keeps the earlier attempts from committing, after this one has found nothing to change.
+    pub(super) async fn end_earlier(self, shard: &Shard) -> Result<(), ChangeError> {
+        if self.turn.as_ref().is_none_or(|(_, number)| *number <= 1) {
+            return Ok(());
+        }
+        // No bucket has this name.
+        let nothing = || async { Ok(Batch::new().delete(record_of("-"))) };
+        Self { token: None, ..self }.commit(shard, nothing).await
     }
 
     /// Puts a batch under these terms.

@@ -85,6 +85,7 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
         (record_of(bucket), format!("the shard has other files under the name {bucket:?}"));
     for _ in 0..RACES_MAX {
         if find(shard, &record).await?.is_some() {
+            attempt(call).end_earlier(shard).await?;
             return Ok(created(bucket));
         }
         let left = find(shard, bucket).await?;
@@ -107,7 +108,7 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
         };
         match attempt(call).commit(shard, batch).await {
             Err(ChangeError::ConditionFailed { .. }) => {}
-            Err(ChangeError::Refused { .. }) => {
+            Err(error @ ChangeError::Refused { .. }) if !error.is_superseded() => {
                 return Err(Code::BucketAlreadyExists
                     .because(folder + "; `s3.adopt_folders` lets a bucket take them over"));
             }
@@ -148,7 +149,9 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
         Err(ChangeError::ConditionFailed { .. }) => {
             Err(Code::NoSuchBucket.because("the bucket does not exist"))
         }
-        Err(ChangeError::Refused { .. }) => Err(Code::BucketNotEmpty.because("the bucket has keys")),
+        Err(error @ ChangeError::Refused { .. }) if !error.is_superseded() => {
+            Err(Code::BucketNotEmpty.because("the bucket has keys"))
+        }
         done => {
             done?;
             local_uploads::end_everywhere(call, id.index.0).await;

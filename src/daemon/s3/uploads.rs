@@ -117,7 +117,10 @@ async fn begin(call: &Call, shard: &Shard, bucket: SegmentId, id: &str, terms: &
             .map_or(id.to_owned(), |(algorithm, kind)| format!("{id} {algorithm} {kind}")),
     };
     let description = serde_json::to_vec(&terms.metadata.labels()).expect("texts serialise");
-    match Attempt::plain(call).commit(shard, || ready(Ok(upload.begin(description.clone())))).await {
+    // Each attempt begins an upload of its own, so no receipt may answer it.
+    let attempt =
+        Attempt { token: None, ..Attempt::of(call, &upload.key, &Conditions::default(), String::new) };
+    match attempt.commit(shard, || ready(Ok(upload.begin(description.clone())))).await {
         Err(ChangeError::ConditionFailed { .. }) => {
             Err(Code::NoSuchBucket.because("the bucket does not exist"))
         }

@@ -9,10 +9,14 @@ mod objects;
 mod properties;
 mod receipts;
 mod snapshots;
+mod streams;
 
-use super::format::{HeadWithChange, HeadWithFence, HeadWithGrowing, HeadWithReceipts, Part};
+use super::attempts::AttemptRecord;
+use super::format::{HeadWithChange, HeadWithFence, HeadWithFloor, HeadWithGrowing, HeadWithReceipts, Part};
 use super::receipt::Receipt;
-use super::{Command, CommandV3, CommandV5, CommandV9, CommandV10, CommandV13, GrowingFile, Outcome};
+use super::{
+    Command, CommandV3, CommandV5, CommandV9, CommandV10, CommandV13, CommandV16, GrowingFile, Outcome,
+};
 
 /// The sizes are part of the format: an archived value is found from the end of its bytes by the size of its type.
 #[test]
@@ -32,6 +36,9 @@ fn the_archived_types_keep_their_sizes() {
         size_of::<rkyv::Archived<HeadWithGrowing>>(),
         size_of::<rkyv::Archived<GrowingFile>>(),
         size_of::<rkyv::Archived<CommandV13>>(),
+        size_of::<rkyv::Archived<CommandV16>>(),
+        size_of::<rkyv::Archived<HeadWithFloor>>(),
+        size_of::<rkyv::Archived<AttemptRecord>>(),
     ];
-    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72, 104]);
+    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72, 104, 136, 152, 32]);
 }

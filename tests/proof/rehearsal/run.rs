@@ -8,6 +8,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use ringway::cluster::Level;
 use support::chance::Chance;
 use support::wait::SetOnDrop;
 
@@ -100,7 +101,8 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
     let balancer = &Balancer::default();
     let is_stopping = &AtomicBool::new(false);
     let have_stopped = &AtomicBool::new(false);
-    let client = |number| Client::new(endpoints, number, options.seed).behind(balancer);
+    let orders_attempts = options.older.is_none() && Level::BUILD >= Level::STREAMS;
+    let client = |number| Client::new(endpoints, number, options.seed).behind(balancer, orders_attempts);
     thread::scope(|probes| {
         let _stop = SetOnDrop(have_stopped);
         for (node, address) in (1..).zip(&endpoints.addresses) {

@@ -43,6 +43,11 @@ impl Client<'_> {
         outcome
     }
 
+    /// Returns whether no attempt of the latest call can commit any more.
+    pub(super) fn has_ended_attempts(&self, outcome: &Outcome) -> bool {
+        self.doubts.is_empty() || (self.orders_attempts && matches!(outcome, Outcome::Done(_)))
+    }
+
     pub(super) fn change_node(&mut self) {
         self.node = 1 + self.chance.below(self.endpoints.addresses.len());
     }

@@ -108,7 +108,7 @@ impl Client<'_> {
             message.is_bucket_temporary = true;
             let outcome = self.send(&message);
             let answer = match &outcome {
-                _ if kind != "get" && !self.doubts.is_empty() => return false,
+                _ if kind != "get" && !self.has_ended_attempts(&outcome) => return false,
                 Outcome::Nothing | Outcome::Unknown => return false,
                 Outcome::Done(reply) if kind == "get" && reply.body != content => "other bytes",
                 Outcome::Done(_) => "success",

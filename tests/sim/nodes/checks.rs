@@ -222,6 +222,7 @@ pub fn digest_of(state: &State) -> u64 {
     for file in state.all_growing() {
         write!(all, "{file:?}").expect("it is memory");
     }
+    all.extend(state.floor().unwrap_or_default().0.to_le_bytes());
     hash(&all)
 }
 

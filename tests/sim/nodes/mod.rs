@@ -43,6 +43,7 @@ mod object_reads;
 mod object_times;
 mod one_way;
 mod parted;
+mod paused_writes;
 mod placed;
 mod prompt;
 mod readers;

@@ -1,6 +1,6 @@
 //! Tests attempts that their clients have given up, and calls that share the id of an SDK.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -66,7 +66,7 @@ fn attempt(request: Request<'_>, id: usize, number: u32) -> Request<'_> {
 
 /// Returns a filled cluster, the only holder of its shard, and a node that passes requests on.
 fn relaying() -> (Store, u64, u64) {
-    let store = Store::found(3, "1\ncopies = 1");
+    let store = Store::found_at(16, 3, "1\ncopies = 1");
     let holder = store.fleet.wait_some("the shard has one node", |fleet| {
         let holds = |node: &u64| fleet.status(*node).is_none_or(|one| !one["shards"][0].is_null());
         let holders = Vec::from_iter(fleet.numbers().filter(holds));
@@ -155,6 +155,132 @@ fn slow_no_relayed_attempt_commits_after_its_call_has_succeeded() {
         attempt(store.request(door, "PUT /data/k"), 9, 1).send(b"fork").succeeded();
         assert_eq!(store.done(door, "GET /data/k", b"").text(), "fork");
         fill(&store, door);
+    }
+}
+
+/// Place at which attempts stay until their calls have succeeded at another node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Pause {
+    BeforeLastByte,
+    InSocket,
+    /// The node waits for its majority.
+    BeforeConfirmation,
+    /// The proposal is with a leader that dies, so the node sends it again.
+    AfterProposal,
+}
+
+/// Returns the writes, and that of a part.
+fn writes_and_part<'a>(store: &Store, node: u64, part: &'a str) -> Vec<Sent<'a>> {
+    let mut all: Vec<Sent<'a>> = writes(store, node);
+    all.push((store.request(node, part), &[8; 20_000]));
+    all
+}
+
+/// Freezes a node with attempts, repeats them at another one, writes again, and lets the node go on. Returns
+/// whether the buckets, the key and the part have stayed as they were written last.
+fn overtake(store: &mut Store, pause: Pause, number: u32) -> [bool; 3] {
+    let leader = store.fleet.wait_leader();
+    let node = leader % 3 + 1;
+    let other = node % 3 + 1;
+    fill(store, node);
+    let (line, parts) = upload(store, other, "/data/parts", &[b"new"]);
+    let part = line.replace("POST", "PUT").replace('?', "?partNumber=1&");
+    let frozen = match pause {
+        Pause::BeforeLastByte => vec![],
+        Pause::InSocket => vec![node],
+        Pause::BeforeConfirmation => vec![leader, other],
+        Pause::AfterProposal => vec![leader],
+    };
+    frozen.iter().for_each(|one| store.fleet.signal(*one, libc::SIGSTOP));
+    let open = Vec::from_iter(writes_and_part(store, node, &part).into_iter().map(|(request, body)| {
+        let mut stream = TcpStream::connect(request.address).expect("it listens");
+        let mut bytes = [attempt(request, pause as usize, number).head(body).as_bytes(), body].concat();
+        let rest = bytes.split_off(bytes.len() - usize::from(pause == Pause::BeforeLastByte));
+        stream.write_all(&bytes).expect("the socket has room");
+        (stream, rest)
+    }));
+    sleep(UNDER_WAY / 3);
+    store.fleet.signal(node, libc::SIGSTOP);
+    if frozen.contains(&leader) {
+        store.fleet.kill(leader);
+        store.fleet.start(leader);
+        store.fleet.signal(other, libc::SIGCONT);
+    }
+    store.fleet.wait("the shard reads", |_| store.request(other, "HEAD /data").send(b"").status == 200);
+    for (request, body) in writes_and_part(store, other, &part) {
+        fill(store, other);
+        attempt(request, pause as usize, number + 1).send(body).succeeded();
+    }
+    fill(store, other);
+    store.done(other, &part, b"new");
+    store.fleet.signal(node, libc::SIGCONT);
+    for (mut stream, rest) in open {
+        let _any_end = stream.write_all(&rest).and_then(|()| stream.read_to_end(&mut Vec::new()));
+    }
+    store.fleet.all_ready();
+    [
+        store.done(other, "GET /", b"").all("Name") == ["data", "kept"],
+        store.request(other, "GET /data/k").send(b"").body == b"new",
+        store.request(other, &line).send(&parts).status == 200,
+    ]
+}
+
+/// A proxy kept the connections of abandoned attempts open. Their node woke, and undid what the clients had written
+/// after their calls.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_no_attempt_commits_after_its_call_has_succeeded_wherever_it_has_paused() {
+    let mut store = Store::found_at(16, 3, "1");
+    let pauses = [
+        (Pause::InSocket, 1),
+        (Pause::BeforeLastByte, 2),
+        (Pause::BeforeConfirmation, 1),
+        (Pause::AfterProposal, 1),
+    ];
+    assert_eq!(pauses.map(|(pause, number)| overtake(&mut store, pause, number)), [[true; 3]; 4]);
+}
+
+/// A later attempt may find its result there already. The earlier one then undid the next write all the same.
+#[test]
+fn a_success_without_a_change_ends_the_earlier_attempts_and_a_fork_loses_no_write() {
+    let store = Store::found_at(16, 1, "1");
+    fill(&store, 1);
+    let sent = |line, number| attempt(store.request(1, line), 1, number);
+    store.done(1, "PUT /gone", b"");
+    sent("PUT /gone", 2).send(b"").succeeded();
+    store.done(1, "DELETE /data/k", b"");
+    sent("DELETE /data/k", 2).with("if-match", "*").send(b"").succeeded();
+    sent("PUT /data/k", 3).send(b"old").succeeded();
+    sent("POST /data/k?uploads=", 2).send(b"").succeeded();
+    fill(&store, 1);
+    let late = [
+        sent("POST /data/k?uploads=", 1).send(b""),
+        sent("PUT /gone", 1).send(b""),
+        sent("DELETE /data/k", 1).with("if-match", "*").send(b""),
+        sent("PUT /data/k", 1).send(b"old"),
+        sent("PUT /data/k", 2).send(b"old"),
+    ];
+    assert_eq!(late.map(|reply| reply.error()), ["400 RequestTimeout"; 5]);
+    assert_unchanged(&store, 1);
+    sent("PUT /data/k", 3).send(b"old").succeeded();
+    assert_eq!(store.done(1, "GET /data/k", b"").text(), "old");
+}
+
+/// The attempts of one call reach the holder straight, and through another node.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_relayed_and_direct_attempts_end_each_other() {
+    let (store, holder, door) = relaying();
+    // In the last call, the third attempt succeeds through the receipt of the first.
+    let calls = [(&[2][..], holder, door, 1), (&[2], door, holder, 1), (&[1, 3], door, holder, 2)];
+    for (id, (numbers, first, second, late)) in calls.into_iter().enumerate() {
+        let put = |node, number| attempt(store.request(node, "PUT /data/k"), id, number).send(b"old");
+        numbers.iter().for_each(|number| drop(put(first, *number).succeeded()));
+        fill(&store, door);
+        assert_eq!(put(second, late).error(), "400 RequestTimeout", "call {id}");
+        assert_unchanged(&store, door);
     }
 }
 
