@@ -44,12 +44,14 @@ impl Streams {
     /// Serves a peer's stream until it ends.
     pub(crate) async fn receive(self: Rc<Self>, peer: NodeId, stream: Stream) {
         let (sender, mut receiver) = stream.split();
-        let inflow = Inflow { streams: &self, peer, sender, sink: Sink::default(), is_asked: Cell::default() };
+        let inflow =
+            Inflow { streams: &self, peer, sender, sink: Sink::default(), is_asked: Cell::default() };
         let this = &inflow;
-        let jobs = stream::unfold((&mut receiver, Content::Ended), move |(receiver, mut content)| async move {
-            let message = receiver.receive().await.ok()?;
-            Some((this.job_of(message, &mut content).await, (receiver, content)))
-        });
+        let jobs =
+            stream::unfold((&mut receiver, Content::Ended), move |(receiver, mut content)| async move {
+                let message = receiver.receive().await.ok()?;
+                Some((this.job_of(message, &mut content).await, (receiver, content)))
+            });
         match inflow.sink.run(jobs, async |answer| this.answer(answer).await).await {
             Ok(()) => {}
             Err(ChangeError::DiskFull { .. }) => {
@@ -77,7 +79,9 @@ impl Inflow<'_> {
                 *content = Content::Arriving(Box::new(TreeHasher::new(store.kernel())));
                 Ok(self.sink.begin(Rc::new(draft)))
             }
-            (Step::Join(parts), Content::Ended, None) if may_begin => Box::pin(self.join(&parts, content)).await,
+            (Step::Join(parts), Content::Ended, None) if may_begin => {
+                Box::pin(self.join(&parts, content)).await
+            }
             (Step::Data { offset }, Content::Arriving(mut hasher), Some(piece)) => {
                 let job = self.take_piece(&mut hasher, offset, piece).await;
                 *content = Content::Arriving(hasher);
@@ -94,13 +98,19 @@ impl Inflow<'_> {
         }
     }
 
-    async fn take_piece(&self, hasher: &mut TreeHasher, offset: u64, mut piece: Buffer) -> Result<Job, ChangeError> {
+    async fn take_piece(
+        &self,
+        hasher: &mut TreeHasher,
+        offset: u64,
+        mut piece: Buffer,
+    ) -> Result<Job, ChangeError> {
         let bytes = piece.filled().len();
         let follows = offset == hasher.len() && offset.is_multiple_of(LEAF_BYTES as u64);
         if !follows || offset + bytes as u64 > SEGMENT_BYTES_MAX {
             return Err(out_of_order());
         }
         self.streams.receiving.pass(bytes).await;
+        self.streams.bytes_received.add(bytes as u64);
         self.streams.stats.bytes_fetched.add(bytes as u64);
         self.streams.stats.peers.count(self.peer, |peer| peer.bytes_fetched.add(bytes as u64));
         hasher.update(piece.filled());
@@ -110,7 +120,6 @@ impl Inflow<'_> {
 
     fn end(&self, sent: Digested, found: VerifiedChunks) -> Result<Job, ChangeError> {
         if found.root() != sent.root && !broken::is(Broken::ChunksUnverified) {
-            self.streams.stats.bytes_refetched.add(found.len());
             let why = "the content has arrived with another digest; check the network and the sender's disk";
             return Err(ChangeError::Refused { ordinal: None, why: why.to_owned() });
         }
@@ -125,7 +134,8 @@ impl Inflow<'_> {
             if let Ok(joined) = timeout(REPORT_INTERVAL, joining.as_mut()).await {
                 break joined?;
             }
-            let broke = |error| ChangeError::Refused { ordinal: None, why: format!("the join has ended: {error}") };
+            let broke =
+                |error| ChangeError::Refused { ordinal: None, why: format!("the join has ended: {error}") };
             self.sender.ready().await.map_err(broke)?;
             if has_moved.take() {
                 self.answer(Answer::Written(0)).await;

@@ -9,7 +9,7 @@ use crate::config::Work;
 use crate::ids::NodeId;
 use crate::replica::Replica;
 use crate::shard::join::Joiner;
-use crate::stats::TransferStats;
+use crate::stats::{Counter, TransferStats};
 use crate::transfer::{Pace, Pacer};
 
 /// Owner of the limits of a shard's streams.
@@ -17,6 +17,8 @@ pub struct Streams {
     pub(super) replica: Rc<Replica>,
     pub(super) joiner: Rc<Joiner>,
     pub(super) stats: Rc<TransferStats>,
+    /// Part of the received bytes of the shard that streams have brought.
+    pub bytes_received: Counter,
     /// Limits on the rate. A put waits for its stream, so that is live work, also for a node that catches up.
     pub(super) receiving: Pace,
     pub(super) sending: Pace,
@@ -48,6 +50,7 @@ impl Streams {
             stats: Rc::clone(stats),
             receiving: receiving.of(Work::Live),
             sending: sending.of(Work::Live),
+            bytes_received: Counter::default(),
             memory: Cell::default(),
             links: RefCell::default(),
         }

@@ -53,7 +53,8 @@ impl Budget {
         let stats = shard.stats();
         // Data that could not be written is fetched again.
         let refused = [Failure::Disk, Failure::DiskFull].map(|failure| stats.failures[failure.place()].get());
-        let fetched = stats.bytes_fetched.get() - stats.bytes_refetched.get();
+        let fetched =
+            stats.bytes_fetched.get() - stats.bytes_refetched.get() - shard.streams.bytes_received.get();
         let fetched = fetched - *budget.before.get_or_insert(fetched);
         if refused == [0, 0] && fetched > budget.bytes {
             return Err(Violation(format!(
