@@ -228,7 +228,10 @@ impl Shard {
             self.readers.review().await;
             replica.store.discard_useless().await;
             let is_listed = |path: &str| replica.manifest().by_path(path).is_some();
-            replica.store.drop_put_drafts(|path| !self.objects.is_claimed(path) && !is_listed(path)).await;
+            replica
+                .store
+                .drop_put_drafts(|path| !self.objects.hidden.is_claimed(path) && !is_listed(path))
+                .await;
         }
     }
 }

@@ -14,6 +14,7 @@
 //! | `streams` | brings the contents of puts into drafts on all holders |
 //! | `commits` | digests the files of a batch, proposes it, and waits for its durability |
 //! | `copies` | asks the holders what they have before a node gives its copy up |
+//! | `hidden` | brings large puts to a majority while the cluster is below level 16 |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
 //! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
 //! | `registrar` | a durable queue of changes, for engines that cannot wait for a commit |
@@ -26,6 +27,7 @@ mod commits;
 mod copies;
 mod events;
 mod health;
+mod hidden;
 mod join;
 mod lifecycle;
 mod objects;

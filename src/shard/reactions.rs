@@ -23,7 +23,7 @@ impl Shard {
                 self.entry_applied(index, &effect);
                 self.uploads.note(&effect.changes, state);
                 self.fence_applied(state, false);
-                self.objects.watch_hidden(effect.changes.came());
+                self.objects.hidden.watch(effect.changes.came());
                 self.objects.note_clock(effect.changes.came());
                 if state.has_changed_growing() {
                     self.tails.compare(state);
@@ -70,7 +70,7 @@ impl Shard {
             }
             ReplicationEvent::Unlisted(id) => self.readers.let_go(id),
             ReplicationEvent::Compared(unlisted) => {
-                self.objects.watch_hidden(self.replica.manifest().hidden());
+                self.objects.hidden.watch(self.replica.manifest().hidden());
                 self.health.forget_unlisted_repairs();
                 unlisted.into_iter().for_each(|id| self.replication.remove(id));
                 self.readers.advance_readable();

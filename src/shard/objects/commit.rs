@@ -1,9 +1,6 @@
 //! Commits a batch of objects. Its entry is proposed only when a majority has every byte that the entry does not carry.
 
 use std::mem::take;
-use std::pin::pin;
-
-use futures_util::future::{Either, select};
 
 use super::plan::{Plan, Uploaded, check_batch};
 use super::state::{Claim, Objects};
@@ -11,23 +8,16 @@ use super::streamed::BatchStreams;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::INLINE_CHANGES_MAX;
 use crate::manifest::{self, Outcome, Reason, Refusal};
-use crate::replica::{FullDisks, Prepared, Recognition, Rules};
+use crate::replica::{Prepared, Recognition, Rules};
 use crate::shard::commits::Pending;
+use crate::shard::hidden::HiddenPaths;
 use crate::shard::replication::Replication;
 use crate::types::batch::{Batch, Step};
 use crate::types::caller::LATER_ATTEMPT;
-use crate::types::change::{ChangeError, ChangeOptions, Committed, Durability};
+use crate::types::change::{ChangeError, ChangeOptions, Committed};
 use crate::types::content::{Damage, PutContent};
-use crate::uring::{self, Core};
-
-/// Wait for the announcements of a source, after which the voters are asked for it.
-const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
-/// Time for which the other voters have to be full before a put that waits for them fails.
-const FULL_FOR: Nanos = Nanos::from_millis(500);
-/// Rate at which a slow disk is read.
-const HASHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
+use crate::uring::Core;
 
 impl Objects {
     /// Commits a batch. The time-out limits each wait for a leader, and each wait in which no bytes move.
@@ -53,7 +43,8 @@ impl Objects {
         check_batch(batch)?;
         self.check_private(batch)?;
         let bytes = batch.contents.iter().map(PutContent::memory_bytes).sum();
-        let mut claim = Claim::new(self, bytes).ok_or(ChangeError::TooMany)?;
+        let _claim = Claim::new(self, bytes).ok_or(ChangeError::TooMany)?;
+        let mut hidden_paths = HiddenPaths::new(&self.hidden);
         let lost_before = self.proposals.rights_lost();
         // The rare steps are boxed, to keep the future of a small put small.
         if batch.has_files() && self.replica.level() < Level::OBJECTS {
@@ -80,7 +71,12 @@ impl Objects {
             if self.proposals.has_streams() {
                 streams = Box::pin(self.stream_large(batch, &mut uploaded, timeout)).await?;
             } else {
-                Box::pin(self.upload_large(batch, &mut uploaded, &mut claim, timeout)).await?;
+                let is_large = |at: usize| uploaded[at].is_none();
+                let entries =
+                    Box::pin(self.hidden.register(batch, is_large, &mut hidden_paths, timeout)).await?;
+                for (place, entry) in uploaded.iter_mut().filter(|one| one.is_none()).zip(entries) {
+                    *place = Some(Uploaded::Hidden(entry));
+                }
             }
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
@@ -199,147 +195,6 @@ impl Objects {
         }
         batch.token = own_token(batch);
         Ok(())
-    }
-
-    /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
-    async fn secure_sources(&self, plan: &mut Plan, timeout: Nanos) -> Result<(), ChangeError> {
-        let has_landed = |id| self.replication.has_reached(Durability::LandedQuorum, &[id]);
-        let logged = plan
-            .sources
-            .iter()
-            .filter(|(_, source)| self.replication.is_inline(source) && !has_landed(source.id));
-        for (at, source) in logged.take(INLINE_CHANGES_MAX) {
-            let found =
-                self.replication.inline_file(source).await.map(|file| self.digest_inline(file.content));
-            if let Some((object, found)) = plan.objects[*at].as_mut().zip(found) {
-                object.inline = found.inline.filter(|_| found.root == source.root);
-            }
-        }
-        let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
-        // Announcements go by log entries, so a file that stays missing hides the others of its entry.
-        if plan.sources.values().any(|source| !source.is_hidden()) && timeout > ANNOUNCED_WITHIN {
-            let announced =
-                self.wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN).await;
-            if announced.is_ok() || self.copies.has_majority(&ids).await {
-                return Ok(());
-            }
-        }
-        // A node that has equal bytes hashes them, and fetches nothing.
-        let bytes: u64 = plan.sources.values().map(|source| source.bytes).sum();
-        let timeout = timeout.plus(Nanos::from_secs(bytes / HASHED_BYTES_A_SECOND_MIN));
-        let landed = {
-            let landed = pin!(self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout));
-            match select(landed, pin!(self.until_full(plan))).await {
-                Either::Left((landed, _)) => landed,
-                Either::Right(_) => Err(0),
-            }
-        };
-        landed.map_err(|at| match self.replication.lacks_majority_with_space() {
-            true if self.replica.is_reserve_reached() => ChangeError::from(FullDisks::Own),
-            true => ChangeError::from(FullDisks::Others),
-            false => ChangeError::NoMajority { path: paths[at].to_owned() },
-        })
-    }
-
-    /// Waits until no majority can take the new contents of a plan. A refusal has to last: a trash may give way.
-    async fn until_full(&self, plan: &Plan) {
-        let has_new = plan.sources.values().any(|source| source.is_hidden());
-        let is_full = || has_new && self.replication.lacks_majority_with_space();
-        loop {
-            self.replica.changed.until(|| is_full().then_some(())).await;
-            if uring::timeout(FULL_FOR, self.replica.changed.until(|| (!is_full()).then_some(())))
-                .await
-                .is_err()
-            {
-                return;
-            }
-        }
-    }
-
-    /// Waits until a majority has the segments of these paths. The time-out limits each wait in which no bytes move.
-    pub(crate) async fn wait_for_majority(
-        &self,
-        paths: &[String],
-        timeout: Nanos,
-    ) -> Result<(), ChangeError> {
-        let machine = self.replica.group().machine();
-        let listed = paths.iter().filter_map(|path| Some((machine.borrow().by_path(path)?.id, path)));
-        let (ids, paths): (Vec<_>, Vec<_>) = listed.unzip();
-        match self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await {
-            // Announcements go by log entries, so a file that stays missing hides the others of its entry.
-            Err(at) if !self.copies.has_majority(&ids).await => {
-                Err(ChangeError::NoMajority { path: paths[at].clone() })
-            }
-            Ok(()) | Err(_) => Ok(()),
-        }
-    }
-
-    /// Waits for the durability of a batch that is committed. Its objects are on a majority already.
-    async fn wait_durable(
-        &self,
-        batch: &Batch,
-        committed: Committed,
-        timeout: Nanos,
-    ) -> Result<Committed, ChangeError> {
-        let files = batch.steps.iter().filter(|step| step.target().is_some()).zip(&committed.segments);
-        let awaited =
-            files.filter(|(step, _)| batch.durability.is_some() || matches!(step, Step::Register(_)));
-        let ids = Vec::from_iter(awaited.map(|(_, id)| *id));
-        if ids.is_empty() {
-            let voters =
-                self.replica.group().voter_sets().into_iter().map(|set| set.len()).min().unwrap_or_default();
-            let majority = u32::try_from(voters / 2 + 1).unwrap_or(u32::MAX);
-            return Ok(Committed { landed: committed.landed.max(majority), ..committed });
-        }
-        let durability = batch.durability.unwrap_or(Durability::LandedQuorum);
-        let reached = Box::pin(self.wait_while_bytes_move(&ids, durability, timeout)).await;
-        reached.map_err(|_| ChangeError::OutcomeUnknown)?;
-        Ok(Committed {
-            landed: self.replication.landed_on(&self.replica.members(), &ids).max(1),
-            ..committed
-        })
-    }
-
-    /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
-    /// time-out without progress. A member that works through earlier entries makes progress too.
-    async fn wait_while_bytes_move(
-        &self,
-        ids: &[SegmentId],
-        durability: Durability,
-        timeout: Nanos,
-    ) -> Result<(), usize> {
-        let _impatience = self.replication.hurry_for(ids, durability);
-        let stats = self.replication.stats();
-        let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
-        let (mut done, mut most, first) = (0, None, moved());
-        let index = ids.iter().map(|id| id.index).max().unwrap_or_default();
-        loop {
-            let (before, behind) = ((done, moved()), self.replication.behind(index));
-            let all = self.replica.changed.until(|| {
-                done += ids[done..]
-                    .iter()
-                    .take_while(|id| self.replication.has_reached(durability, &[**id]))
-                    .count();
-                (done == ids.len()).then_some(())
-            });
-            if uring::timeout(timeout, all).await.is_ok() {
-                return Ok(());
-            }
-            // The counters include other files, whose traffic must not prolong the wait for ever.
-            let most = *most.get_or_insert_with(|| moved() - first + self.bytes_to_move(ids));
-            let catches_up = (self.replication.behind(index).iter())
-                .any(|(node, installed)| behind.get(node).is_some_and(|then| then < installed));
-            if done == before.0 && !catches_up && (moved() == before.1 || moved() - first > most) {
-                return Err(done);
-            }
-        }
-    }
-
-    /// Returns the bytes that bring these segments, and the hidden ones beside them, to all members.
-    fn bytes_to_move(&self, ids: &[SegmentId]) -> u64 {
-        let state = self.replica.manifest();
-        let entries = ids.iter().filter_map(|id| state.entry(id)).chain(state.hidden());
-        entries.map(|entry| entry.bytes).sum::<u64>() * self.replica.members().len() as u64
     }
 
     /// Checks the conditions on this node's manifest, unless the batch was committed before.

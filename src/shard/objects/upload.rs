@@ -1,37 +1,26 @@
-//! Prepares the contents of puts. A small one is digested in memory, and a large one becomes a hidden segment.
+//! Admits the contents of puts, keeps their private files, and digests those that travel in the entry.
 
-use std::mem::{replace, take};
+use std::mem::take;
 use std::ops::Range;
 use std::rc::Rc;
 
-use futures_util::future::join_all;
-
 use super::plan::{ObjectContent, Uploaded};
-use super::state::{Claim, Objects};
+use super::state::Objects;
 use crate::digest::TreeHasher;
 use crate::ids::Nanos;
-use crate::journal::Change;
 use crate::limits::{BATCH_OPERATIONS_MAX, INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
-use crate::manifest::Entry;
-use crate::replica::{FullDisks, Prepared, Rules, disk_failure};
-use crate::segment::DigestError;
-use crate::shard::commits::{FileError, FileSource, Pending};
+use crate::replica::{FullDisks, disk_failure};
 use crate::shard::replication::{Grants, Replication};
 use crate::types::batch::{Batch, Step};
-use crate::types::change::{ChangeError, ChangeOptions, Committed};
-use crate::types::content::{Arrival, PrivateFile, PutContent};
+use crate::types::change::ChangeError;
+use crate::types::content::{PrivateFile, PutContent};
 use crate::uring::{self, Priority, Room};
-
-/// Files of one batch that are written and registered at a time.
-const UPLOADS_MAX: usize = 16;
-/// Bytes in memory that are summed before other tasks get the core, in less than a millisecond.
-const SUMMED_BYTES_MAX: usize = 4 << 20;
 
 impl Objects {
     /// Creates an empty private file.
     pub(crate) async fn create_private(&self) -> Result<PrivateFile, ChangeError> {
         let _turn = self.turns.take().await;
-        let name = self.write_private(&[]).await?;
+        let name = self.replica.store.create_private(&[]).await.map_err(disk_failure)?;
         Ok(PrivateFile { folder: self.replica.store.checkpoints_folder(), name, arrival: None })
     }
 
@@ -174,86 +163,6 @@ impl Objects {
         }
     }
 
-    /// Registers the contents that `take_small` has left, each under a hidden path.
-    pub(super) async fn upload_large(
-        &self,
-        batch: &mut Batch,
-        uploaded: &mut [Option<Uploaded>],
-        claim: &mut Claim<'_>,
-        timeout: Nanos,
-    ) -> Result<(), ChangeError> {
-        let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));
-        let all = puts.zip(&mut batch.contents).zip(uploaded);
-        let mut large = Vec::from_iter(all.filter(|(_, uploaded)| uploaded.is_none()));
-        for some in large.chunks_mut(UPLOADS_MAX) {
-            let uploads = some.iter_mut().map(|((step, content), _)| {
-                let content = replace(&mut **content, PutContent::Bytes(Vec::new()));
-                self.upload(content, step.path(), claim.hide(), batch.compacts, timeout)
-            });
-            let entries = join_all(uploads).await;
-            for ((_, uploaded), entry) in some.iter_mut().zip(entries) {
-                **uploaded = Some(Uploaded::Hidden(entry?));
-            }
-        }
-        Ok(())
-    }
-
-    /// Registers the content for `path` under a hidden path.
-    async fn upload(
-        &self,
-        content: PutContent,
-        path: &str,
-        hidden: String,
-        compacts: bool,
-        timeout: Nanos,
-    ) -> Result<Rc<Entry>, ChangeError> {
-        let (arrival, name) = match content {
-            PutContent::Bytes(bytes) => (Some(arrival_of(&bytes).await), self.write_private(&bytes).await?),
-            PutContent::File(mut file) => (file.arrival.take(), file.into_name()),
-            PutContent::Streamed(_) => return Err(ChangeError::TooMany),
-        };
-        let registered = self.register_hidden(&name, arrival, path, &hidden, compacts, timeout).await;
-        self.replica.store.remove_private(&name).await;
-        let entry = self.replica.manifest().by_path(&hidden).cloned();
-        match registered {
-            // The caller's batch was not sent, so its outcome is not in doubt.
-            Ok(_) | Err(ChangeError::OutcomeUnknown) => entry
-                .filter(|_| registered.is_ok())
-                .ok_or_else(|| ChangeError::NoMajority { path: path.to_owned() }),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Commits a hidden segment with the content of a private file. Errors name the `path` of the put.
-    async fn register_hidden(
-        &self,
-        name: &str,
-        arrival: Option<Arrival>,
-        path: &str,
-        hidden: &str,
-        compacts: bool,
-        timeout: Nanos,
-    ) -> Result<Committed, ChangeError> {
-        let prepared = Prepared { rules: Rules::Objects, compacts, ..Prepared::default() };
-        let (mut pending, changes) =
-            (Pending::begin(&self.commits, prepared).await?, [Change::register(hidden)]);
-        let source = FileSource::Put(name, arrival.as_ref().map(|arrival| arrival.crc));
-        let mut added = pending.add(&changes[0], source).await;
-        let mut cause = None;
-        if let Err(FileError::Digest { path: named, error }) = &mut added {
-            path.clone_into(named);
-            if let DigestError::Disk(error) = error {
-                let damaged = arrival.filter(|_| error.errno.0 == libc::EBADMSG);
-                cause = match damaged {
-                    Some(arrival) => Some(arrival.damage.report(&self.replica.store.checkpoints_folder())),
-                    None => error.is_disk_full().then(|| ChangeError::from(FullDisks::Own)),
-                };
-            }
-        }
-        let finished = pending.finish(added, &changes, ChangeOptions::default().within(timeout)).await;
-        finished.map_err(|error| cause.unwrap_or(error))?.map_err(ChangeError::refused)
-    }
-
     /// Refuses a private file that another shard or node has created.
     pub(super) fn check_private(&self, batch: &Batch) -> Result<(), ChangeError> {
         let puts = (0..).zip(&batch.steps).filter(|(_, step)| matches!(step, Step::Put(_)));
@@ -269,19 +178,4 @@ impl Objects {
     fn owns(&self, file: &PrivateFile) -> bool {
         file.folder == self.replica.store.checkpoints_folder()
     }
-
-    async fn write_private(&self, content: &[u8]) -> Result<String, ChangeError> {
-        self.replica.store.create_private(content).await.map_err(disk_failure)
-    }
-}
-
-async fn arrival_of(content: &[u8]) -> Arrival {
-    let mut sum = crc32fast::Hasher::new();
-    for (index, bytes) in content.chunks(SUMMED_BYTES_MAX).enumerate() {
-        if index > 0 {
-            uring::yield_now().await;
-        }
-        sum.update(bytes);
-    }
-    Arrival::of(sum.finalize())
 }

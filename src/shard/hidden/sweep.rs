@@ -5,7 +5,7 @@
 
 use std::rc::Rc;
 
-use super::state::Objects;
+use super::state::Hidden;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
@@ -19,9 +19,9 @@ const INTERVAL: Nanos = Nanos::from_millis(500);
 /// Time without an answer of a node after which the leader ends the large puts of that node.
 const SILENCE_MAX: Nanos = Nanos::from_secs(5);
 
-impl Objects {
+impl Hidden {
     /// Begins to watch the hidden segments, if any of these entries is one.
-    pub(crate) fn watch_hidden<'a>(self: &Rc<Self>, mut entries: impl Iterator<Item = &'a Rc<Entry>>) {
+    pub(crate) fn watch<'a>(self: &Rc<Self>, mut entries: impl Iterator<Item = &'a Rc<Entry>>) {
         if entries.any(|entry| entry.is_hidden()) && !self.is_sweeping.replace(true) {
             self.replica.spawn(Priority::Urgent, Rc::clone(self).sweep_hidden());
         }

@@ -1,0 +1,164 @@
+//! Waits for segments to land on other nodes: the sources of a batch before its commit, and its files after it.
+
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
+
+use super::plan::Plan;
+use super::state::Objects;
+use crate::ids::{Nanos, SegmentId};
+use crate::limits::INLINE_CHANGES_MAX;
+use crate::replica::FullDisks;
+use crate::types::batch::{Batch, Step};
+use crate::types::change::{ChangeError, Committed, Durability};
+use crate::uring;
+
+/// Wait for the announcements of a source, after which the voters are asked for it.
+const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
+/// Time for which the other voters have to be full before a put that waits for them fails.
+const FULL_FOR: Nanos = Nanos::from_millis(500);
+/// Rate at which a slow disk is read.
+const HASHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
+
+impl Objects {
+    /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
+    pub(super) async fn secure_sources(&self, plan: &mut Plan, timeout: Nanos) -> Result<(), ChangeError> {
+        let has_landed = |id| self.replication.has_reached(Durability::LandedQuorum, &[id]);
+        let logged = plan
+            .sources
+            .iter()
+            .filter(|(_, source)| self.replication.is_inline(source) && !has_landed(source.id));
+        for (at, source) in logged.take(INLINE_CHANGES_MAX) {
+            let found =
+                self.replication.inline_file(source).await.map(|file| self.digest_inline(file.content));
+            if let Some((object, found)) = plan.objects[*at].as_mut().zip(found) {
+                object.inline = found.inline.filter(|_| found.root == source.root);
+            }
+        }
+        let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
+        // Announcements go by log entries, so a file that stays missing hides the others of its entry.
+        if plan.sources.values().any(|source| !source.is_hidden()) && timeout > ANNOUNCED_WITHIN {
+            let announced =
+                self.wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN).await;
+            if announced.is_ok() || self.copies.has_majority(&ids).await {
+                return Ok(());
+            }
+        }
+        // A node that has equal bytes hashes them, and fetches nothing.
+        let bytes: u64 = plan.sources.values().map(|source| source.bytes).sum();
+        let timeout = timeout.plus(Nanos::from_secs(bytes / HASHED_BYTES_A_SECOND_MIN));
+        let landed = {
+            let landed = pin!(self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout));
+            match select(landed, pin!(self.until_full(plan))).await {
+                Either::Left((landed, _)) => landed,
+                Either::Right(_) => Err(0),
+            }
+        };
+        landed.map_err(|at| match self.replication.lacks_majority_with_space() {
+            true if self.replica.is_reserve_reached() => ChangeError::from(FullDisks::Own),
+            true => ChangeError::from(FullDisks::Others),
+            false => ChangeError::NoMajority { path: paths[at].to_owned() },
+        })
+    }
+
+    /// Waits until no majority can take the new contents of a plan. A refusal has to last: a trash may give way.
+    async fn until_full(&self, plan: &Plan) {
+        let has_new = plan.sources.values().any(|source| source.is_hidden());
+        let is_full = || has_new && self.replication.lacks_majority_with_space();
+        loop {
+            self.replica.changed.until(|| is_full().then_some(())).await;
+            if uring::timeout(FULL_FOR, self.replica.changed.until(|| (!is_full()).then_some(())))
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    /// Waits until a majority has the segments of these paths. The time-out limits each wait in which no bytes move.
+    pub(crate) async fn wait_for_majority(
+        &self,
+        paths: &[String],
+        timeout: Nanos,
+    ) -> Result<(), ChangeError> {
+        let machine = self.replica.group().machine();
+        let listed = paths.iter().filter_map(|path| Some((machine.borrow().by_path(path)?.id, path)));
+        let (ids, paths): (Vec<_>, Vec<_>) = listed.unzip();
+        match self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await {
+            // Announcements go by log entries, so a file that stays missing hides the others of its entry.
+            Err(at) if !self.copies.has_majority(&ids).await => {
+                Err(ChangeError::NoMajority { path: paths[at].clone() })
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Waits for the durability of a batch that is committed. Its objects are on a majority already.
+    pub(super) async fn wait_durable(
+        &self,
+        batch: &Batch,
+        committed: Committed,
+        timeout: Nanos,
+    ) -> Result<Committed, ChangeError> {
+        let files = batch.steps.iter().filter(|step| step.target().is_some()).zip(&committed.segments);
+        let awaited =
+            files.filter(|(step, _)| batch.durability.is_some() || matches!(step, Step::Register(_)));
+        let ids = Vec::from_iter(awaited.map(|(_, id)| *id));
+        if ids.is_empty() {
+            let voters =
+                self.replica.group().voter_sets().into_iter().map(|set| set.len()).min().unwrap_or_default();
+            let majority = u32::try_from(voters / 2 + 1).unwrap_or(u32::MAX);
+            return Ok(Committed { landed: committed.landed.max(majority), ..committed });
+        }
+        let durability = batch.durability.unwrap_or(Durability::LandedQuorum);
+        let reached = Box::pin(self.wait_while_bytes_move(&ids, durability, timeout)).await;
+        reached.map_err(|_| ChangeError::OutcomeUnknown)?;
+        Ok(Committed {
+            landed: self.replication.landed_on(&self.replica.members(), &ids).max(1),
+            ..committed
+        })
+    }
+
+    /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
+    /// time-out without progress. A member that works through earlier entries makes progress too.
+    async fn wait_while_bytes_move(
+        &self,
+        ids: &[SegmentId],
+        durability: Durability,
+        timeout: Nanos,
+    ) -> Result<(), usize> {
+        let _impatience = self.replication.hurry_for(ids, durability);
+        let stats = self.replication.stats();
+        let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
+        let (mut done, mut most, first) = (0, None, moved());
+        let index = ids.iter().map(|id| id.index).max().unwrap_or_default();
+        loop {
+            let (before, behind) = ((done, moved()), self.replication.behind(index));
+            let all = self.replica.changed.until(|| {
+                done += ids[done..]
+                    .iter()
+                    .take_while(|id| self.replication.has_reached(durability, &[**id]))
+                    .count();
+                (done == ids.len()).then_some(())
+            });
+            if uring::timeout(timeout, all).await.is_ok() {
+                return Ok(());
+            }
+            // The counters include other files, whose traffic must not prolong the wait for ever.
+            let most = *most.get_or_insert_with(|| moved() - first + self.bytes_to_move(ids));
+            let catches_up = (self.replication.behind(index).iter())
+                .any(|(node, installed)| behind.get(node).is_some_and(|then| then < installed));
+            if done == before.0 && !catches_up && (moved() == before.1 || moved() - first > most) {
+                return Err(done);
+            }
+        }
+    }
+
+    /// Returns the bytes that bring these segments, and the hidden ones beside them, to all members.
+    fn bytes_to_move(&self, ids: &[SegmentId]) -> u64 {
+        let state = self.replica.manifest();
+        let entries = ids.iter().filter_map(|id| state.entry(id)).chain(state.hidden());
+        entries.map(|entry| entry.bytes).sum::<u64>() * self.replica.members().len() as u64
+    }
+}
