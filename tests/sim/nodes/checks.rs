@@ -10,7 +10,7 @@ use ringway::cluster::Level;
 use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::internal::{CoreProbe, Watch};
 use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, GENERATION_INDEX_LEAP, PROPOSALS_IN_FLIGHT_MAX};
-use ringway::manifest::{Change, Entry, State};
+use ringway::manifest::{Change, Entry, State, UPLOADS_PREFIX};
 use ringway::raft::{Applied, Group, GroupConfig, GroupRole, Machine};
 use ringway::segment::Sabotage;
 use ringway::shard::Shard;
@@ -38,7 +38,7 @@ pub const BUCKET_RECORD: &str = ".ringway-buckets/bucket";
 
 /// Returns whether clients put a path, so that it has no origin.
 pub fn is_object(path: &str) -> bool {
-    [OBJECTS, BUCKET, BUCKET_RECORD].iter().any(|beginning| path.starts_with(beginning))
+    [OBJECTS, BUCKET, BUCKET_RECORD, UPLOADS_PREFIX].iter().any(|beginning| path.starts_with(beginning))
 }
 
 /// One change of the manifest, in the checkers' own types.

@@ -1,6 +1,7 @@
 //! Products that are broken on purpose. The campaign's own seeds find each of them.
 //!
 //! A search looks only at the seeds whose plans have the items that the fault needs, and leaves their other items out.
+//! The variable `ONLY` tries other items.
 
 use ringway::broken::Broken;
 use support::seeds::search;
@@ -9,7 +10,7 @@ use crate::nodes::broken::with;
 
 use super::plan::Item::{self, *};
 use super::plan::{FEATURES, Plan};
-use super::verdict::{play, reduce};
+use super::verdict::{items_of, play, reduce};
 
 /// Number of seeds among which a search looks for plans.
 const SEEDS: u64 = 1_000_000;
@@ -26,6 +27,8 @@ fn plan_with(seed: u64, items: &[Item]) -> Option<Plan> {
 
 /// Checks that a checker finds a fault. A seed other than the recorded one counts if the sound product passes it.
 fn finds(checker: &str, broken: Broken, recorded: u64, items: &[Item]) {
+    let chosen = items_of("ONLY");
+    let items = chosen.as_deref().unwrap_or(items);
     let mut runs = 0;
     let attempt = |seed| {
         let plan = (runs < RUNS_MAX).then(|| plan_with(seed, items))??;
@@ -109,7 +112,39 @@ faults! {
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 11, [Objects];
-    slow_a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, Kill];
+    slow_a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, LateUpgrade, Kill];
+    slow_a_draft_without_a_flush_is_found:
+        "named_bytes", DraftUnflushed, 1, [Objects, Streams];
+    slow_a_draft_without_a_durable_name_is_found:
+        "named_bytes", DraftNameUnflushed, 1, [Objects, Streams];
+    slow_a_draft_whose_flush_has_failed_is_found:
+        "named_bytes", DraftFlushErrorIgnored, 1, [Objects, Ambush, FailingDisk];
+    slow_an_inherited_draft_without_a_flush_is_found:
+        "flushed", FoundDraftUnflushed, 1, [Objects, Ambush, Kill];
+    slow_a_draft_that_goes_with_its_stream_is_found:
+        "named_bytes", DraftDroppedUnswept, 1, [Objects, Ambush, Kill];
+    slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
+        "named_bytes", DraftReleasedEarly, 1, [Objects, Ambush, SlowDisk];
+    slow_a_draft_that_goes_at_a_start_is_found:
+        "named_bytes", DraftsDroppedAtStart, 1, [Objects, Ambush, PowerCut];
+    slow_a_draft_that_goes_before_its_object_lands_is_found:
+        "named_bytes", AwaitedDraftDropped, 1, [Objects, Ambush, SlowDisk];
+    slow_a_draft_that_is_released_in_doubt_is_found:
+        "named_bytes", ReleasedInDoubt, 1, [Objects, Ambush, Partition];
+    slow_a_put_below_the_floor_is_found:
+        "named_bytes", FloorIgnored, 1, [Objects, Ambush, HandOver];
+    slow_a_confirmation_from_before_a_sweep_is_found:
+        "named_bytes", OldConfirmationCounted, 1, [Objects, Ambush, Partition];
+    slow_a_confirmation_of_former_voters_is_found:
+        "floor", FloorIgnoresVoters, 1, [Objects, Vote];
+    slow_an_attempt_after_its_call_is_found:
+        "linearizable", LaterAttemptIgnored, 1, [Objects, Ambush, HandOver];
+    slow_an_object_whose_time_falls_is_found:
+        "object_times", ObjectTimeFalls, 1, [Objects, Ambush, HandOver];
+    slow_a_part_that_stays_is_found:
+        "leftovers", PartsKept, 1, [Objects, Uploads];
+    slow_a_part_without_its_upload_is_found:
+        "uploads", UploadUnrequired, 1, [Objects, Uploads, HandOver];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
     slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 62, [Objects, Kill];
     slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];

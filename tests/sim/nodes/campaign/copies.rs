@@ -22,7 +22,7 @@ use super::growing::ledger::{Listing, bytes_of};
 use super::run::Run;
 
 /// Folders in which a file counts as a copy. The trash, the quarantine and unfinished files do not.
-const PLACES: [&str; 3] = ["/segments/", "/pins/", "/tails/"];
+const PLACES: [&str; 4] = ["/segments/", "/drafts/", "/pins/", "/tails/"];
 
 /// Id, root digest and size of a segment.
 pub type Segment = (SegmentId, Digest, u64);
@@ -341,7 +341,7 @@ impl Run {
     }
 }
 
-fn is_copy(name: &str) -> bool {
+pub fn is_copy(name: &str) -> bool {
     !name.ends_with('/') && PLACES.iter().any(|place| name.contains(place)) && !name.contains("/trash/")
 }
 

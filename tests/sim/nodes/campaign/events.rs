@@ -4,6 +4,7 @@ use ringway::cluster::Level;
 use ringway::ids::{Nanos, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
+use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
 use crate::simulator::Rng;
 
@@ -52,6 +53,9 @@ impl Run {
         }
         self.race_for_buckets(seed);
         let mut aim = self.aim();
+        if self.plan.has(Item::Ambush) && self.choose(3) > 0 {
+            self.ambush(self.without_cuts(aim));
+        }
         for (place, item) in items.iter().enumerate() {
             aim.is_urgent = place > 0;
             self.tell(format_args!("{item:?}: {aim:?}"));
@@ -174,6 +178,27 @@ impl Run {
         self.abandoned.insert(path, until);
     }
 
+    /// Replaces the builds of level 15 under load. The level rises while puts of the former way are under way.
+    pub fn upgrade_amid_puts(&mut self) -> Result<(), Found> {
+        self.make_whole()?;
+        for node in self.cluster.nodes() {
+            self.cluster.host_mut(node).held_at = None;
+            self.stop(Item::Kill, node, millis(50));
+            self.load(millis(self.choose(400)))?;
+        }
+        self.calm()?;
+        self.tell(format_args!("the level is raised"));
+        self.soon(|run| {
+            let raised = run.cluster.host(run.any_member(SHARD)).engine().map(|one| one.raise_level(secs(5)));
+            let shard = run.any_shard();
+            run.begin_large_puts(run.any_writer(shard), shard);
+            run.load(millis(500))?;
+            let answer = raised.map(|call| run.answer(call)).transpose()?;
+            let is_raised = matches!(answer, Some(Ok(level)) if level == Level::READ.0);
+            Ok((!is_raised).then(|| found("answers", format!("the level does not rise: {answer:?}"))))
+        })
+    }
+
     /// Replaces the builds one after the other amid faults, and raises the level. Some growing files have a writer
     /// then, and some do not.
     pub fn upgrade(&mut self) -> Result<(), Found> {
@@ -193,7 +218,7 @@ impl Run {
         }
         self.tell(format_args!("the level is raised"));
         let level = self.insist("the level rises", |engine| engine.raise_level(secs(5)))?;
-        assert_eq!(level, Level::BUILD.0);
+        assert_eq!(level, Level::READ.0);
         self.is_upgraded = true;
         // A loss has to wait until the growing files are listed.
         self.make_whole()

@@ -141,6 +141,7 @@ impl Run {
 
     fn disk(&mut self, item: Item, node: NodeId, way: u64) -> Effect {
         let (place, skip) = (PLACES[self.choose(PLACES.len() as u64) as usize], self.choose(8));
+        let place = if self.plan.has(Item::Ambush) && self.choose(3) == 0 { "/drafts" } else { place };
         let rule = match (item, way) {
             (Item::DiskFull, _) => {
                 let folder = if way == 0 { self.cluster.shape.root() } else { "/data" };

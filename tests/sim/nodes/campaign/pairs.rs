@@ -81,7 +81,7 @@ impl Run {
                 disk.absolute(file(task.shard, wish.path()).as_bytes()).map(|inode| disk.stat(inode).bytes);
             matches!(wish, Wish::Put { .. }) && bytes.is_ok_and(|bytes| bytes <= INLINE_FILE_BYTES_MAX)
         };
-        let uses: [(Item, &dyn Fn() -> bool); 13] = [
+        let uses: [(Item, &dyn Fn() -> bool); 16] = [
             (Item::Copies, &|| self.is_placed()),
             (Item::Zones, &|| self.is_placed()),
             (Item::WriterLease, &|| is_leased(LeaseKind::Writer)),
@@ -93,6 +93,9 @@ impl Run {
             (Item::Sleep, &|| shards().any(|shard| shard.group().is_asleep())),
             (Item::Markers, &|| self.markers.as_ref().is_some_and(|markers| markers.writer().is_some())),
             (Item::Objects, &|| self.is_upgraded && self.objects.pending().is_some()),
+            (Item::Streams, &|| self.objects.is_writing(Item::Streams)),
+            (Item::Uploads, &|| self.objects.is_writing(Item::Uploads)),
+            (Item::Ambush, &|| self.objects.is_writing(Item::Ambush)),
             (Item::Queue, &|| self.depth().is_some()),
             (Item::Conditions, &|| self.registers.pending().is_some()),
         ];

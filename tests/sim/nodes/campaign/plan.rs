@@ -42,7 +42,13 @@ items! {
         /// The run ends with bit rot under a read, with full disks on all holders, and with a large deletion.
         Store,
         /// Nodes race to fix the shards for buckets. Clients make and delete buckets, and overwrite their keys.
-        Buckets;
+        Buckets,
+        /// Clients of objects write their contents piece by piece. Some are slow, and some vanish.
+        Streams,
+        /// Such clients send parts through several nodes, and join them.
+        Uploads,
+        /// Events strike amid large puts, whose node may stay paused while its clients go elsewhere.
+        Ambush;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -84,9 +90,17 @@ items! {
         Cut, CutAfterOpening, Seal, Remove,
         /// A file has no writer for long.
         Abandon;
-    /// The cluster begins at level 9, and is upgraded amid faults.
-    BEGINNINGS: Upgrade;
+    /// Beginnings at an earlier level.
+    BEGINNINGS:
+        /// The cluster begins at level 9, and is upgraded amid faults.
+        Upgrade,
+        /// Half of the events happen at level 15. The level then rises amid puts.
+        LateUpgrade;
 }
+
+/// Items that need `Objects`, each with the percentage of such seeds that have it.
+const OF_OBJECTS: [(Item, u64); 4] =
+    [(Item::Streams, 70), (Item::Uploads, 60), (Item::Ambush, 60), (Item::LateUpgrade, 30)];
 
 /// Returns the kinds of events that the table of pairs has.
 pub fn event_kinds() -> Vec<Item> {
@@ -99,7 +113,13 @@ impl Item {
         let is_placed =
             matches!(self, Self::Zones | Self::Drain | Self::Replicas | Self::PinShard | Self::RecoverShard);
         let grows = CALLS.contains(&self) || matches!(self, Self::LostFolder | Self::LostRecord);
-        let needs = [(is_placed, Self::Copies), (grows, Self::Growing), (self == Self::Join, Self::Leave)];
+        let puts = OF_OBJECTS.iter().any(|(item, _)| *item == self);
+        let needs = [
+            (puts, Self::Objects),
+            (is_placed, Self::Copies),
+            (grows, Self::Growing),
+            (self == Self::Join, Self::Leave),
+        ];
         needs.into_iter().find_map(|(is_needed, item)| is_needed.then_some(item))
     }
 
@@ -138,9 +158,9 @@ pub struct Plan {
 impl Plan {
     pub fn drawn(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x7a11);
-        // The last four features have random numbers of their own, so that the recorded seeds keep their plans.
+        // The later items have random numbers of their own, so that the recorded seeds keep their plans.
         let features = Vec::from_iter(FEATURES.iter().copied().filter(|item| *item < Item::Markers));
-        let chances = [(&features[..], 3), (&event_kinds()[..], 6), (CALLS, 2), (BEGINNINGS, 10)]
+        let chances = [(&features[..], 3), (&event_kinds()[..], 6), (CALLS, 2), (&[Item::Upgrade], 10)]
             .map(|(items, odds)| items.iter().copied().filter(|_| rng.below(odds) == 0).collect::<Vec<_>>());
         let mut items: BTreeSet<Item> = chances.into_iter().flatten().collect();
         items.extend([Item::SmallFiles, Item::Conditions].into_iter().filter(|_| rng.coin()));
@@ -148,11 +168,21 @@ impl Plan {
         items.extend((Rng::new(seed ^ 0x0b1e).below(3) == 0).then_some(Item::Objects));
         items.extend((Rng::new(seed ^ 0x5704).below(6) == 0).then_some(Item::Store));
         items.extend((Rng::new(seed ^ 0xb0c7).below(5) == 0).then_some(Item::Buckets));
+        let mut own = Rng::new(seed ^ 0xd4af);
+        items.extend(
+            OF_OBJECTS.into_iter().filter_map(|(item, percent)| (own.below(100) < percent).then_some(item)),
+        );
+        if items.contains(&Item::Upgrade) {
+            items.remove(&Item::LateUpgrade);
+        }
         let (first, second) = pair_of(seed);
         items.extend([first, second].into_iter().flat_map(|item| [Some(item), item.need()]).flatten());
         drop_idle(&mut items);
-        let kinds: Vec<Item> =
-            items.iter().copied().filter(|item| !FEATURES.contains(item) && *item != Item::Upgrade).collect();
+        let kinds: Vec<Item> = items
+            .iter()
+            .copied()
+            .filter(|item| !FEATURES.contains(item) && !BEGINNINGS.contains(item))
+            .collect();
         let faults: Vec<Item> = kinds.iter().copied().filter(|item| FAULTS.contains(item)).collect();
         let mut events = Vec::new();
         for _ in 0..rng.within(6..=12) {

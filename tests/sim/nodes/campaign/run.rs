@@ -6,6 +6,7 @@ use std::fmt::{Arguments, Debug};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 
+use ringway::cluster::Level;
 use ringway::engine::{
     Engine, LeaseKind, LeaseMode, LeaseRule, PlacementChange, PlanChange, Problem, ProblemKind, Shard,
 };
@@ -30,6 +31,7 @@ use super::growing::ledger::Ledger;
 use super::growing::logs::Logs;
 use super::growing::readers::Reader;
 use super::growing::{PATHS, SHARD};
+use super::objects::entries::{check_parts, check_times};
 use super::objects::writes::Objects;
 use super::pairs::Overlaps;
 use super::plan::{Item, Plan};
@@ -116,16 +118,22 @@ impl Run {
         cluster.ledger.bytes_min =
             if plan.has(Item::SmallFiles) { 0 } else { INLINE_FILE_BYTES_MAX as usize + 1 };
         for host in &mut cluster.hosts {
-            host.held_at = (!is_upgraded).then_some(UNLISTED);
+            host.held_at =
+                (!is_upgraded).then_some(UNLISTED).or(plan.has(Item::LateUpgrade).then_some(Level(15)));
             cluster.sim.host(host.node).deleted = Some(Vec::new());
         }
         let ledger = Rc::new(RefCell::new(Ledger::default()));
         let objects = Objects::default();
+        let has_one_level = is_upgraded && !plan.has(Item::LateUpgrade);
         let (observer, holders) = (Rc::clone(&ledger), Rc::clone(&objects.holders));
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
         cluster.checks.borrow_mut().observer = Some(Box::new(move |shard, changes, state| {
             check_writer(shard, changes, state)?;
             check_keys(shard, state)?;
+            check_parts(shard, changes, state)?;
+            if has_one_level {
+                check_times(shard, changes, state)?;
+            }
             holders.borrow_mut().insert((shard, state.applied()), state.fence().writer.holder);
             if shard == SHARD { observer.borrow_mut().applied(state) } else { Ok(()) }
         }));
@@ -200,7 +208,12 @@ impl Run {
             // Before the first cut, a failover may need an operator's choice.
             confirm(self, |_| true)?;
         }
-        self.plan.events.clone().into_iter().try_for_each(|event| self.event(event))?;
+        for (number, event) in self.plan.events.clone().into_iter().enumerate() {
+            if self.plan.has(Item::LateUpgrade) && number == self.plan.events.len() / 2 {
+                self.upgrade_amid_puts()?;
+            }
+            self.event(event)?;
+        }
         self.check_progress()?;
         self.settle()
     }

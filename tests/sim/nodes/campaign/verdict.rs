@@ -49,7 +49,7 @@ pub fn reduce(seed: u64, mut plan: Plan, checker: &str) -> Plan {
 }
 
 /// Returns the items that an environment variable names.
-fn items_of(variable: &str) -> Option<Vec<Item>> {
+pub fn items_of(variable: &str) -> Option<Vec<Item>> {
     let names = env::var(variable).ok().filter(|names| names != "all")?;
     let item = |name: &str| ALL.iter().copied().find(|item| format!("{item:?}") == name);
     let known =

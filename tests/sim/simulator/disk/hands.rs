@@ -105,6 +105,18 @@ impl Disk {
         Some(bytes)
     }
 
+    /// Returns what the worst power cut would leave of a file; `None` if it may lose all of its names.
+    #[must_use]
+    pub fn durable_file(&self, inode: Inode) -> Option<Vec<u8>> {
+        let meta = Some(self.meta(inode)).filter(|meta| meta.durable_links > 0)?;
+        let Body::File(content) = &meta.body else { return None };
+        let mut content = content.clone();
+        content.power_cut(Loss::All, &mut Rng::new(0));
+        let mut bytes = vec![0; content.bytes() as usize];
+        content.read(0, &mut bytes, false).ok()?;
+        Some(bytes)
+    }
+
     /// Returns a number that only this file ever has. A later file may get its inode.
     #[must_use]
     pub fn serial(&self, inode: u64) -> u64 {

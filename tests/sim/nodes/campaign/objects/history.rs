@@ -19,8 +19,8 @@ pub struct History {
     states: BTreeMap<LogIndex, Names>,
     /// Acknowledged batches by their entries. Several calls may share an entry.
     acknowledged: BTreeMap<LogIndex, Vec<Request>>,
-    /// Batches that may take effect once, after an index.
-    doubtful: Vec<(LogIndex, Request)>,
+    /// Batches that may take effect once, between two indexes.
+    doubtful: Vec<([LogIndex; 2], Request)>,
 }
 
 impl Default for History {
@@ -64,7 +64,11 @@ impl History {
     }
 
     pub fn doubt(&mut self, after: LogIndex, request: Request) {
-        self.doubtful.push((after, request));
+        self.doubt_between(after, LogIndex(u64::MAX), request);
+    }
+
+    pub fn doubt_between(&mut self, after: LogIndex, before: LogIndex, request: Request) {
+        self.doubtful.push(([after, before], request));
     }
 
     pub fn at(&self, index: LogIndex) -> &Names {
@@ -109,8 +113,9 @@ impl History {
         taken: &mut BTreeMap<usize, (LogIndex, &'a String)>,
         tried: &mut BTreeSet<usize>,
     ) -> bool {
-        for (call, (after, request)) in self.doubtful.iter().enumerate() {
-            let fits = *after < index && request.changes(path) && self.explains(request, index);
+        for (call, ([after, before], request)) in self.doubtful.iter().enumerate() {
+            let fits =
+                *after < index && index < *before && request.changes(path) && self.explains(request, index);
             if fits
                 && tried.insert(call)
                 && taken

@@ -7,7 +7,7 @@ use futures_util::TryStreamExt;
 use ringway::Object;
 use ringway::engine::{LocateError, Reply, SegmentInfo};
 use ringway::ids::{LogIndex, Nanos, NodeId, ShardId};
-use ringway::manifest::is_hidden;
+use ringway::manifest::is_below_puts;
 
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};
@@ -75,7 +75,7 @@ impl Run {
                 None => return Ok(Some(Phase::Lists { prefix, after, all })),
                 Some(None) => {}
                 Some(Some(mut all)) => {
-                    all.retain(|one| one.path.starts_with(OBJECTS) || is_hidden(&one.path));
+                    all.retain(|one| one.path.starts_with(OBJECTS) || is_below_puts(&one.path));
                     let is_asked = |path: &String| path.starts_with(&prefix) && Some(path) > after.as_ref();
                     self.check_seen(shard, began, is_asked, &all)?;
                 }

@@ -1,9 +1,11 @@
 //! Checks that a shard takes objects after the last fault, that all holders read them, and that no put leaves anything.
 
+use ringway::Batch;
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
-use ringway::manifest::{PUTS_FOLDER, is_hidden};
+use ringway::manifest::{PUTS_FOLDER, is_below_puts};
 
+use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};
 use crate::nodes::host::ROOT;
@@ -11,6 +13,7 @@ use crate::nodes::ledger::file;
 use crate::nodes::secs;
 use crate::nodes::tails::found;
 
+use super::feeds::OWNER;
 use super::model::{Request, Step};
 
 impl Run {
@@ -34,24 +37,37 @@ impl Run {
         })
     }
 
-    /// Checks the histories, and waits until the hidden entries and files are gone. No call may be under way.
+    /// Checks the histories, and waits until no put or upload has left anything. No call may be under way.
     pub fn check_objects(&mut self) -> Result<(), Found> {
+        let has_puts = self.plan.has(Item::Objects) || self.plan.has(Item::Buckets);
+        for shard in self.cluster.shards().into_iter().filter(|_| has_puts) {
+            self.soon(|run| {
+                run.end_uploads(shard)?;
+                Ok(run.leftover(shard).map(|what| found("leftovers", what)))
+            })?;
+        }
         for shard in Vec::from_iter(self.objects.histories.keys().copied()) {
-            self.soon(|run| Ok(run.leftover(shard).map(|what| found("leftovers", what))))?;
             let checked = self.objects.history(shard).check();
             checked.map_err(|what| found("linearizable", format!("shard {shard}: {what}")))?;
         }
         Ok(())
     }
 
+    /// Tries to end the uploads whose clients have vanished.
+    fn end_uploads(&mut self, shard: ShardId) -> Result<(), Found> {
+        let writer = self.copies.root(shard, OWNER).and_then(|_| self.handle(self.any_writer(shard), shard));
+        let call = writer.map(|(_, handle)| handle.within(secs(2)).commit(Batch::new().delete(OWNER)));
+        call.map_or(Ok(()), |call| self.answer(call).map(drop))
+    }
+
     fn leftover(&self, shard: ShardId) -> Option<String> {
-        let entry = self.copies.paths(shard).find(|path| is_hidden(path));
+        let entry = self.copies.paths(shard).find(|path| is_below_puts(path));
         entry.map(|path| format!("shard {shard} keeps the entry {path}")).or_else(|| {
             let mut nodes =
                 self.cluster.nodes().into_iter().filter(|node| !self.keeps_own_files(*node, shard));
             nodes.find_map(|node| {
-                let private = format!("{ROOT}/{}/.ringway/checkpoints", shard.group().folder());
-                let names = [file(shard, PUTS_FOLDER), private]
+                let private = |name| format!("{ROOT}/{}/.ringway/{name}", shard.group().folder());
+                let names = [file(shard, PUTS_FOLDER), private("checkpoints"), private("drafts")]
                     .map(|at| self.cluster.sim.host(node).disk.paths(&at))
                     .concat();
                 Some(format!("node {node} keeps {}", names.iter().find(|name| !name.ends_with('/'))?))

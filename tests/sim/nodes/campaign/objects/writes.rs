@@ -1,23 +1,28 @@
-//! Clients that commit batches. A client with a token repeats its batch until it knows the outcome.
+//! Clients that commit batches. One with a token, or with numbered attempts, repeats them until it knows the outcome.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::rc::Rc;
 
 use ringway::Batch;
 use ringway::engine::{ChangeError, Committed, Condition, Reply};
 use ringway::ids::{Digest, LogIndex, Nanos, NodeId, ShardId};
+use ringway::internal::Joined;
 use ringway::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX};
 
 use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};
+use crate::nodes::cluster::poll_call;
 use crate::nodes::host::poll;
 use crate::nodes::ledger::root_of;
 use crate::nodes::tails::found;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs};
 
+use super::entries::VotersAt;
+use super::feeds::{Fed, Feeding};
 use super::history::History;
 use super::model::{Body, Refusal, Request, Step};
 use super::reads::Read;
@@ -29,7 +34,7 @@ pub const REGISTERED: &str = "objects/own-";
 /// Names for which the clients compete.
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e/a", "e/b", "e/c", "f/g/a"];
 /// Most writes, and most reads, at a time.
-const CALLS_MAX: usize = 6;
+pub(super) const CALLS_MAX: usize = 6;
 
 #[derive(Default)]
 pub struct Objects {
@@ -40,6 +45,7 @@ pub struct Objects {
     pub(super) bodies: BTreeMap<Digest, (Body, Nanos)>,
     /// Last time at which a shard had so many voters.
     pub(super) voters: BTreeMap<(ShardId, usize), Nanos>,
+    pub(super) applied_voters: BTreeMap<ShardId, VotersAt>,
     pub(super) writes: Vec<Write>,
     pub(super) reads: Vec<Read>,
     /// Number of answers of each kind.
@@ -50,7 +56,15 @@ pub(super) struct Write {
     pub(super) node: NodeId,
     shard: ShardId,
     request: Request,
-    token: Option<String>,
+    /// Item for which the client writes.
+    pub(super) item: Item,
+    pub(super) repetition: Repetition,
+    feeding: Option<Feeding>,
+    fed: Fed,
+    /// Longest pause between two steps of the feeding, in milliseconds.
+    slowness: u64,
+    /// Number of attempts so far.
+    attempts: u32,
     began: LogIndex,
     /// Whether an attempt may have been applied.
     is_in_doubt: bool,
@@ -59,7 +73,20 @@ pub(super) struct Write {
     reply: Option<Reply<Committed, ChangeError>>,
 }
 
+/// Means by which a client repeats a batch whose outcome is unknown.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) enum Repetition {
+    Never,
+    Token(String),
+    /// The client gives a silent attempt up, and makes the next one of this call at any node.
+    Numbered(String),
+}
+
 impl Objects {
+    pub fn is_writing(&self, item: Item) -> bool {
+        self.writes.iter().any(|write| write.item == item)
+    }
+
     /// Describes a call that is under way.
     pub fn pending(&self) -> Option<String> {
         let write = self.writes.first().map(|write| (write.node, write.shard));
@@ -78,9 +105,11 @@ impl Objects {
 
 impl Write {
     fn batch(&self) -> Batch {
+        let mut fed = self.fed.content.as_ref().map(Joined::content);
         let batch = self.request.steps.iter().cloned().fold(Batch::new(), |batch, step| match step {
             Step::Put(path, Body { number, bytes, .. }) => {
-                batch.put(path, content(number, bytes).to_vec()).label(LABEL, number.to_string())
+                let content = fed.take().unwrap_or_else(|| content(number, bytes).to_vec().into());
+                batch.put(path, content).label(LABEL, number.to_string())
             }
             Step::Register(path, body) => batch.register(path).label(LABEL, body.number.to_string()),
             Step::Delete(path) => batch.delete(path),
@@ -92,7 +121,16 @@ impl Write {
             Some((path, None)) => batch.require(Condition::not_registered(path)),
             None => batch,
         };
-        self.token.iter().fold(batch, |batch, token| batch.once(token.as_str()))
+        let batch = self.fed.upload.iter().fold(batch, |batch, upload| upload.end_with(batch));
+        match &self.repetition {
+            Repetition::Never => batch,
+            Repetition::Token(token) => batch.once(token.as_str()),
+            Repetition::Numbered(call) => batch.attempt_of(call, self.attempts),
+        }
+    }
+
+    fn is_numbered(&self) -> bool {
+        matches!(self.repetition, Repetition::Numbered(_))
     }
 }
 
@@ -103,6 +141,7 @@ impl Run {
         }
         for shard in self.cluster.shards() {
             self.count_voters(shard);
+            self.check_floor(shard)?;
             let (group, history) = (shard.group(), self.objects.history(shard));
             let new = (group, LogIndex(history.end.0 + 1))..=(group, LogIndex(u64::MAX));
             self.cluster
@@ -113,6 +152,9 @@ impl Run {
                 .for_each(|((_, index), facts)| history.apply(*index, facts));
         }
         let shard = self.any_shard();
+        if self.draw(4) == 0 {
+            self.check_flushed(self.any_member(shard), shard)?;
+        }
         if self.is_due(60) && self.objects.writes.len() < CALLS_MAX {
             self.begin_writes(shard);
         }
@@ -183,50 +225,124 @@ impl Run {
     }
 
     pub(super) fn begin_write(&mut self, node: NodeId, shard: ShardId, request: Request) {
+        let mut write = self.new_write(node, shard, request);
+        let item = [Item::Objects, Item::Streams, Item::Uploads][self.draw(3) as usize];
+        if let Some(Step::Put(_, body)) = write.request.steps.first()
+            && item != Item::Objects
+            && self.plan.has(item)
+        {
+            write.feeding = self.feed(item, node, shard, *body);
+            write.item = item;
+            write.slowness = [1, 1, 100, 1500][self.draw(4) as usize];
+        }
+        self.objects.writes.push(write);
+    }
+
+    pub(super) fn new_write(&mut self, node: NodeId, shard: ShardId, request: Request) -> Write {
         for path in request.targets() {
             // Faults damage only the files that this list has.
             self.cluster.ledger.sealed.entry((shard, path.clone())).or_default();
         }
         self.cluster.ledger.next += 1;
-        let write = Write {
+        Write {
             node,
             shard,
             request,
-            token: (self.draw(2) == 0).then(|| format!("batch-{}", self.cluster.ledger.next)),
+            item: Item::Objects,
+            repetition: match self.draw(2) {
+                0 => Repetition::Token(format!("batch-{}", self.cluster.ledger.next)),
+                _ => Repetition::Never,
+            },
+            feeding: None,
+            fed: Fed::default(),
+            slowness: 1,
+            attempts: 0,
             began: self.objects.history(shard).end,
             is_in_doubt: false,
             next_attempt: self.now(),
             gives_up_at: self.now().plus(secs(8)),
             reply: None,
-        };
-        self.objects.writes.push(write);
+        }
     }
 
-    /// Sends a batch, or checks its answer. Returns whether the write goes on.
+    /// Makes an attempt, if the node runs.
+    pub(super) fn send_write(&self, write: &mut Write, time: Nanos) {
+        if let Some((_, handle)) = self.handle(write.node, write.shard) {
+            write.attempts += 1;
+            write.next_attempt = self.now().plus(secs(1));
+            write.reply = Some(handle.within(time).commit(write.batch()));
+        }
+    }
+
+    /// Takes the next step of a write. Returns whether the write goes on.
     fn step_write(&mut self, write: &mut Write) -> Result<bool, String> {
-        let Write { node, shard, began, .. } = *write;
-        let Some(reply) = &mut write.reply else {
-            if self.now() > write.gives_up_at {
-                return Ok(self.end_write(write, began, "given up"));
-            }
-            let handle = self.handle(node, shard).filter(|_| self.now() >= write.next_attempt);
-            // The shortest time ends amid the steps of a large put.
-            let time = || millis([4, 1000, 1000, 1000, 3000, 6000][self.draw(6) as usize]);
-            write.reply = handle.map(|(_, handle)| handle.within(time()).commit(write.batch()));
+        if let Some(answer) = write.reply.as_mut().and_then(poll) {
+            return self.check_answer(write, answer);
+        }
+        if self.now() < write.next_attempt || (write.reply.is_some() && !write.is_numbered()) {
             return Ok(true);
-        };
-        let Some(answer) = poll(reply) else { return Ok(true) };
-        let Write { request, token, .. } = &*write;
-        self.tell(format_args!("node {node} commits {request:?} as {token:?} in shard {shard}: {answer:?}"));
+        }
+        if let Some(abandoned) = write.reply.take() {
+            write.is_in_doubt = true;
+            self.keep(None, abandoned);
+        }
+        let vanishes = write.slowness > 1 && self.draw(16) == 0;
+        if self.now() > write.gives_up_at || vanishes {
+            return Ok(self.end_write(write, write.began, "given up"));
+        }
+        if let Some(mut feeding) = write.feeding.take() {
+            write.next_attempt = self.now().plus(millis(self.draw(write.slowness)));
+            match poll_call(Pin::new(&mut feeding)) {
+                None => write.feeding = Some(feeding),
+                Some(Ok(fed)) => write.fed = fed,
+                // The batch then brings its content itself.
+                Some(Err(error)) => {
+                    self.tell(format_args!("node {} fails in {:?}: {error}", write.node, write.item))
+                }
+            }
+            return Ok(true);
+        }
+        if write.is_numbered() {
+            write.node = self.any_writer(write.shard);
+        }
+        if !write.is_numbered() || self.has_floor(write.node, write.shard) {
+            // The shortest time ends amid the steps of a large put.
+            self.send_write(write, millis([4, 1000, 1000, 1000, 3000, 6000][self.draw(6) as usize]));
+        }
+        Ok(true)
+    }
+
+    fn check_answer(
+        &mut self,
+        write: &mut Write,
+        answer: Result<Committed, ChangeError>,
+    ) -> Result<bool, String> {
+        let Write { node, shard, began, .. } = *write;
+        let Write { request, repetition, item, .. } = &*write;
+        self.tell(format_args!(
+            "node {node}, shard {shard}, {item:?}: {request:?} as {repetition:?}: {answer:?}"
+        ));
         let refusal = match answer {
             Ok(done) => {
                 let holder = self.objects.holders.borrow().get(&(shard, done.index)).copied();
                 if let Some(holder) = holder.filter(|holder| ![NodeId(0), node].contains(holder)) {
                     return Err(format!("{request:?} is applied while node {holder} has the writer lease"));
                 }
-                self.objects.count("committed");
+                self.objects.count(match write.fed {
+                    Fed { content: None, .. } => "committed",
+                    Fed { upload: None, .. } => "committed streams",
+                    Fed { .. } => "committed uploads",
+                });
+                for _ in (1..write.attempts).filter(|_| write.is_numbered() && write.is_in_doubt) {
+                    self.objects.history(shard).doubt_between(began, done.index, request.clone());
+                }
                 self.copies.named.extend(done.segments.iter().map(|id| (shard, *id)));
                 return self.objects.history(shard).acknowledge(began, request, &done).map(|()| false);
+            }
+            Err(ChangeError::ConditionFailed { condition, .. })
+                if write.fed.upload.is_some() && condition >= request.condition.is_some().into() =>
+            {
+                return Ok(self.end_write(write, began, "uploads ended"));
             }
             Err(ChangeError::ConditionFailed { .. }) => Refusal::Condition,
             Err(ChangeError::NotFound { path }) => Refusal::NotFound(path),
@@ -237,7 +353,9 @@ impl Run {
                 // Every other error says that nothing has happened.
                 write.is_in_doubt |= matches!(error, ChangeError::OutcomeUnknown | ChangeError::Stopped);
                 (write.reply, write.next_attempt) = (None, self.now().plus(millis(100)));
-                let is_safe = write.token.is_some() || !write.is_in_doubt;
+                // A stream ends with its process.
+                write.fed.content.take_if(|_| error == ChangeError::Stopped);
+                let is_safe = write.repetition != Repetition::Never || !write.is_in_doubt;
                 let repeats = is_safe && (error.is_retryable() || error == ChangeError::Stopped);
                 return Ok(repeats || self.end_write(write, began, "failed"));
             }
@@ -251,7 +369,8 @@ impl Run {
     /// Ends a write without a commit, and returns false. An attempt without an answer may take effect after an index.
     fn end_write(&mut self, write: &Write, after: LogIndex, answer: &'static str) -> bool {
         self.objects.count(if write.is_in_doubt { "in doubt" } else { answer });
-        if write.is_in_doubt {
+        let effects = if write.is_numbered() { write.attempts } else { 1 };
+        for _ in (0..effects).filter(|_| write.is_in_doubt) {
             self.objects.history(write.shard).doubt(after, write.request.clone());
         }
         false
