@@ -40,7 +40,7 @@ impl Replica {
     /// Returns the problem of a reserve that is reached.
     pub(crate) fn reserve_problem(&self) -> Option<Problem> {
         self.is_reserve_reached().then(|| {
-            let message = "the disk is full up to its reserve, so this node takes no puts and no appends";
+            let message = "the disk is full up to its reserve, so this node stores no new data";
             let remedy =
                 "delete files, or add space; reads and deletions go on, and writes resume by themselves";
             Problem::new(ProblemKind::DiskFull, message, remedy).in_shard(self.id)

@@ -242,6 +242,11 @@ impl StreamSender {
         loads.until(look).await
     }
 
+    /// Waits until the stream is reset, or its connection is over.
+    pub(crate) async fn until_over(&self) {
+        self.0.entry.changed.until(|| self.0.over()).await;
+    }
+
     /// Ends this direction after all messages that were sent.
     pub fn close(self) {
         self.0.connection.close(&self.0.entry);

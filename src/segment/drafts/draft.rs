@@ -179,7 +179,8 @@ impl Draft {
             None => inner.open_streamed(self.name, self.expected_bytes.unwrap_or(u64::MAX)).await?,
         };
         let span = if file.is_direct() { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
-        let (read, mut buffer) = file.read_at(Buffer::scratch(span), 0..span, offset).await;
+        let (read, mut buffer) =
+            file.read_at(Core::current().slab().spare_or_scratch(span), 0..span, offset).await;
         let count = read.map_err(|errno| DiskError { offset, ..self.failed(Doing::Read)(errno) })?.min(bytes);
         let filled = count.max(self.end.get().saturating_sub(offset).min(bytes as u64) as usize);
         buffer.memory_mut()[count..filled.next_multiple_of(IO_ALIGNMENT)].fill(0);

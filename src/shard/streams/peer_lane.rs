@@ -25,6 +25,8 @@ const BEHIND_TIME_MAX: Nanos = Nanos::from_secs(2);
 enum Failure {
     /// The peer cannot be reached, or the stream has broken.
     Broken,
+    /// The put has ended before the peer was asked to keep anything.
+    Unused,
     /// The peer is much slower than the majority.
     Behind,
     /// The peer has no room.
@@ -60,7 +62,7 @@ pub(super) async fn run(flow: Rc<Flow>, node: NodeId, is_needed: bool) {
         lane.link.rest();
     }
     let phase = match ended {
-        Ok(()) | Err(Failure::Broken | Failure::Behind) => Phase::Idle,
+        Ok(()) | Err(Failure::Broken | Failure::Unused | Failure::Behind) => Phase::Idle,
         Err(Failure::Full) => Phase::Full,
         Err(Failure::PieceLost) => Phase::Failed,
     };
@@ -85,11 +87,21 @@ impl PeerLane {
                 sender.send(step.encode(&mut Vec::new())).await?;
             }
         }
+        if !cursor.has_asked() {
+            return Err(Failure::Unused);
+        }
+        // A closed stream cannot be reset, and would keep its pieces in the memory of a slow peer.
+        self.flow.answered.until(|| self.unwritten.borrow().is_empty().then_some(())).await;
         sender.close();
         Ok(())
     }
 
-    async fn send_piece(&self, sender: &StreamSender, cursor: &mut Cursor, offset: u64) -> Result<(), Failure> {
+    async fn send_piece(
+        &self,
+        sender: &StreamSender,
+        cursor: &mut Cursor,
+        offset: u64,
+    ) -> Result<(), Failure> {
         let streams = &self.flow.streams;
         if !self.is_needed && self.flow.secured() > cursor.position + BEHIND_BYTES_MAX {
             return Err(Failure::Behind);
@@ -105,7 +117,8 @@ impl PeerLane {
             None => Box::pin(self.read_piece(cursor.content, offset, bytes)).await?,
         };
         self.unwritten.borrow_mut().push_back((cursor.position, permit));
-        let started = sender.start_payload(Step::Data { offset }.encode(&mut Vec::new()), piece, 0..bytes).await;
+        let started =
+            sender.start_payload(Step::Data { offset }.encode(&mut Vec::new()), piece, 0..bytes).await;
         let delivery = started.map_err(|(error, _)| error)?;
         if let Some(load) = load {
             streams.replica.spawn(Priority::Bulk, async move { drop((delivery.await, load)) });

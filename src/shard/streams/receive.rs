@@ -5,6 +5,7 @@ use std::mem::replace;
 use std::pin::pin;
 use std::rc::Rc;
 
+use futures_util::future::{Either, select};
 use futures_util::stream;
 
 use super::message::{Answer, Step};
@@ -52,7 +53,13 @@ impl Streams {
                 let message = receiver.receive().await.ok()?;
                 Some((this.job_of(message, &mut content).await, (receiver, content)))
             });
-        match inflow.sink.run(jobs, async |answer| this.answer(answer).await).await {
+        let run = inflow.sink.run(jobs, async |answer| this.answer(answer).await);
+        let ended = match select(pin!(run), pin!(inflow.sender.until_over())).await {
+            Either::Left((ended, _)) => ended,
+            // The proposer no longer counts the pieces that wait here, so they must not stay in memory.
+            Either::Right(_) => return,
+        };
+        match ended {
             Ok(()) => {}
             Err(ChangeError::DiskFull { .. }) => {
                 self.replica.changed.notify();
@@ -134,9 +141,6 @@ impl Inflow<'_> {
             if let Ok(joined) = timeout(REPORT_INTERVAL, joining.as_mut()).await {
                 break joined?;
             }
-            let broke =
-                |error| ChangeError::Refused { ordinal: None, why: format!("the join has ended: {error}") };
-            self.sender.ready().await.map_err(broke)?;
             if has_moved.take() {
                 self.answer(Answer::Written(0)).await;
             }

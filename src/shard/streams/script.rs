@@ -57,6 +57,13 @@ pub(super) struct Cursor {
     is_released: bool,
 }
 
+impl Cursor {
+    /// Returns whether the lane has asked for a confirmation.
+    pub(super) fn has_asked(&self) -> bool {
+        self.asked.is_some()
+    }
+}
+
 impl Script {
     pub(super) fn begin(&mut self, first: Step) {
         debug_assert!(self.since.is_none(), "a confirmation covers all contents");
@@ -77,7 +84,9 @@ impl Script {
 
     /// Frees the pieces that end at or before a position.
     pub(super) fn free_to(&mut self, position: u64) {
-        while self.pieces.pop_front_if(|(at, piece)| *at + piece.filled().len() as u64 <= position).is_some() {}
+        while self.pieces.pop_front_if(|(at, piece)| *at + piece.filled().len() as u64 <= position).is_some()
+        {
+        }
     }
 
     /// Returns the piece at a position, if it is still in memory.

@@ -91,7 +91,14 @@ impl Scene {
     }
 
     fn drafts(&self, node: NodeId) -> Vec<String> {
-        self.cluster.sim.host(node).disk.paths("/").into_iter().filter(|path| path.contains(DRAFTS) && !path.ends_with('/')).collect()
+        self.cluster
+            .sim
+            .host(node)
+            .disk
+            .paths("/")
+            .into_iter()
+            .filter(|path| path.contains(DRAFTS) && !path.ends_with('/'))
+            .collect()
     }
 
     fn expect_no_draft(&mut self, within: Nanos) -> Result<(), Found> {
@@ -216,6 +223,23 @@ fn slow_a_small_put_passes_large_ones_and_these_outlast_their_time_out_while_byt
             scene.cluster.answer_of(reply)?.expect("bytes have moved all the time");
         }
         Ok(())
+    });
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_holder_with_a_low_rate_keeps_no_piece_of_a_stream_that_has_gone_on_without_it() {
+    seeds::campaign(Seeds::two_of(1..=8), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        let [_, weak] = scene.others;
+        let rates = Rates { receive: Some(1 << 20), ..Rates::default() };
+        let limited = scene.cluster.host(weak).engine().expect("it runs").admin().set_rates(rates);
+        scene.cluster.answer_of(limited)?.expect("the limit is valid");
+        for at in 0..14 {
+            scene.put(&at.to_string(), MIB)?;
+        }
+        scene.expect_no_draft(secs(4))
     });
 }
 
