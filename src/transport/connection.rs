@@ -79,7 +79,8 @@ pub(super) struct Connection {
     /// This connection's share of its peer's permits for payloads in memory.
     pub(super) loads: Semaphore,
     /// Receive budget of the peer, over all of its connections.
-    pub(super) budget: Rc<Budget>,
+    budget: Rc<Budget>,
+    put_budget: Rc<Budget>,
     pinged: Cell<Option<(u64, Nanos)>>,
     round_trip: Cell<Option<Nanos>>,
     unused_since: Cell<Option<Nanos>>,
@@ -110,6 +111,7 @@ impl Connection {
         let connection = Rc::new(Self {
             loads: shared.loads.of(who).share(CONNECTION_LOADS_MAX, 0),
             budget: shared.budgets.of(who),
+            put_budget: shared.put_budgets.of(who),
             paths: SendPaths::new(&core, &facts.address, is_encrypted),
             needed: Cell::new(facts.dialled.filter(|key| key.is_called_back).map(|_| core.now())),
             facts,
@@ -272,7 +274,7 @@ impl Connection {
     }
 
     fn enter(&self, id: StreamId, group: GroupId, purpose: Purpose) -> Rc<Entry> {
-        let entry = Rc::new(Entry::new(id, group, purpose, &self.budget));
+        let entry = Rc::new(Entry::new(id, group, purpose, self.budget(purpose)));
         self.budget.count_stream(self.facts.class, 1);
         self.last_stream.set(id.0);
         self.streams.borrow_mut().insert(id, Rc::clone(&entry));
@@ -282,13 +284,18 @@ impl Connection {
 
     /// Grants a bulk stream its window at once, so that its first chunks need no round trip.
     fn widen(&self, entry: &Entry) {
-        if self.facts.class == Class::Bulk && entry.inflow.widen(self.window(), &self.budget) {
+        if self.facts.class == Class::Bulk && entry.inflow.widen(self.window(), self.budget(entry.purpose)) {
             self.outbox.credit(entry.id);
         }
     }
 
     pub(super) fn window(&self) -> i64 {
         self.budget.window(self.facts.class, self.slab_buffers)
+    }
+
+    /// Returns the receive budget for a stream.
+    pub(super) fn budget(&self, purpose: Purpose) -> &Budget {
+        if purpose == Purpose::Put { &self.put_budget } else { &self.budget }
     }
 
     pub(super) fn entry(&self, id: StreamId) -> Option<Rc<Entry>> {
@@ -337,7 +344,7 @@ impl Connection {
     /// Handles the end of the peer's direction of a stream.
     pub(super) fn peer_ended(&self, entry: &Entry, end: End) -> Result<(), Disconnect> {
         entry.peer_ended(end)?;
-        entry.inflow.release(&self.budget);
+        entry.inflow.release(self.budget(entry.purpose));
         if let End::Reset(code) = end {
             self.reset(entry, code);
         }
@@ -360,7 +367,7 @@ impl Connection {
     }
 
     fn release(&self, entry: &Entry) {
-        entry.inflow.release(&self.budget);
+        entry.inflow.release(self.budget(entry.purpose));
         self.budget.count_stream(self.facts.class, -1);
         // A sender of this stream may wait for permits that other streams hold. The notification wakes it, to see the
         // end.

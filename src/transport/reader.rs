@@ -121,12 +121,12 @@ impl Reader {
     async fn message(&mut self, header: Header, body: BodyBytes) -> Result<(), Disconnect> {
         let stream = header.stream;
         let connection = Rc::clone(&self.connection);
-        let budget = &connection.budget;
         connection.shared.stats.frames_in.count();
         let entry = connection.entry(stream).ok_or(Disconnect::UnknownStream { stream })?;
         if entry.group != header.group {
             return Err(Disconnect::OtherGroup { stream, expected: entry.group, found: header.group });
         }
+        let budget = connection.budget(entry.purpose);
         entry.admit(header.body_bytes, header.payload_bytes, budget)?;
         let payload = match self.payload(header.payload_bytes).await {
             Ok(payload) if !connection.is_disconnected() => payload,

@@ -12,6 +12,8 @@ use super::options::Who;
 pub(super) struct Shared {
     pub(super) stats: TransportStats,
     pub(super) budgets: Budgets,
+    /// Budgets of puts. The idle streams of slow clients would otherwise hold the credit that consensus needs.
+    pub(super) put_budgets: Budgets,
     /// Permits for payloads that are read into memory to be sent.
     pub(super) loads: QuotaPool<Who>,
     /// Whether each connection uses the congestion control that suits its round trip.
@@ -21,7 +23,13 @@ pub(super) struct Shared {
 impl Default for Shared {
     fn default() -> Self {
         let loads = QuotaPool::new(CORE_LOADS_MAX, PEER_LOADS_MAX);
-        Self { stats: TransportStats::default(), budgets: Budgets::default(), loads, suits_distance: false }
+        Self {
+            stats: TransportStats::default(),
+            budgets: Budgets::default(),
+            put_budgets: Budgets::default(),
+            loads,
+            suits_distance: false,
+        }
     }
 }
 

@@ -269,7 +269,7 @@ impl StreamReceiver {
     pub async fn receive(&mut self) -> Result<Message, StreamError> {
         let End { connection, entry } = &self.0;
         let take = || {
-            let taken = entry.take(connection.window(), &connection.budget);
+            let taken = entry.take(connection.window(), connection.budget(entry.purpose));
             taken.or_else(|| connection.disconnect_error().map(Err))
         };
         let (message, grant) = entry.changed.until(take).await?;
@@ -286,7 +286,9 @@ impl Drop for StreamReceiver {
         if !entry.peer_has_ended() && entry.our_end().is_none() {
             connection.reset(entry, ResetCode::Dropped);
         }
-        if entry.deafen(connection.window(), &connection.budget) && !connection.is_disconnected() {
+        if entry.deafen(connection.window(), connection.budget(entry.purpose))
+            && !connection.is_disconnected()
+        {
             connection.outbox.credit(entry.id);
         }
     }
