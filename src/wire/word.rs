@@ -169,6 +169,8 @@ words! {
         Full = 4, "full";
         /// The holder has given the stream up.
         Failed = 5, "failed";
+        /// The holder has a backlog.
+        Behind = 6, "behind";
     }
 }
 

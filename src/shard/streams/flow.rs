@@ -5,16 +5,18 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 use super::message::{Answer, Step};
-use super::script::{Cursor, Script};
+use super::script::{Cursor, Ending, Script};
 use super::sink::Sink;
 use super::state::{Memory, Streams};
 use super::tally::{Phase, Tally};
 use crate::digest::VerifiedChunks;
-use crate::ids::NodeId;
+use crate::ids::{Nanos, NodeId};
 use crate::segment::Draft;
 use crate::types::change::ChangeError;
 use crate::uring::{Buffer, Notify};
 
+/// Time by which a lane may outlast its put, and by which the own lane may trail a majority of the others.
+pub(super) const BEHIND_TIME_MAX: Nanos = Nanos::from_secs(2);
 /// Bytes by which a writer may be ahead of the majority.
 const WINDOW_BYTES: u64 = 8 << 20;
 /// Such bytes of all streams of a shard, from which on each stream has one piece at a time.
@@ -74,6 +76,18 @@ impl Flow {
         self.fed.until(|| self.script.borrow().next(cursor)).await
     }
 
+    pub(super) async fn until_ended(&self) -> Ending {
+        self.fed.until(|| self.script.borrow().ending).await
+    }
+
+    /// Returns whether a holder still works on a join that no entry will name.
+    pub(super) fn joins_in_vain(&self, node: NodeId) -> bool {
+        let script = self.script.borrow();
+        script.is_join()
+            && script.ending == Some(Ending::Unused)
+            && self.tally.borrow().lane(node).confirmed.is_none()
+    }
+
     /// Advances a lane past its next piece, which has this size. Returns the piece if it is still in memory.
     pub(super) fn take_piece(&self, node: NodeId, cursor: &mut Cursor, bytes: usize) -> Option<Buffer> {
         let piece = self.script.borrow_mut().piece(cursor.position);
@@ -98,7 +112,7 @@ impl Flow {
                 self.script.borrow_mut().end(*content);
                 self.fed.notify();
             }
-            Answer::Joined(_) | Answer::Full | Answer::Failed(_) => {}
+            Answer::Joined(_) | Answer::Behind | Answer::Full | Answer::Failed(_) => {}
         }
         drop(tally);
         self.answers.update(|count| count + 1);
@@ -137,7 +151,10 @@ impl Flow {
         let mut script = self.script.borrow_mut();
         script.free_to(slowest.clamp(secured.saturating_sub(allowed), secured));
         let first = script.first_in_memory();
-        self.count(Memory { needed: script.bytes() - secured.max(first), trailing: secured.saturating_sub(first) });
+        self.count(Memory {
+            needed: script.bytes() - secured.max(first),
+            trailing: secured.saturating_sub(first),
+        });
     }
 
     fn count(&self, now: Memory) {

@@ -11,7 +11,7 @@ use crate::replica::FullDisks;
 use crate::types::change::ChangeError;
 use crate::uring::{Core, Priority, deadline};
 
-/// Wait after which a stream also goes to the voters that rest, or whose lanes have broken.
+/// Wait after which broken lanes begin again. Without progress in that time, so do those to voters that rest.
 const STALL: Nanos = Nanos::from_millis(200);
 
 /// Begins the first lanes of a stream.
@@ -59,7 +59,12 @@ pub(super) async fn wait_for(
         }
         is_first = false;
         let voters = flow.tally.borrow().voters.clone();
-        voters.into_iter().flatten().for_each(|node| begin_lane(flow, node, true));
+        let is_needed = is_short() || !has_moved;
+        for node in voters.into_iter().flatten() {
+            if is_needed || !flow.streams.link(node).is_resting() {
+                begin_lane(flow, node, is_needed);
+            }
+        }
     }
     Ok(())
 }

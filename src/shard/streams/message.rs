@@ -35,6 +35,8 @@ pub(super) enum Answer {
     Joined(Digested),
     /// All drafts are durable, and are kept for this `since`.
     Confirmed(LogIndex),
+    /// The holder has a backlog, and should get the stream only if the put needs it.
+    Behind,
     /// The holder has no room.
     Full,
     /// The holder has given the stream up, for this reason.
@@ -89,6 +91,7 @@ impl Answer {
             Self::Written(bytes) => reply(PutAnswer::Written, *bytes, &[]),
             Self::Joined(content) => reply(PutAnswer::Joined, content.bytes, &content.root.0),
             Self::Confirmed(since) => reply(PutAnswer::Confirmed, since.0, &[]),
+            Self::Behind => reply(PutAnswer::Behind, 0, &[]),
             Self::Full => reply(PutAnswer::Full, 0, &[]),
             Self::Failed(why) => reply(PutAnswer::Failed, 0, Text::clip(why).get().as_bytes()),
         }
@@ -100,6 +103,7 @@ impl Answer {
             PutAnswer::Written => Self::Written(number),
             PutAnswer::Joined => Self::Joined(digested(number, bytes)?),
             PutAnswer::Confirmed => Self::Confirmed(LogIndex(number)),
+            PutAnswer::Behind => Self::Behind,
             PutAnswer::Full => Self::Full,
             PutAnswer::Failed => Self::Failed(Text::clip(str::from_utf8(bytes).ok()?).get().to_owned()),
         })

@@ -1,10 +1,13 @@
 //! Lane of a stream into the proposer's own drafts. The bytes are hashed already.
 
+use std::future::pending;
+use std::pin::pin;
 use std::rc::Rc;
 
+use futures_util::future::{Either, select};
 use futures_util::stream;
 
-use super::flow::Flow;
+use super::flow::{BEHIND_TIME_MAX, Flow};
 use super::message::{Answer, Step};
 use super::script::{Cursor, Digested};
 use super::sink::{Done, Job};
@@ -12,6 +15,10 @@ use super::tally::Phase;
 use crate::ids::SegmentId;
 use crate::replica::disk_failure;
 use crate::types::change::ChangeError;
+use crate::uring::sleep;
+
+/// Unwritten bytes of all streams of a shard, from which on an answered put no longer waits for this node's disk.
+const UNWRITTEN_BYTES_MAX: u64 = 128 << 20;
 
 /// Follows the script of a stream until it ends. After a failure, the put goes on with the other holders.
 pub(super) async fn run(flow: Rc<Flow>) {
@@ -21,17 +28,51 @@ pub(super) async fn run(flow: Rc<Flow>) {
         let step = flow.next_step(&mut cursor).await?;
         Some((job_of(flow, step, &mut cursor).await, cursor))
     });
-    let ended = flow.own.sink.run(jobs, async |answer| flow.note_answer(replica.node, &answer)).await;
-    let Err(error) = ended else { return };
+    let run = pin!(flow.own.sink.run(jobs, async |answer| flow.note_answer(replica.node, &answer)));
+    let phase = match select(run, select(pin!(until_behind(flow)), pin!(until_needless(flow)))).await {
+        Either::Left((Ok(()), _)) => return,
+        Either::Left((Err(error), _)) => note_failure(flow, error),
+        Either::Right(_) => Phase::Failed,
+    };
+    flow.own.sink.give_up();
+    flow.end_lane(replica.node, phase);
+}
+
+/// Returns once the other holders have long written what this disk has not. Until then, the put keeps its pace.
+async fn until_behind(flow: &Flow) {
+    loop {
+        let due = flow.tally.borrow().written_by_majority();
+        sleep(BEHIND_TIME_MAX).await;
+        if written(flow) < due {
+            return;
+        }
+    }
+}
+
+/// Returns if the put has ended without this lane, and the rest of its work is useless or takes scarce memory.
+async fn until_needless(flow: &Flow) {
+    flow.until_ended().await;
+    let is_burden = written(flow) < flow.script.borrow().bytes()
+        && flow.streams.memory.get().needed >= UNWRITTEN_BYTES_MAX;
+    if !is_burden && !flow.joins_in_vain(flow.streams.replica.node) {
+        pending::<()>().await;
+    }
+}
+
+fn written(flow: &Flow) -> u64 {
+    flow.tally.borrow().lane(flow.streams.replica.node).written
+}
+
+fn note_failure(flow: &Flow, error: ChangeError) -> Phase {
+    let replica = &flow.streams.replica;
     let is_full = matches!(error, ChangeError::DiskFull { .. });
     if is_full {
         replica.changed.notify();
     } else {
         tracing::warn!(%error, shard = %replica.id, "this node cannot store the content of a put");
     }
-    flow.own.sink.give_up();
     flow.own.error.replace(Some(error));
-    flow.end_lane(replica.node, if is_full { Phase::Full } else { Phase::Failed });
+    if is_full { Phase::Full } else { Phase::Failed }
 }
 
 async fn job_of(flow: &Flow, step: Step, cursor: &mut Cursor) -> Result<Job, ChangeError> {
@@ -55,7 +96,9 @@ async fn job_of(flow: &Flow, step: Step, cursor: &mut Cursor) -> Result<Job, Cha
         Step::End(content) => {
             let chunks = flow.own.chunks.borrow_mut().pop_front().expect("each content leaves its list");
             if chunks.root() != content.root {
-                return Err(ChangeError::Disk { why: "the joined parts differ from another node's".to_owned() });
+                return Err(ChangeError::Disk {
+                    why: "the joined parts differ from another node's".to_owned(),
+                });
             }
             sink.finish(chunks)
         }

@@ -7,25 +7,23 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select, try_join};
 
-use super::flow::Flow;
+use super::flow::{BEHIND_TIME_MAX, Flow};
 use super::link::{Link, SMALL_PIECE_BYTES_MAX};
 use super::message::{Answer, Step};
 use super::script::Cursor;
 use super::tally::Phase;
-use crate::ids::{Nanos, NodeId};
+use crate::ids::NodeId;
 use crate::transport::{Class, Purpose, StreamError, StreamReceiver, StreamSender};
 use crate::uring::{Buffer, Permit, Priority, sleep};
 
 /// Bytes by which a lane may trail the majority, unless the put has needed it.
 const BEHIND_BYTES_MAX: u64 = 64 << 20;
-/// Time for which a lane may go on after its put has ended.
-const BEHIND_TIME_MAX: Nanos = Nanos::from_secs(2);
 
 /// Reason why a lane has ended early.
 enum Failure {
     /// The peer cannot be reached, or the stream has broken.
     Broken,
-    /// The put has ended before the peer was asked to keep anything.
+    /// The put has ended, and has no use for the work that the peer has left.
     Unused,
     /// The peer is much slower than the majority.
     Behind,
@@ -49,7 +47,7 @@ pub(super) async fn run(flow: Rc<Flow>, node: NodeId, is_needed: bool) {
     let link = flow.streams.link(node);
     let lane = PeerLane { flow, node, link, is_needed, unwritten: RefCell::default() };
     let overdue = async {
-        lane.flow.fed.until(|| lane.flow.script.borrow().ending).await;
+        lane.flow.until_ended().await;
         sleep(BEHIND_TIME_MAX).await;
     };
     let ended = match select(pin!(lane.talk()), pin!(overdue)).await {
@@ -87,7 +85,7 @@ impl PeerLane {
                 sender.send(step.encode(&mut Vec::new())).await?;
             }
         }
-        if !cursor.has_asked() {
+        if !cursor.has_asked() || self.flow.joins_in_vain(self.node) {
             return Err(Failure::Unused);
         }
         // A closed stream cannot be reset, and would keep its pieces in the memory of a slow peer.
@@ -147,6 +145,7 @@ impl PeerLane {
             self.flow.note_answer(self.node, &answer);
             match answer {
                 Answer::Full => return Err(Failure::Full),
+                Answer::Behind if !self.is_needed => return Err(Failure::Behind),
                 Answer::Failed(why) => {
                     let shard = self.flow.streams.replica.id;
                     tracing::warn!(%shard, peer = %self.node, ?why, "a node has refused the content of a put");
@@ -154,7 +153,7 @@ impl PeerLane {
                 }
                 // A peer that confirms before the put has ended is among the fastest.
                 Answer::Confirmed(_) if self.flow.script.borrow().ending.is_none() => self.link.end_rest(),
-                Answer::Confirmed(_) | Answer::Written(_) | Answer::Joined(_) => {}
+                Answer::Confirmed(_) | Answer::Written(_) | Answer::Joined(_) | Answer::Behind => {}
             }
             let written = self.flow.tally.borrow().lane(self.node).written;
             self.unwritten.borrow_mut().retain(|(end, _)| *end > written);

@@ -15,7 +15,7 @@ use super::state::Streams;
 use crate::broken::{self, Broken};
 use crate::digest::{TreeHasher, VerifiedChunks};
 use crate::ids::{Nanos, NodeId, SegmentId};
-use crate::limits::{BATCH_OPERATIONS_MAX, LEAF_BYTES, SEGMENT_BYTES_MAX};
+use crate::limits::{BATCH_OPERATIONS_MAX, CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
 use crate::replica::disk_failure;
 use crate::transport::{Message, Stream, StreamSender};
 use crate::types::change::ChangeError;
@@ -30,7 +30,7 @@ struct Inflow<'a> {
     peer: NodeId,
     sender: StreamSender,
     sink: Sink,
-    /// Whether a confirmation was asked for. It then stands for the remaining answers about writes.
+    /// Whether a confirmation was asked for.
     is_asked: Cell<bool>,
 }
 
@@ -47,6 +47,9 @@ impl Streams {
         let (sender, mut receiver) = stream.split();
         let inflow =
             Inflow { streams: &self, peer, sender, sink: Sink::default(), is_asked: Cell::default() };
+        if self.is_behind() {
+            inflow.answer(Answer::Behind).await;
+        }
         let this = &inflow;
         let jobs =
             stream::unfold((&mut receiver, Content::Ended), move |(receiver, mut content)| async move {
@@ -98,6 +101,7 @@ impl Inflow<'_> {
             (Step::End(sent), Content::Joined(chunks), None) => self.end(sent, chunks),
             (Step::Confirm(since), Content::Ended, None) => {
                 self.is_asked.set(true);
+                self.streams.note_proposer_at(since);
                 Ok(Job::Ready(Done::Confirm(since)))
             }
             (Step::Release(index), Content::Ended, None) => Ok(Job::Ready(Done::Release(index))),
@@ -134,6 +138,7 @@ impl Inflow<'_> {
     }
 
     async fn join(&self, parts: &[SegmentId], content: &mut Content) -> Result<Job, ChangeError> {
+        let _counted = self.streams.joins.take();
         let has_moved = Cell::new(false);
         let progress = || has_moved.set(true);
         let mut joining = pin!(self.streams.joiner.join(parts, &progress));
@@ -151,7 +156,9 @@ impl Inflow<'_> {
     }
 
     async fn answer(&self, answer: Answer) {
-        if !(self.is_asked.get() && matches!(answer, Answer::Written(_))) {
+        // The confirmation of a short stream follows soon, and stands for the answers about its writes.
+        let is_short = matches!(answer, Answer::Written(bytes) if bytes <= CHUNK_BYTES as u64);
+        if !(is_short && self.is_asked.get()) {
             let _ends_the_steps_too = self.sender.send(answer.encode()).await;
         }
     }

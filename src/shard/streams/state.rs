@@ -6,11 +6,17 @@ use std::rc::Rc;
 
 use super::link::Link;
 use crate::config::Work;
-use crate::ids::NodeId;
+use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::replica::Replica;
 use crate::shard::join::Joiner;
 use crate::stats::{Counter, TransferStats};
 use crate::transfer::{Pace, Pacer};
+use crate::uring::{Core, Semaphore};
+
+/// Time by which this node's log may trail that of a proposer. Each draft stays until its entry is applied.
+const LOG_LAG_MAX: Nanos = Nanos::from_secs(10);
+/// Joins for other nodes from which on this one has a backlog. A join goes on after its commit.
+const JOINS_MAX: usize = 64;
 
 /// Owner of the limits of a shard's streams.
 pub struct Streams {
@@ -24,6 +30,9 @@ pub struct Streams {
     pub(super) sending: Pace,
     /// Pieces of all streams that begin here.
     pub(super) memory: Cell<Memory>,
+    pub(super) joins: Semaphore,
+    /// Index that a proposer had applied, and the time at which this node heard of it.
+    awaited: Cell<(LogIndex, Nanos)>,
     links: RefCell<BTreeMap<NodeId, Rc<Link>>>,
 }
 
@@ -52,8 +61,25 @@ impl Streams {
             sending: sending.of(Work::Live),
             bytes_received: Counter::default(),
             memory: Cell::default(),
+            joins: Semaphore::new(JOINS_MAX),
+            awaited: Cell::default(),
             links: RefCell::default(),
         }
+    }
+
+    /// Notes an index that a proposer has applied, unless this node still lacks an earlier one.
+    pub(super) fn note_proposer_at(&self, index: LogIndex) {
+        if self.replica.manifest().applied() >= self.awaited.get().0 {
+            self.awaited.set((index, Core::current().now()));
+        }
+    }
+
+    /// Returns whether further streams would pile up on this node.
+    pub(super) fn is_behind(&self) -> bool {
+        let (index, heard_at) = self.awaited.get();
+        let lags =
+            self.replica.manifest().applied() < index && Core::current().now().since(heard_at) > LOG_LAG_MAX;
+        lags || !self.joins.has_room()
     }
 
     pub(super) fn link(&self, node: NodeId) -> Rc<Link> {

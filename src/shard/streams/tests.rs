@@ -29,11 +29,19 @@ fn steps_and_answers_return_from_their_frames_and_no_other_frame_is_a_step() {
             assert_eq!(Step::decode(&step.encode(&mut Vec::new()).into()), Some(step));
         }
         let failed = Answer::Failed("é".repeat(chance.below(9) as usize));
-        for answer in [Answer::Written(number), Answer::Joined(content), Answer::Confirmed(index), Answer::Full, failed] {
+        for answer in [
+            Answer::Written(number),
+            Answer::Joined(content),
+            Answer::Confirmed(index),
+            Answer::Behind,
+            Answer::Full,
+            failed,
+        ] {
             assert_eq!(Answer::decode(&answer.encode().into()).as_ref(), Some(&answer));
         }
         for step in PutStep::ALL {
-            let frame = Put { step: *step, number: chance.below(4), bytes: &[7; 40][..chance.below(40) as usize] };
+            let frame =
+                Put { step: *step, number: chance.below(4), bytes: &[7; 40][..chance.below(40) as usize] };
             if let Some(step) = Step::decode(&frame.clone().into()) {
                 assert_eq!(step.encode(&mut Vec::new()), frame);
             }
@@ -63,7 +71,9 @@ impl Follower {
                     self.contents.last_mut().unwrap().extend(piece.as_ref().map_or(stored, Buffer::filled));
                     self.cursor.position += bytes as u64;
                 }
-                Some(Step::End(content)) => assert_eq!(content.bytes, self.contents.last().unwrap().len() as u64),
+                Some(Step::End(content)) => {
+                    assert_eq!(content.bytes, self.contents.last().unwrap().len() as u64)
+                }
                 Some(step) => self.last_steps.push(step),
             }
         }

@@ -243,6 +243,43 @@ fn slow_a_holder_with_a_low_rate_keeps_no_piece_of_a_stream_that_has_gone_on_wit
     });
 }
 
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_proposer_with_a_slow_disk_goes_on_without_its_own_draft() {
+    seeds::campaign(Seeds::two_of(1..=8), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        scene.on_drafts(scene.writer, OpKind::Write, Fault::Slow(secs(20)));
+        let (content, time) = scene.put("large", 10 * MIB)?;
+
+        assert!(time < secs(7), "{time}");
+        assert!(scene.lands("large", &content)?);
+        scene.expect_no_draft(secs(30))
+    });
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_holder_whose_log_stands_still_stops_collecting_drafts() {
+    seeds::campaign(Seeds::two_of(1..=8), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        let [_, weak] = scene.others;
+        scene
+            .cluster
+            .sim
+            .fault(weak, Rule::new(Fault::Slow(secs(50))).on(OpKind::Sync).path("shard-0000/raft"));
+        for _ in 0..80 {
+            scene.put("overwritten", 20_000)?;
+            scene.cluster.go_on(millis(500))?;
+        }
+
+        let drafts = scene.drafts(weak).len();
+        assert!(drafts < 35, "{drafts}");
+        scene.expect_no_draft(secs(40))
+    });
+}
+
 /// Regression test: no put above 16 KiB succeeded until the second node had fetched all that it had missed.
 #[cfg(feature = "all-tests")]
 #[test]
