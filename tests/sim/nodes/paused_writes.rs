@@ -88,14 +88,6 @@ fn round(cluster: &mut Cluster, round: u64) -> Result<(), Found> {
 fn scene(seed: u64) -> Result<(), Found> {
     let mut cluster = object_reads::found(seed)?;
     commit(&mut cluster, NodeId(1), Batch::new().put(key("source"), "old"))?;
-    let shard = handle(&cluster, NodeId(2));
-    let mut indexes = Vec::new();
-    for reply in
-        [("small", 1), ("empty", 2)].map(|(kind, number)| shard.commit(write(kind).attempt_of(kind, number)))
-    {
-        indexes.push(cluster.answer_of(reply)?.expect("a majority runs").index);
-    }
-    assert_eq!(indexes[0], indexes[1], "attempts share an entry");
     (0..4).try_for_each(|number| round(&mut cluster, number))
 }
 
@@ -113,4 +105,35 @@ fn slow_a_late_attempt_and_a_time_that_falls_are_found() {
     use ringway::broken::Broken;
     super::broken::found_by("late_attempt", Broken::LaterAttemptIgnored, 1, scene);
     super::broken::found_by("object_times", Broken::ObjectTimeFalls, 1, scene);
+}
+
+/// The first large puts of a shard are below its floor, and every tenth small one is superseded.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_attempts_and_streamed_puts_share_entries_and_are_refused_singly() {
+    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+        let mut cluster = object_reads::found(seed)?;
+        let shard = handle(&cluster, NodeId(2));
+        for (bytes, higher) in [(17_000, 2), (100, 1), (101, 2)] {
+            let replies = Vec::from_iter((0..100).map(|call| {
+                let name = key(&call.to_string());
+                let number = if call % 10 == 0 { higher } else { 1 };
+                shard.commit(Batch::new().put(&name, content(call, bytes).to_vec()).attempt_of(&name, number))
+            }));
+            let mut indexes = std::collections::BTreeSet::new();
+            for (call, reply) in replies.into_iter().enumerate() {
+                let answer = cluster.answer_of(reply)?;
+                let is_late = higher == 1 && call % 10 == 0;
+                assert_eq!(
+                    answer.as_ref().err().map(ringway::ChangeError::is_superseded),
+                    is_late.then_some(true),
+                    "{answer:?}"
+                );
+                indexes.extend(answer.map(|done| done.index));
+            }
+            assert!(indexes.len() < 100, "no puts of {bytes} bytes share an entry");
+        }
+        Ok(())
+    });
 }
