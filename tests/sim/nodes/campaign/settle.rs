@@ -65,6 +65,7 @@ impl Run {
         let sealers = self.sealers();
         self.cluster.shards().into_iter().try_for_each(|shard| self.delete_lost(shard))?;
         self.soon(|run| Ok(run.cluster.shards().into_iter().find_map(|shard| run.missing_file(shard))))?;
+        self.check_drafts()?;
         self.remove_unregistered();
         self.remove_deleted(&sealers);
         self.restore_rotten();

@@ -5,7 +5,6 @@ use ringway::ids::{NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::{PUTS_FOLDER, is_below_puts};
 
-use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};
 use crate::nodes::host::ROOT;
@@ -37,20 +36,25 @@ impl Run {
         })
     }
 
-    /// Checks the histories, and waits until no put or upload has left anything. No call may be under way.
+    /// Checks the histories, and waits until the hidden entries and the parts are gone. No call may be under way.
     pub fn check_objects(&mut self) -> Result<(), Found> {
-        let has_puts = self.plan.has(Item::Objects) || self.plan.has(Item::Buckets);
-        for shard in self.cluster.shards().into_iter().filter(|_| has_puts) {
+        for shard in Vec::from_iter(self.objects.histories.keys().copied()) {
             self.soon(|run| {
                 run.end_uploads(shard)?;
-                Ok(run.leftover(shard).map(|what| found("leftovers", what)))
+                Ok(run.leftover(shard, "checkpoints").map(|what| found("leftovers", what)))
             })?;
-        }
-        for shard in Vec::from_iter(self.objects.histories.keys().copied()) {
             let checked = self.objects.history(shard).check();
             checked.map_err(|what| found("linearizable", format!("shard {shard}: {what}")))?;
         }
         Ok(())
+    }
+
+    /// Waits until no draft is left. No file may be missing, because a damaged draft stays for one of its length.
+    pub fn check_drafts(&mut self) -> Result<(), Found> {
+        self.soon(|run| {
+            let left = run.cluster.shards().into_iter().find_map(|shard| run.leftover(shard, "drafts"));
+            Ok(left.map(|what| found("leftovers", what)))
+        })
     }
 
     /// Tries to end the uploads whose clients have vanished.
@@ -60,14 +64,14 @@ impl Run {
         call.map_or(Ok(()), |call| self.answer(call).map(drop))
     }
 
-    fn leftover(&self, shard: ShardId) -> Option<String> {
+    fn leftover(&self, shard: ShardId, folder: &str) -> Option<String> {
         let entry = self.copies.paths(shard).find(|path| is_below_puts(path));
         entry.map(|path| format!("shard {shard} keeps the entry {path}")).or_else(|| {
             let mut nodes =
                 self.cluster.nodes().into_iter().filter(|node| !self.keeps_own_files(*node, shard));
             nodes.find_map(|node| {
-                let private = |name| format!("{ROOT}/{}/.ringway/{name}", shard.group().folder());
-                let names = [file(shard, PUTS_FOLDER), private("checkpoints"), private("drafts")]
+                let private = format!("{ROOT}/{}/.ringway/{folder}", shard.group().folder());
+                let names = [file(shard, PUTS_FOLDER), private]
                     .map(|at| self.cluster.sim.host(node).disk.paths(&at))
                     .concat();
                 Some(format!("node {node} keeps {}", names.iter().find(|name| !name.ends_with('/'))?))
