@@ -48,6 +48,7 @@ pub(crate) async fn wait_installed(
     index: LogIndex,
     timeout: Nanos,
 ) -> Result<LogIndex, WaitError> {
+    let _impatience = shard.replication.hurry_here();
     let installed = || shard.watermarks().installed;
     let reached = async {
         while installed() < index {

@@ -4,6 +4,7 @@
 pub mod check_acknowledged;
 pub mod check_final_names;
 pub mod check_kept;
+mod drafts;
 mod engine_files;
 mod exchange;
 mod failing_disk;

@@ -18,6 +18,7 @@ mod churn;
 mod cluster;
 mod compacted;
 mod cut_leases;
+mod drafts;
 mod duties;
 mod elsewhere;
 mod fetched;

@@ -1,0 +1,10 @@
+//! Drafts of streamed puts in a cluster.
+//!
+//! - `orders` has each order of events between a confirmation and a landing.
+//! - `landings` has the time in which an object is committed and has no file.
+//! - `leftovers` has the drafts that a recovery, a move or a failing disk meets.
+
+mod landings;
+mod leftovers;
+mod orders;
+mod scene;
