@@ -96,6 +96,7 @@ impl Replication {
         // The trash takes nothing from the reserve, and readers have the log.
         if store.pin_from_draft(&want, rescue.is_new).await?
             || !rescue.is_new
+            || self.replica.is_stopped()
             || self.replica.is_reserve_reached()
         {
             return Ok(());

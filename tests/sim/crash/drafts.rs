@@ -6,7 +6,7 @@ use std::rc::Rc;
 use ringway::broken::Broken;
 use ringway::ids::{LogIndex, Nanos};
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{DiskError, Draft, Store};
+use ringway::segment::{Attributes, DiskError, Draft, Store};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -190,4 +190,28 @@ fn the_next_process_hashes_each_draft_of_a_wanted_length_once_and_lands_no_rotte
         }
     });
     assert_eq!([failing, others].map(|rule| sim.hits(node, rule)), [1, 2]);
+}
+
+#[test]
+fn objects_share_the_file_of_a_draft_only_if_neither_has_attributes() {
+    let (mut sim, _, core, store) = replica(4);
+    store.find_attributes_by(|id| {
+        [1, 5].contains(&id.index.0).then_some(Attributes { mode: 0o755, modified: 7 })
+    });
+    sim.block_on(&core, async move {
+        let puts = [1, 2, 3, 4, 5]
+            .map(|index| of_bytes(index, &index.to_string(), vec![1 + u8::from(index > 2); 20_000]));
+        assert!(stream(&store, &puts[0]).await && stream(&store, &puts[2]).await);
+        let mut landings = Vec::new();
+        for put in &puts {
+            landings.extend(store.stage_from_content(&put.want).await.expect("the disk is sound"));
+        }
+        assert!(store.land_all(landings).await.iter().all(Result::is_ok));
+        let files = puts.map(|put| store.record(put.want.id).expect("it is held").identity);
+        assert_eq!(files.map(|file| file.modified.0 == 7), [true, false, false, false, true]);
+        assert_eq!(
+            files.map(|file| files.iter().filter(|other| other.inode == file.inode).count()),
+            [1, 1, 2, 2, 1]
+        );
+    });
 }

@@ -200,7 +200,7 @@ impl Scene {
     }
 }
 
-fn rules(copies: u32) -> PlacementChange {
+pub(super) fn rules(copies: u32) -> PlacementChange {
     let mut change = PlacementChange::default();
     change.copies = Some(copies);
     change

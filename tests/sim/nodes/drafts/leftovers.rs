@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use ringway::broken::Broken;
 use ringway::uring::Errno;
 
-use super::scene::{FOR_GOOD, Scene, check};
+use super::scene::{FOR_GOOD, SHARD, Scene, check};
 use crate::nodes::host::ROOT;
+use crate::nodes::last_copy::rules;
 use crate::nodes::{millis, secs};
 use crate::simulator::{Fault, OpKind, Rule};
 
@@ -111,5 +112,23 @@ fn slow_a_draft_that_cannot_be_swept_or_removed_is_a_problem_until_it_goes() {
         scene.mend();
         scene.expect_no_drafts(&[scene.leader, scene.third])?;
         scene.until(30, |scene| !tells(scene, "draft"))
+    });
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_shard_that_leaves_a_node_takes_its_drafts_to_the_trash() {
+    check(&[], |scene| {
+        scene.refuse(scene.third, "/staging/");
+        scene.put()?;
+        let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
+        scene.cluster.answer_of(engine.set_placement(rules(3), secs(20)))?.expect("it is committed");
+        let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
+        scene.cluster.answer_of(engine.pin_shard(SHARD, scene.leader, secs(20)))?.expect("it is committed");
+        let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
+        scene.cluster.answer_of(engine.set_placement(rules(1), secs(20)))?.expect("it is committed");
+        scene.expect_no_drafts(&[scene.third])?;
+        Ok(scene.has_private(scene.third, "trash", &scene.bytes))
     });
 }
