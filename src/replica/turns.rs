@@ -1,5 +1,5 @@
-//! Limits the files and buffers that reads, or writes of uploads, have at a time. A `Semaphore` would wake all waiting
-//! calls for each turn.
+//! Limits the files and buffers that reads, joins, or writes of uploads have at a time. A `Semaphore` would wake all
+//! waiting calls for each turn.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -1,12 +1,14 @@
 //! Finds the parts of a join, and keeps their files until it has ended.
 
+use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
 
 use super::joining::{Joining, Part, SILENCE_MAX, disk};
 use crate::digest::VerifiedChunks;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::SEGMENT_BYTES_MAX;
-use crate::replica::Replica;
+use crate::replica::{Replica, Turns};
 use crate::segment::{Draft, VersionFile};
 use crate::shard::readers::{Readers, Unread};
 use crate::shard::replication::Replication;
@@ -15,17 +17,29 @@ use crate::uring::{Core, timeout, yield_now};
 
 /// Wait for a part of which no bytes arrive, after which its chunks are read from other nodes.
 const ARRIVAL_TIME: Nanos = Nanos::from_secs(1);
+/// Interval at which a waiting join looks at the others.
+const LOOK_INTERVAL: Nanos = Nanos::from_millis(250);
 
 /// Maker of drafts from the segments of a shard.
 pub struct Joiner {
     replica: Rc<Replica>,
     replication: Rc<Replication>,
     readers: Rc<Readers>,
+    /// Turns of the joins, each of which has two files and a few chunks of memory.
+    turns: Rc<Turns>,
+    /// Number of times that any join has moved bytes.
+    steps: Cell<u64>,
 }
 
 impl Joiner {
     pub(crate) fn new(replica: &Rc<Replica>, replication: &Rc<Replication>, readers: &Rc<Readers>) -> Self {
-        Self { replica: Rc::clone(replica), replication: Rc::clone(replication), readers: Rc::clone(readers) }
+        Self {
+            replica: Rc::clone(replica),
+            replication: Rc::clone(replication),
+            readers: Rc::clone(readers),
+            turns: Rc::default(),
+            steps: Cell::default(),
+        }
     }
 
     /// Writes these segments into a draft, which the caller finishes. Calls `progress` whenever bytes move.
@@ -43,6 +57,11 @@ impl Joiner {
             let why = format!("the parts have {bytes} bytes, and a join takes 1 to {SEGMENT_BYTES_MAX}");
             return Err(ChangeError::Refused { ordinal: None, why });
         }
+        let _turn = self.turn(progress).await;
+        let progress = &|| {
+            self.steps.set(self.steps.get() + 1);
+            progress();
+        };
         let draft = self.replica.store.create_draft(Some(bytes)).await.map_err(disk)?;
         let mut joining = Joining::new(&self.readers, self.replica.store.kernel(), &draft, bytes, progress);
         let mut patience = ARRIVAL_TIME;
@@ -57,6 +76,19 @@ impl Joiner {
         }
         let chunks = joining.end().await?;
         Ok((draft, chunks))
+    }
+
+    /// Waits for a turn. The progress of the joins before this one counts as its own.
+    async fn turn(&self, progress: &dyn Fn()) -> impl Sized {
+        let mut turn = pin!(self.turns.take());
+        loop {
+            let before = self.steps.get();
+            match timeout(LOOK_INTERVAL, turn.as_mut()).await {
+                Ok(turn) => return turn,
+                Err(_) if self.steps.get() > before => progress(),
+                Err(_) => {}
+            }
+        }
     }
 
     async fn until_applied(&self, index: LogIndex) -> Result<(), ChangeError> {
