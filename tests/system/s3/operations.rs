@@ -186,7 +186,8 @@ fn slow_a_completion_that_finds_the_replica_full_names_that_and_succeeds_once_th
     store.done(1, "PUT /data", b"");
     let bytes = content(1, 24 << 20);
     let (line, parts) = upload(&store, 1, "/data/a", &[&bytes]);
-    write(&place.root, "node-2/filler", &vec![1; 64 << 20]);
+    let space = rustix::fs::statvfs(place.root.join("node-2")).expect("it is mounted");
+    write(&place.root, "node-2/filler", &vec![1; (space.f_bavail * space.f_frsize) as usize - (20 << 20)]);
     let refusal = store.request(1, &line).send(&parts).text();
     assert!(refusal.contains("<Error") && refusal.contains("InsufficientStorage"), "{refusal}");
     assert_eq!(store.request(1, "HEAD /data/a").send(b"").status, 404);

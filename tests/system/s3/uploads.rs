@@ -138,7 +138,7 @@ fn slow_a_completion_waits_with_spaces_or_through_repetitions_for_a_holder_that_
     store.fleet.found();
     store.done(1, "PUT /data", b"");
     for has_patience in [true, false] {
-        let bytes = content(has_patience.into(), 4 << 20);
+        let bytes = content(has_patience.into(), 7 << 20);
         let (line, parts) = upload(&store, 1, "/data/a", &[&bytes]);
         let part = store.fleet.wait_some("the part lands", |fleet| {
             let files = fs::read_dir(fleet.segments(2).join(".ringway-puts/uploads")).ok()?;
