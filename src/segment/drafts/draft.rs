@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::table::{DraftName, Links, Phase, Whole};
+use super::table::{Arrival, DraftName, Links, Phase, Whole};
 use crate::broken::{self, Broken};
 use crate::digest::VerifiedChunks;
 use crate::ids::LogIndex;
@@ -16,11 +16,33 @@ use crate::segment::disk_error::{DiskError, Doing};
 use crate::segment::holes::content_of;
 use crate::segment::locks::Locks;
 use crate::segment::store::Store;
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Priority, Reach, Room, Task};
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Permit, Priority, Reach, Room, Task};
 
 /// Most bytes that are allocated ahead of a stream, which never gets more than it has sent. Direct writes that extend a
 /// file run one at a time, and on a worker (kernel-notes/direct-io.md).
 const AHEAD_BYTES_MAX: u64 = 16 << 20;
+/// Drafts of a store that stay open without spare descriptors. Each slow client has a draft on every holder.
+const OPEN_MIN: usize = 16;
+
+/// Source of a draft's content.
+enum Origin {
+    Stream,
+    Join,
+    /// The private file with this name.
+    Private(String),
+}
+
+/// Way to the file of a draft.
+#[derive(Default)]
+enum Access {
+    /// The file stays open. It counts among those of its store, and may have a spare descriptor.
+    Open { file: File, _counted: Rc<()>, _spare: Option<Permit> },
+    /// The file is opened for each write.
+    Closed,
+    /// The file takes no writes.
+    #[default]
+    Ended,
+}
 
 /// File that takes the content of one stream. Dropping the value ends the stream.
 pub struct Draft {
@@ -29,8 +51,8 @@ pub struct Draft {
     expected_bytes: Option<u64>,
     /// Identity of the private file that the draft is a link to.
     adopted: Option<Identity>,
-    /// Open file, until `finish` begins.
-    file: RefCell<Option<File>>,
+    access: RefCell<Access>,
+    is_direct: bool,
     /// Flush of the draft's name.
     named: Cell<Option<Task<Result<(), Errno>>>>,
     /// Length up to which the file has its room.
@@ -49,7 +71,12 @@ impl Store {
     /// # Errors
     /// The disk is full, or a disk operation fails.
     pub async fn create_draft(&self, expected_bytes: Option<u64>) -> Result<Draft, DiskError> {
-        self.begin_draft(expected_bytes, None).await
+        self.begin_draft(expected_bytes, Origin::Stream).await
+    }
+
+    /// Creates a draft that this node fills from its own files. That may go on long after the object's commit.
+    pub(crate) async fn create_joined_draft(&self, bytes: u64) -> Result<Draft, DiskError> {
+        self.begin_draft(Some(bytes), Origin::Join).await
     }
 
     /// Makes a private file a draft, and returns its length too. The private name stays the caller's.
@@ -57,23 +84,23 @@ impl Store {
     /// # Errors
     /// A disk operation fails, or a flush of this file has failed before.
     pub async fn adopt_draft(&self, private_name: &str) -> Result<(Draft, u64), DiskError> {
-        let draft = self.begin_draft(None, Some(private_name.to_owned())).await?;
+        let draft = self.begin_draft(None, Origin::Private(private_name.to_owned())).await?;
         let bytes = draft.adopted.map_or(0, |identity| identity.bytes);
         Ok((draft, bytes))
     }
 
-    async fn begin_draft(
-        &self,
-        expected_bytes: Option<u64>,
-        private: Option<String>,
-    ) -> Result<Draft, DiskError> {
-        let name = self.0.streamed.table.borrow_mut().begin(expected_bytes, Core::current().now());
+    async fn begin_draft(&self, expected_bytes: Option<u64>, origin: Origin) -> Result<Draft, DiskError> {
+        let began = Core::current().now();
+        let is_join = matches!(origin, Origin::Join);
+        let arrival = Arrival { expected_bytes, is_join, began, progressed: Some(began) };
+        let name = self.0.streamed.table.borrow_mut().begin(arrival);
         let draft = Draft {
             store: self.clone(),
             name,
             expected_bytes,
             adopted: None,
-            file: RefCell::default(),
+            access: RefCell::default(),
+            is_direct: false,
             named: Cell::default(),
             allocated: Cell::default(),
             allocating: Locks::default(),
@@ -82,7 +109,7 @@ impl Store {
             unwritten: RefCell::default(),
         };
         // The task ends even if the caller gives up, so that the removal comes after the creation.
-        let opened = Core::current().spawn(Priority::Urgent, draft.open(private)).await;
+        let opened = Core::current().spawn(Priority::Urgent, draft.open(origin)).await;
         opened.unwrap_or(Err(Errno::CANCELED)).map_err(self.0.failed_draft(Doing::Create, name))
     }
 }
@@ -93,9 +120,9 @@ impl Draft {
     /// # Errors
     /// The disk is full, or a disk operation fails. `finish` fails unless such a write, or a dropped one, is repeated.
     pub async fn write(&self, offset: u64, buffer: Buffer) -> Result<(), DiskError> {
-        let file = self.file()?;
+        let open = if matches!(*self.access.borrow(), Access::Closed) { None } else { Some(self.file()?) };
         let failed = |errno| DiskError { offset, ..self.failed(Doing::Write)(errno) };
-        let unit = if file.is_direct() { IO_ALIGNMENT } else { 1 };
+        let unit = if self.is_direct { IO_ALIGNMENT } else { 1 };
         let span = buffer.filled().len().next_multiple_of(unit);
         let end = offset + span as u64;
         let part = self.part_to_write(offset, buffer.filled(), span);
@@ -104,8 +131,12 @@ impl Draft {
             return Ok(());
         }
         self.unwritten.borrow_mut().insert(offset);
-        if file.is_direct() && end > self.allocated.get() && end >= CHUNK_BYTES as u64 {
-            Box::pin(self.allocate_ahead(&file, offset, end)).await;
+        if let Some(file) = &open
+            && self.is_direct
+            && end > self.allocated.get()
+            && end >= CHUNK_BYTES as u64
+        {
+            Box::pin(self.allocate_ahead(file, offset, end)).await;
         }
         let _room = match end > self.allocated.get() {
             true => self.store.grant(Room::of_bytes(span as u64), Reach::ToReserve).await.map_err(failed)?,
@@ -113,7 +144,11 @@ impl Draft {
         };
         let _permit = self.store.0.options.scheduler.bulk(part.len()).await;
         let at = offset + part.start as u64;
-        file.write_at(buffer, part, at).await.0.map_err(failed)?;
+        let written = match open {
+            Some(file) => file.write_at(buffer, part, at).await.0,
+            None => Box::pin(self.open_and_write(buffer, part, at)).await,
+        };
+        written.map_err(failed)?;
         self.unwritten.borrow_mut().remove(&offset);
         self.note_progress();
         Ok(())
@@ -127,12 +162,13 @@ impl Draft {
         let streamed = &self.store.0.streamed;
         let root = chunks.root();
         // A second flush would not report the error of the first one, whose caller may have given up.
-        let Some(file) = self.file.take() else {
+        let access = self.access.take();
+        if matches!(access, Access::Ended) {
             let is_finished = self.whole().is_some_and(|whole| whole.chunks.root() == root);
             return if is_finished { Ok(()) } else { Err(self.failed(Doing::SyncData)(Errno::CANCELED)) };
-        };
+        }
         streamed.table.borrow_mut().note_progress(self.name, None);
-        let identity = match self.flush(file, chunks.len()).await {
+        let identity = match self.flush(access, chunks.len()).await {
             Ok(identity) => identity,
             Err(error) => {
                 let _tried_again = Box::pin(self.store.0.remove_draft(self.name)).await;
@@ -173,10 +209,9 @@ impl Draft {
     /// A disk operation fails.
     pub async fn read(&self, offset: u64, bytes: usize) -> Result<Buffer, DiskError> {
         let inner = &self.store.0;
-        let open = self.file.borrow().clone();
-        let file = match open {
-            Some(file) => file,
-            None => inner.open_streamed(self.name, self.expected_bytes.unwrap_or(u64::MAX)).await?,
+        let file = match self.file() {
+            Ok(file) => file,
+            Err(_) => inner.open_streamed(self.name, self.expected_bytes.unwrap_or(u64::MAX)).await?,
         };
         let span = if file.is_direct() { bytes.next_multiple_of(IO_ALIGNMENT) } else { bytes };
         let (read, mut buffer) =
@@ -188,9 +223,12 @@ impl Draft {
         Ok(buffer)
     }
 
-    /// Returns the file of a draft that is not finished.
+    /// Returns the file of a draft that is open. That of a join is, until it is finished.
     pub(super) fn file(&self) -> Result<File, DiskError> {
-        self.file.borrow().clone().ok_or_else(|| self.failed(Doing::Write)(Errno::CANCELED))
+        match &*self.access.borrow() {
+            Access::Open { file, .. } => Ok(file.clone()),
+            Access::Closed | Access::Ended => Err(self.failed(Doing::Write)(Errno::CANCELED)),
+        }
     }
 
     /// Notes that bytes have arrived, so that an object of this length is not fetched yet.
@@ -211,21 +249,48 @@ impl Draft {
         }
     }
 
-    async fn open(mut self, private: Option<String>) -> Result<Self, Errno> {
+    async fn open(mut self, origin: Origin) -> Result<Self, Errno> {
         let (dir, sync) = self.store.0.make_drafts_folder().await?;
-        let opened = match private {
-            Some(private) => self.link(&dir, &private).await,
-            None => self.create(&dir).await,
+        let opened = match &origin {
+            Origin::Private(private) => self.link(&dir, private).await,
+            Origin::Stream | Origin::Join => self.create(&dir).await,
         };
         if matches!(opened, Err(Errno::NOT_FOUND)) && dir.stat().await.is_ok_and(|stat| stat.links == 0) {
             // Somebody has removed the folder. The next draft makes another one.
             self.store.0.streamed.open.take();
         }
-        self.file.replace(Some(opened?));
+        let file = opened?;
+        self.is_direct = file.is_direct();
+        self.access.replace(self.keep_open(file, &origin));
         if !broken::is(Broken::DraftNameUnflushed) {
             self.named.set(Some(Core::current().spawn(Priority::Urgent, async move { sync.sync().await })));
         }
         Ok(self)
+    }
+
+    /// Keeps a new file open if there is a descriptor for it. Half of the spare ones are left to landings.
+    fn keep_open(&self, file: File, origin: &Origin) -> Access {
+        let count = &self.store.0.streamed.open_files;
+        let spare = Core::current().spare_descriptors().clone();
+        let _spare = match origin {
+            Origin::Stream if Rc::strong_count(count) <= OPEN_MIN => None,
+            Origin::Stream if spare.free() > spare.taken() => Some(spare.take()),
+            Origin::Stream => return Access::Closed,
+            Origin::Join | Origin::Private(_) => None,
+        };
+        Access::Open { file, _counted: Rc::clone(count), _spare }
+    }
+
+    async fn open_again(&self) -> Result<File, Errno> {
+        let options = OpenOptions { write: true, direct: self.is_direct, ..OpenOptions::default() };
+        self.store.0.streamed.dir()?.open(&self.name.to_string(), options).await
+    }
+
+    async fn open_and_write(&self, buffer: Buffer, part: Range<usize>, offset: u64) -> Result<(), Errno> {
+        let file = self.open_again().await?;
+        file.write_at(buffer, part, offset).await.0?;
+        // The kernel may forget an error of writeback while no process has the file open.
+        if self.is_direct { Ok(()) } else { file.sync_segment().await }
     }
 
     async fn create(&self, dir: &Dir) -> Result<File, Errno> {
@@ -295,7 +360,11 @@ impl Draft {
     }
 
     /// Cuts the padding off, and makes content and name durable.
-    async fn flush(&self, file: File, bytes: u64) -> Result<Identity, DiskError> {
+    async fn flush(&self, access: Access, bytes: u64) -> Result<Identity, DiskError> {
+        let file = match &access {
+            Access::Open { file, .. } => file.clone(),
+            Access::Closed | Access::Ended => self.open_again().await.map_err(self.failed(Doing::Open))?,
+        };
         let mut stat = file.stat().await.map_err(self.failed(Doing::Stat))?;
         let has_changed =
             self.adopted.is_some_and(|adopted| adopted != stat.into() || adopted.bytes != bytes);

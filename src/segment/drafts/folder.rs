@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
 
@@ -31,6 +32,8 @@ pub(in crate::segment) struct DraftFolder {
     pub(super) table: RefCell<Table>,
     pub(super) open: RefCell<Option<(Dir, FolderSync)>>,
     creating: Locks<()>,
+    /// Value of which each draft with an open file holds a clone.
+    pub(super) open_files: Rc<()>,
     /// Locks that let one task at a time hash the drafts of a length.
     pub(super) hashing: Locks<u64>,
     /// Time and error of the last attempt, for each draft that cannot be read or removed.

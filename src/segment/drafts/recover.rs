@@ -36,7 +36,7 @@ impl Store {
                 && !self.has_draft(root)
                 && let Ok(chunks) = ChunkList::from(tree).verify(root)
             {
-                let draft = self.create_draft(Some(stat.bytes)).await?;
+                let draft = self.create_joined_draft(stat.bytes).await?;
                 copy_start(&file, &draft.file()?, stat.bytes).await?;
                 draft.finish(chunks).await?;
             }

@@ -24,9 +24,10 @@ pub(super) struct DraftName {
 }
 
 /// Stream whose draft is not finished.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Arrival {
     pub(crate) expected_bytes: Option<u64>,
+    pub(crate) is_join: bool,
     pub(crate) began: Nanos,
     /// Time of the last write. `None` during the flush.
     pub(crate) progressed: Option<Nanos>,
@@ -127,9 +128,9 @@ impl fmt::Display for DraftName {
 
 impl Table {
     /// Adds the draft of a new stream.
-    pub(super) fn begin(&mut self, expected_bytes: Option<u64>, now: Nanos) -> DraftName {
+    pub(super) fn begin(&mut self, arrival: Arrival) -> DraftName {
         let name = DraftName { number: self.next, is_recovered: false };
-        let phase = Phase::Arriving(Arrival { expected_bytes, began: now, progressed: Some(now) });
+        let phase = Phase::Arriving(arrival);
         self.insert(
             name,
             Row { phase, promise: Promise::None, links: Links::None, has_stream: true, is_doubted: false },

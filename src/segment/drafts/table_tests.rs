@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::rule::Applied;
-use super::table::{DraftName, Links, Needs, Phase, Table, Whole};
+use super::table::{Arrival, DraftName, Links, Needs, Phase, Table, Whole};
 use crate::digest::{ChunkList, VerifiedChunks, root_digest};
-use crate::ids::{Digest, LogIndex, Nanos, UnixNanos};
+use crate::ids::{Digest, LogIndex, UnixNanos};
 use crate::segment::disk::identity::Identity;
 
 /// Returns one of a few contents. Each two of them have one length.
@@ -62,7 +62,7 @@ impl World {
     }
 
     fn stream(&mut self, content: u8) {
-        let name = self.table.begin(None, Nanos(0));
+        let name = self.table.begin(Arrival::default());
         assert!(self.disk.insert(name, content).is_none());
         self.make_whole(name);
         self.puts.push(Put {

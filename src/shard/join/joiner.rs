@@ -62,7 +62,7 @@ impl Joiner {
             self.steps.set(self.steps.get() + 1);
             progress();
         };
-        let draft = self.replica.store.create_draft(Some(bytes)).await.map_err(disk)?;
+        let draft = self.replica.store.create_joined_draft(bytes).await.map_err(disk)?;
         let mut joining = Joining::new(&self.readers, self.replica.store.kernel(), &draft, bytes, progress);
         let mut patience = ARRIVAL_TIME;
         for part in parts.iter().filter(|part| part.entry.bytes > 0) {

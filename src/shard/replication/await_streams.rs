@@ -12,10 +12,10 @@ use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Time after its entry in which a stream is expected to open.
 const OPENS_WITHIN: Nanos = Nanos::from_millis(100);
-/// Time without a write after which a stream is not waited for, and the whole wait for one of unknown length. A
-/// proposer cuts a trailing stream earlier.
+/// Time without a write after which a stream is not waited for, and the whole wait for one that still gets bytes. A
+/// proposer cuts a trailing stream earlier, so a longer one is that of another client.
 const SILENCE_MAX: Nanos = Nanos::from_secs(3);
-/// Longest wait for a stream of the object's length, which may be that of another, slow client.
+/// Longest wait for a join or a flush, which go at the pace of this disk.
 const WAIT_MAX: Nanos = Nanos::from_secs(30);
 /// Interval of the looks at the objects that wait.
 const LOOK: Nanos = Nanos::from_millis(25);
@@ -89,7 +89,7 @@ fn may_arrive(bytes: u64, since: Nanos, now: Nanos, arrivals: &[Arrival]) -> boo
         one.began <= opened_by
             && one.expected_bytes.is_none_or(|expected| expected == bytes)
             && one.progressed.is_none_or(|at| now.since(at) < SILENCE_MAX)
-            && now.since(since) < if one.expected_bytes.is_some() { WAIT_MAX } else { SILENCE_MAX }
+            && now.since(since) < if one.is_join || one.progressed.is_none() { WAIT_MAX } else { SILENCE_MAX }
     };
     now < opened_by || arrivals.iter().any(may_bring)
 }
@@ -100,18 +100,20 @@ mod tests {
 
     #[test]
     fn an_object_waits_only_for_an_early_stream_that_moves_and_may_have_its_length() {
-        // Each case has the stream's length, its opening, its last write, and the end of the wait.
+        // Each case has the stream's length, whether it joins, its opening, its last write, and the end of the wait.
         let cases = [
-            (Some(8), 0, u64::MAX, 100),
-            (Some(7), 101, u64::MAX, 100),
-            (Some(7), 100, 500, 3500),
-            (Some(7), 0, u64::MAX, 30_000),
-            (None, 0, u64::MAX, 3000),
+            (Some(8), false, 0, u64::MAX, 100),
+            (Some(7), false, 101, u64::MAX, 100),
+            (Some(7), false, 0, u64::MAX, 3000),
+            (None, false, 0, u64::MAX, 3000),
+            (Some(7), true, 100, 500, 3500),
+            (Some(7), true, 0, u64::MAX, 30_000),
         ];
-        for (expected_bytes, began, last, end) in cases {
+        for (expected_bytes, is_join, began, last, end) in cases {
             let waits = |now: u64| {
                 let progressed = Some(Nanos::from_millis(now.min(last)));
-                let arrival = Arrival { expected_bytes, began: Nanos::from_millis(began), progressed };
+                let arrival =
+                    Arrival { expected_bytes, is_join, began: Nanos::from_millis(began), progressed };
                 may_arrive(7, Nanos(0), Nanos::from_millis(now), &[arrival])
             };
             assert!(waits(end - 1) && !waits(end), "{expected_bytes:?} from {began} to {last}");

@@ -6,13 +6,13 @@ use std::rc::Rc;
 use ringway::broken::Broken;
 use ringway::ids::{LogIndex, Nanos};
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Attributes, DiskError, Draft, Store};
+use ringway::segment::{Attributes, DiskError, Draft, Ownership, Store};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::crash::rig::{PRIVATE, Segment, land, of_bytes, open, reopened, replica, segment};
+use crate::crash::rig::{PRIVATE, Segment, land, of_bytes, open, reopened, replica, segment, store_on};
 use crate::nodes::broken::with;
-use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule};
+use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, SimOptions};
 
 async fn write(store: &Store, segment: &Segment, expected_bytes: Option<u64>) -> Result<Draft, DiskError> {
     let draft = store.create_draft(expected_bytes).await?;
@@ -214,4 +214,40 @@ fn objects_share_the_file_of_a_draft_only_if_neither_has_attributes() {
             [1, 1, 2, 2, 1]
         );
     });
+}
+
+/// Regression test: each slow client kept a descriptor on every holder, until the logs could open no file.
+#[test]
+fn many_unfinished_drafts_take_few_descriptors_and_become_durable() {
+    let (mut sim, node, core, store) =
+        store_on(5, SimOptions { spare_descriptors: 8, ..SimOptions::default() }, Ownership::Ours);
+    let before = sim.host(node).descriptors.len();
+    let drafts = sim.block_on(&core, async move {
+        let mut drafts = Vec::new();
+        for index in 0..60 {
+            let put = segment(index, "put", 5000);
+            // Only the drafts of unknown length use direct I/O.
+            drafts.push((
+                write(&store, &put, (index % 2 == 0).then_some(5000)).await.expect("it is written"),
+                put,
+            ));
+        }
+        drafts
+    });
+    sim.run_for(Nanos::from_millis(10));
+    assert_eq!(
+        sim.host(node).descriptors.len() - before,
+        1 + 16 + 4,
+        "the folder, the minimum, and spare ones"
+    );
+    sim.block_on(&core, async move {
+        for (draft, put) in drafts {
+            draft.finish(put.chunks).await.expect("the disk is sound");
+        }
+    });
+    sim.power_cut_with(node, Loss::All);
+    for index in 0..60 {
+        let found = sim.host(node).disk.file(&format!("{PRIVATE}/drafts/{index:016x}"));
+        assert!(found.as_ref() == Some(&*segment(index, "put", 5000).bytes), "draft {index}");
+    }
 }

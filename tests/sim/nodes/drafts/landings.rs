@@ -6,6 +6,7 @@ use ringway::engine::Durability;
 use ringway::ids::Nanos;
 
 use super::scene::{FOR_GOOD, SHARD, check};
+use crate::nodes::ledger::file;
 use crate::nodes::object_reads::handle;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs};
@@ -145,15 +146,16 @@ fn slow_a_version_that_goes_before_it_lands_serves_its_reader_and_enters_the_tra
         let mut versions = Vec::new();
         for (number, bytes) in (0..).zip([70_000, 70_000, 900, 900, 0]) {
             scene.bytes = content(100 + number, bytes).to_vec();
+            let path = number.to_string();
             let label = format!("label {number}");
-            scene.commit(Batch::new().put("put", scene.bytes.clone()).label("note", &*label))?;
-            let object = scene.cluster.answer_of(shard.get("put"))?.expect("it exists");
+            scene.commit(Batch::new().put(&*path, scene.bytes.clone()).label("note", &*label))?;
+            let object = scene.cluster.answer_of(shard.get(&*path))?.expect("it exists");
             scene.commit(if number % 2 == 0 {
-                Batch::new().delete("put")
+                Batch::new().delete(&*path)
             } else {
-                Batch::new().put("put", "new")
+                Batch::new().put(&*path, "new")
             })?;
-            assert!(!scene.has_file(scene.writer));
+            assert_eq!(scene.cluster.sim.host(scene.writer).disk.file(&file(SHARD, &path)), None);
             scene.cluster.go_on(secs(1))?;
             if scene.cluster.answer_of(object.read(..))?.as_ref() != Ok(&scene.bytes) {
                 return Ok(false);

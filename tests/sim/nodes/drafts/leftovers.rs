@@ -32,6 +32,7 @@ fn slow_a_recovery_takes_a_draft_from_its_own_root_from_a_copied_one_or_from_a_n
             if source == "copied" {
                 let draft = scene.private(scene.third, "drafts").concat();
                 let bytes = scene.cluster.sim.host(scene.third).disk.file(&draft).expect("it is durable");
+                scene.cluster.sim.host(kept).disk.plant_dir("/copy/shard-0000/.ringway/drafts");
                 scene.cluster.sim.host(kept).disk.plant_file(&draft.replacen(ROOT, "/copy", 1), &bytes);
                 roots.push(PathBuf::from("/copy"));
             }
