@@ -80,14 +80,6 @@ impl Store {
     }
 }
 
-impl Landing {
-    /// Returns whether the staging file is a link to a draft, so that its content is durable already.
-    #[must_use]
-    pub fn is_drafted(&self) -> bool {
-        self.0.is_flushed
-    }
-}
-
 impl Inner {
     async fn stage_draft(self: Rc<Self>, want: Want) -> Result<Option<Landing>, LinkError> {
         // `copy_draft` reports an error, after the other files were tried.

@@ -102,6 +102,12 @@ impl Landing {
         self.0.state.borrow().written.len()
     }
 
+    /// Returns whether the staging file is a link to a draft, so that its content is durable already.
+    #[must_use]
+    pub(crate) fn is_drafted(&self) -> bool {
+        self.0.is_flushed
+    }
+
     /// Returns the version that is being staged.
     #[must_use]
     pub fn want(&self) -> &Want {
