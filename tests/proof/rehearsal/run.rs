@@ -101,7 +101,8 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
     let balancer = &Balancer::default();
     let is_stopping = &AtomicBool::new(false);
     let have_stopped = &AtomicBool::new(false);
-    let orders_attempts = options.older.is_none() && Level::BUILD >= Level::STREAMS;
+    let chosen = std::env::var("RINGWAY_LEVEL").ok().and_then(|level| level.parse().ok());
+    let orders_attempts = options.older.is_none() && chosen.map_or(Level::BUILD, Level) >= Level::STREAMS;
     let client = |number| Client::new(endpoints, number, options.seed).behind(balancer, orders_attempts);
     thread::scope(|probes| {
         let _stop = SetOnDrop(have_stopped);

@@ -112,23 +112,24 @@ faults! {
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 11, [Objects];
-    slow_a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, LateUpgrade, Kill];
+    slow_a_hidden_entry_that_stays_is_found:
+        "leftovers", ObjectLeftoversKept, 610, [Objects, LateUpgrade, Kill];
     slow_a_draft_without_a_flush_is_found:
-        "named_bytes", DraftUnflushed, 1, [Objects, Streams];
+        "named_bytes", DraftUnflushed, 11, [Objects, Streams];
     slow_a_draft_without_a_durable_name_is_found:
-        "named_bytes", DraftNameUnflushed, 1, [Objects, Streams];
+        "named_bytes", DraftNameUnflushed, 11, [Objects, Streams];
     slow_a_draft_whose_flush_has_failed_is_found:
         "named_bytes", DraftFlushErrorIgnored, 1, [Objects, Ambush, FailingDisk];
     slow_an_inherited_draft_without_a_flush_is_found:
         "flushed", FoundDraftUnflushed, 1, [Objects, Ambush, Kill];
     slow_a_draft_that_goes_with_its_stream_is_found:
-        "named_bytes", DraftDroppedUnswept, 1, [Objects, Ambush, Kill];
+        "named_bytes", DraftDroppedUnswept, 11, [Objects, Ambush, Kill];
     slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
-        "named_bytes", DraftReleasedEarly, 1, [Objects, Ambush, SlowDisk];
+        "named_bytes", DraftReleasedEarly, 11, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_goes_at_a_start_is_found:
-        "named_bytes", DraftsDroppedAtStart, 1, [Objects, Ambush, PowerCut];
+        "named_bytes", DraftsDroppedAtStart, 11, [Objects, Ambush, PowerCut];
     slow_a_draft_that_goes_before_its_object_lands_is_found:
-        "named_bytes", AwaitedDraftDropped, 1, [Objects, Ambush, SlowDisk];
+        "named_bytes", AwaitedDraftDropped, 76, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_is_released_in_doubt_is_found:
         "named_bytes", ReleasedInDoubt, 1, [Objects, Ambush, Partition];
     slow_a_put_below_the_floor_is_found:
@@ -136,15 +137,15 @@ faults! {
     slow_a_confirmation_from_before_a_sweep_is_found:
         "named_bytes", OldConfirmationCounted, 1, [Objects, Ambush, Partition];
     slow_a_confirmation_of_former_voters_is_found:
-        "floor", FloorIgnoresVoters, 1, [Objects, Vote];
+        "floor", FloorIgnoresVoters, 33, [Objects, Vote];
     slow_an_attempt_after_its_call_is_found:
         "linearizable", LaterAttemptIgnored, 1, [Objects, Ambush, HandOver];
     slow_an_object_whose_time_falls_is_found:
         "object_times", ObjectTimeFalls, 1, [Objects, Ambush, HandOver];
     slow_a_part_that_stays_is_found:
-        "leftovers", PartsKept, 1, [Objects, Uploads];
+        "leftovers", PartsKept, 11, [Objects, Uploads];
     slow_a_part_without_its_upload_is_found:
-        "uploads", UploadUnrequired, 1, [Objects, Uploads, HandOver];
+        "uploads", UploadUnrequired, 66, [Objects, Uploads, HandOver];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
     slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 62, [Objects, Kill];
     slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];
@@ -153,7 +154,7 @@ faults! {
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
     slow_a_task_before_the_start_is_found: "a panic", TasksBeforeStart, 81, [Buckets, Kill];
-    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 128, [Buckets, Kill];
+    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 118, [Buckets, Kill];
 }
 
 #[cfg(feature = "all-tests")]
