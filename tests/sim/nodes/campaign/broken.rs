@@ -111,7 +111,7 @@ faults! {
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
-        "named_bytes", ObjectSourceDropped, 11, [Objects];
+        "named_bytes", ObjectSourceDropped, 155, [Objects, LateUpgrade, SlowDisk];
     slow_a_hidden_entry_that_stays_is_found:
         "leftovers", ObjectLeftoversKept, 610, [Objects, LateUpgrade, Kill];
     slow_a_draft_without_a_flush_is_found:
@@ -147,13 +147,14 @@ faults! {
     slow_a_part_without_its_upload_is_found:
         "uploads", UploadUnrequired, 66, [Objects, Uploads, HandOver];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
-    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 62, [Objects, Kill];
+    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 11, [Objects, Kill];
     slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];
     slow_puts_that_take_the_last_block_are_found: "full_disks", ReserveIgnored, 13, [Store];
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
-    slow_a_task_before_the_start_is_found: "a panic", TasksBeforeStart, 81, [Buckets, Kill];
+    slow_a_task_before_the_start_is_found:
+        "a panic", TasksBeforeStart, 1328, [Objects, Buckets, LateUpgrade, Kill];
     slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 118, [Buckets, Kill];
 }
 
