@@ -94,7 +94,7 @@ impl Shard {
         let gone: BTreeSet<SegmentId> = own.collect();
         self.replication.await_changed(&effect.changes);
         for change in &effect.changes.0 {
-            self.replication.note_change_for_trash(change);
+            self.replication.note_change_for_trash(change, index);
             match change {
                 Change::Registered(entry) => self.segment_added(entry, EventKind::Registered, &gone),
                 Change::Updated { entry, previous } => {

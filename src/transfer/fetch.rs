@@ -348,7 +348,10 @@ pub(super) fn unstaged(segment: SegmentId, error: &segment::BeginError) -> Failu
     if error.is_disk_full() {
         return Failure::DiskFull;
     }
-    tracing::warn!(%error, %segment, "no staging file can be made for a segment");
+    // An object may get its draft, or another source, while its fetch begins.
+    if !matches!(error, segment::BeginError::Busy) {
+        tracing::warn!(%error, %segment, "no staging file can be made for a segment");
+    }
     Failure::Disk
 }
 

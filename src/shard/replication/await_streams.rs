@@ -23,6 +23,14 @@ const LOOK: Nanos = Nanos::from_millis(25);
 impl Replication {
     /// Lets the objects without a source try a draft that a stream has finished.
     pub(super) fn offer_draft(&self, root: Digest) {
+        if let Some((driver, content)) = self.driver().zip(self.awaited.borrow().contents.get(&root)) {
+            // A fetch in progress may be landing, and has to report that.
+            let is_queued = |id: &SegmentId| {
+                !self.is_repairing(*id)
+                    && driver.with_plan(|plan| plan.contains(*id) && plan.source_of(*id).is_none())
+            };
+            content.sourceless.iter().copied().filter(is_queued).for_each(|id| driver.forget(id));
+        }
         self.awaited.borrow_mut().offer(root);
         self.begin_objects();
     }

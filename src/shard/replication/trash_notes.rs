@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::state::Replication;
+use crate::ids::LogIndex;
 use crate::manifest::{Change, Entry, State};
 use crate::segment::{ATTRIBUTES_LABEL, CUT_OUTDATED, SegmentVersion, TrashCause, TrashNote, is_cut_file};
 use crate::uring::{Core, yield_now};
@@ -11,9 +12,12 @@ use crate::uring::{Core, yield_now};
 const COMPACTION: &str = "compaction";
 
 impl Replication {
-    /// Notes the segment that an applied change has removed.
-    pub(crate) fn note_change_for_trash(&self, change: &Change) {
+    /// Notes the segment that a change of the entry at this index has removed.
+    pub(crate) fn note_change_for_trash(&self, change: &Change, index: LogIndex) {
         match change {
+            // No version of the manifest has a segment that its own entry removes.
+            Change::Updated { previous: entry, .. } | Change::Deleted { entry, .. }
+                if entry.is_object() && entry.id.index == index => {}
             Change::Updated { previous, .. } => self.note_for_trash(previous, TrashCause::Replaced),
             Change::Deleted { entry, reason }
                 if is_cut_file(entry.path().as_str()) && **reason == *CUT_OUTDATED => {}

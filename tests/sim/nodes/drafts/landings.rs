@@ -162,8 +162,11 @@ fn slow_a_version_that_goes_before_it_lands_serves_its_reader_and_enters_the_tra
             }
             versions.push((scene.bytes.clone(), label));
         }
+        // A new bucket tries its name in this way, which once left a file in the trash.
+        scene.commit(Batch::new().put("trial", "never listed").delete("trial"))?;
         scene.cluster.go_on(secs(2))?;
         for node in scene.cluster.nodes() {
+            assert!(!scene.has_private(node, "trash", b"never listed"));
             let notes = scene.private(node, "trash").into_iter().find(|path| path.ends_with("/notes"));
             let notes =
                 scene.cluster.sim.host(node).disk.file(&notes.expect("it exists")).expect("it is a file");
