@@ -10,12 +10,16 @@ use crate::node::state::request::Need;
 use crate::shard::StreamSource;
 use crate::types::change::ChangeError;
 use crate::types::content::{Content, OpenStream, PutContent, StreamWrite};
+use crate::types::presence::AbsenceWatch;
 use crate::types::reply::{Reply, reply};
 
 /// Content of a put that is written in order, for callers that must not block. The holders keep it until the last
 /// clone and the last [`content`](Self::content) are dropped. Its calls work only while their replies are polled.
 #[derive(Clone)]
-pub struct PutStream(Arc<OpenStream>);
+pub struct PutStream {
+    stream: Arc<OpenStream>,
+    absence: AbsenceWatch,
+}
 
 impl PutStream {
     /// Begins a content of this length, if that is known.
@@ -36,32 +40,34 @@ impl PutStream {
 
     /// Appends pieces, at the pace of a majority. After an error, the content cannot be put.
     pub fn write<B: AsRef<[u8]> + Send + 'static>(&self, pieces: Vec<B>) -> Reply<(), ChangeError> {
-        let stream = Arc::clone(&self.0);
+        let stream = Arc::clone(&self.stream);
+        let absence = self.absence.clone();
         let pieces = pieces.into_iter().map(|piece| Box::new(piece) as _).collect();
         Reply::of(async move {
             let (replier, written) = reply();
             // A closed shard drops the write, which answers it.
             drop(stream.writes.send(StreamWrite { pieces, replier }).await);
-            written.await
+            written.await.map_err(|error| absence.holders().map_or(error, ChangeError::Elsewhere))
         })
     }
 
     /// Returns the content for one attempt of a put, on the same shard and node. The first put ends the content.
     #[must_use]
     pub fn content(&self) -> Content {
-        Content(PutContent::Streamed(Arc::clone(&self.0)))
+        Content(PutContent::Streamed(Arc::clone(&self.stream)))
     }
 
     fn open(shard: Shard, source: StreamSource) -> Reply<Self, ChangeError> {
         Reply::of(async move {
             let timeout = shard.timeout;
+            let absence = shard.presence.watch();
             let open = || {
                 let source = source.clone();
                 shard.ask_with(Need::Change, async move |shard, replier| {
                     replier.answer(shard.objects.open_stream(source, timeout).await);
                 })
             };
-            with_room(&shard, open).await.map(|stream| Self(Arc::new(stream)))
+            with_room(&shard, open).await.map(|stream| Self { stream: Arc::new(stream), absence })
         })
     }
 }

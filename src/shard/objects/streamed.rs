@@ -63,7 +63,9 @@ impl Objects {
                 continue;
             }
             let outflow = match content {
-                PutContent::Streamed(stream) => self.stream_named(stream.id).ok_or(ChangeError::Stopped)?,
+                PutContent::Streamed(stream) => self
+                    .stream_named(stream.id)
+                    .ok_or_else(|| ChangeError::NoMajority { path: step.path().to_owned() })?,
                 PutContent::Bytes(_) | PutContent::File(_) => {
                     Rc::clone(shared.get_or_insert_with(|| Rc::new(Outflow::open(&self.streams, timeout))))
                 }
