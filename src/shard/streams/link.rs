@@ -5,7 +5,7 @@ use std::cell::Cell;
 use crate::ids::Nanos;
 use crate::uring::{Core, Permit, Semaphore, yield_now};
 
-/// Size up to which a piece is small. Small pieces have their own permits, and so pass the large ones.
+/// Size up to which a piece or a put is small.
 pub(super) const SMALL_PIECE_BYTES_MAX: usize = 256 << 10;
 /// Pieces that a peer has not written yet. They bound its memory for any number of streams.
 const SMALL_PIECES_MAX: usize = 64;
@@ -16,6 +16,8 @@ const REST: Nanos = Nanos::from_secs(5);
 
 /// Way to one peer.
 pub(super) struct Link {
+    /// Small puts have their own permits. So they pass large ones, also if many clients send these in small pieces.
+    small_puts: Gate,
     small: Gate,
     large: Gate,
     /// Number of the peer's answers on all lanes.
@@ -33,6 +35,7 @@ impl Default for Link {
     fn default() -> Self {
         let gate = |most| Gate { permits: Semaphore::new(most), waiting: Semaphore::new(0) };
         Self {
+            small_puts: gate(SMALL_PIECES_MAX),
             small: gate(SMALL_PIECES_MAX),
             large: gate(LARGE_PIECES_MAX),
             answers: Cell::default(),
@@ -43,8 +46,12 @@ impl Default for Link {
 
 impl Link {
     /// Waits until a piece of this size may leave. The lane keeps the permit until the peer has written the piece.
-    pub(super) async fn admit(&self, bytes: usize) -> Permit {
-        let gate = if bytes <= SMALL_PIECE_BYTES_MAX { &self.small } else { &self.large };
+    pub(super) async fn admit(&self, bytes: usize, is_small_put: bool) -> Permit {
+        let gate = match bytes {
+            _ if is_small_put => &self.small_puts,
+            ..=SMALL_PIECE_BYTES_MAX => &self.small,
+            _ => &self.large,
+        };
         if gate.waiting.taken() > 0 {
             // This lane may have freed a permit just now, and must not take it from those that wait.
             yield_now().await;

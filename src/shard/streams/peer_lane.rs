@@ -107,7 +107,8 @@ impl PeerLane {
         // All waits come before the piece is taken, so that a peer which reads nothing holds few buffers.
         let bytes = self.flow.script.borrow().piece_bytes(cursor);
         sender.ready().await?;
-        let permit = self.link.admit(bytes).await;
+        let is_small_put = self.flow.script.borrow().ends_within(SMALL_PIECE_BYTES_MAX as u64);
+        let permit = self.link.admit(bytes, is_small_put).await;
         streams.sending.pass(bytes).await;
         let load = if bytes > SMALL_PIECE_BYTES_MAX { Some(sender.load().await?) } else { None };
         let piece = match self.flow.take_piece(self.node, cursor, bytes) {

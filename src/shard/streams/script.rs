@@ -148,6 +148,16 @@ impl Script {
         self.contents.last()?.end
     }
 
+    /// Returns whether the contents that have begun are known to end within so many bytes.
+    pub(super) fn ends_within(&self, bytes: u64) -> bool {
+        let Some(last) = self.contents.last() else { return false };
+        let told = if let Step::Begin { expected_bytes } = last.first { expected_bytes } else { None };
+        last.end
+            .map(|end| end.bytes)
+            .or(told)
+            .is_some_and(|length| last.start.saturating_add(length) <= bytes)
+    }
+
     pub(super) fn is_join(&self) -> bool {
         self.contents.last().is_some_and(|content| matches!(content.first, Step::Join(_)))
     }

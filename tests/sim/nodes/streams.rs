@@ -280,6 +280,27 @@ fn slow_a_holder_whose_log_stands_still_stops_collecting_drafts() {
     });
 }
 
+/// Regression test: a small put waited behind one piece of each of 500 slow clients.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_small_put_passes_the_small_pieces_of_many_large_ones() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let mut scene = Scene::new(seed, Rates { receive: Some(1 << 20), ..Rates::default() })?;
+        let mut streams = Vec::new();
+        for _ in 0..24 {
+            streams.push(scene.stream(scene.writer, &[])?);
+        }
+        for stream in &streams {
+            scene.cluster.answer_of(stream.write(vec![vec![7; 128 << 10]; 8]))?.expect("the window has room");
+        }
+        let (_, time) = scene.put("small", 20_000)?;
+
+        assert!(time < secs(1), "{time}");
+        Ok(())
+    });
+}
+
 /// Regression test: no put above 16 KiB succeeded until the second node had fetched all that it had missed.
 #[cfg(feature = "all-tests")]
 #[test]
