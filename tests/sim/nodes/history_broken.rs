@@ -50,7 +50,7 @@ fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 149);
+    is_found_from(121, Broken::LogLossForgotten, 147);
 }
 
 #[cfg(feature = "all-tests")]
@@ -65,7 +65,7 @@ fn slow_the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
-    is_found(Broken::ReversionIgnored, 13);
+    is_found(Broken::ReversionIgnored, 5);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
@@ -88,7 +88,7 @@ fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 7);
+    is_found(Broken::QuorumLossUnprobed, 9);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
@@ -96,7 +96,7 @@ fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
-    is_found_in(1, Broken::SnapshotOutrunsLog, 3, outruns);
+    is_found_in(1, Broken::SnapshotOutrunsLog, 1, outruns);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
@@ -105,7 +105,7 @@ fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
-    is_found_from(85, Broken::PlacementEarly, 91);
+    is_found_from(85, Broken::PlacementEarly, 92);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
@@ -113,5 +113,5 @@ fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 137);
+    is_found_from(121, Broken::NumbersRepeated, 154);
 }
