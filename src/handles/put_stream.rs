@@ -35,7 +35,7 @@ impl PutStream {
     /// # Errors
     /// `NeedsLevel` below level 16, and the reason why the segments cannot be joined.
     pub fn join(shard: &Shard, parts: Vec<SegmentId>) -> Reply<Self, ChangeError> {
-        Self::open(shard.clone(), StreamSource::Parts(parts))
+        Self::open(shard.clone(), StreamSource::Join(parts))
     }
 
     /// Appends pieces, at the pace of a majority. After an error, the content cannot be put.

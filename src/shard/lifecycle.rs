@@ -26,7 +26,7 @@ use crate::shard::events::{Events, open_events};
 use crate::shard::health::{Health, load_times};
 use crate::shard::join::Joiner;
 use crate::shard::objects::Objects;
-use crate::shard::readers::{Readers, load_readable, restore_readable};
+use crate::shard::readers::{Readers, open_readable};
 use crate::shard::registrar::Registrar;
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
 use crate::shard::streams::Streams;
@@ -44,14 +44,15 @@ impl Shard {
             options;
         let ShardOptions { delete_grace, spread, helpers, neighbours, resolver, pacer, derive_page, .. } =
             options;
+        let receiving = pacer.clone();
+        let neighbours = Cell::new(neighbours);
+        let options =
+            ReplicationOptions { delete_grace, spread, helpers, neighbours, resolver, pacer, derive_page };
         let (files, log) = open_events(&journal).await.map_err(|errno| StartError::Events { errno })?;
-        let (times, readable) = (load_times(&journal).await, load_readable(&journal).await);
-        let was_readable = readable.is_some();
-        if readable.as_ref().is_some_and(|readable| !readable.retired.is_empty()) {
-            // The files that readers still need may have nothing but their pins.
-            store.list_pins().await.map_err(StartError::Segments)?;
-        }
-        let versions = readable.map(|readable| restore_readable(readable, &store)).unwrap_or_default();
+        let times = load_times(&journal).await;
+        let versions = open_readable(&journal, &store).await.map_err(StartError::Segments)?;
+        let was_readable = versions.is_some();
+        let versions = versions.unwrap_or_default();
         let reserves = Reserves { files: store.keep_reserve(), log: Reserve::on(journal.clone()) };
         let replica = Rc::new(Replica {
             id,
@@ -71,17 +72,9 @@ impl Shard {
         Ok(Self(Rc::new_cyclic(|shard: &Weak<Parts>| {
             let (proposals, weak) = (Rc::new(Proposals::new(&replica)), Weak::clone(shard));
             let on_sealed = Box::new(move |entry| with(&weak, |shard| shard.sealed(&entry)));
-            let tails = Rc::new(Tails::new(&replica, &proposals, pacer.clone(), serving.clone(), on_sealed));
-            let (neighbours, weak) = (Cell::new(neighbours), Weak::clone(shard));
-            let options = ReplicationOptions {
-                delete_grace,
-                spread,
-                helpers,
-                neighbours,
-                resolver,
-                pacer: pacer.clone(),
-                derive_page,
-            };
+            let tails =
+                Rc::new(Tails::new(&replica, &proposals, receiving.clone(), serving.clone(), on_sealed));
+            let weak = Weak::clone(shard);
             let on_event =
                 Box::new(move |event: ReplicationEvent<'_>| with(&weak, |shard| shard.react(event)));
             let replication = Replication::new(&replica, &proposals, &tails, options, on_event);
@@ -91,7 +84,7 @@ impl Shard {
             let copies = Rc::new(Copies::new(&replica, &tails, &replication, &health));
             let readers = Rc::new(Readers::new(&replica, &replication, &health, versions, chunk_cache));
             let joiner = Rc::new(Joiner::new(&replica, &replication, &readers));
-            let streams = Rc::new(Streams::new(&replica, &joiner, replication.stats(), &pacer, &serving));
+            let streams = Rc::new(Streams::new(&replica, &joiner, replication.stats(), &receiving, &serving));
             let objects =
                 Rc::new(Objects::new(&replica, &proposals, &replication, &streams, &commits, &copies));
             Parts {

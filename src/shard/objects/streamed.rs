@@ -18,7 +18,7 @@ use crate::uring::{Core, MailReceiver, Priority, mailbox};
 #[derive(Clone)]
 pub(crate) enum StreamSource {
     Writes { expected_bytes: Option<u64> },
-    Parts(Vec<SegmentId>),
+    Join(Vec<SegmentId>),
 }
 
 /// Streams whose drafts one batch names, each with the path of its first put.
@@ -39,7 +39,7 @@ impl Objects {
         let outflow = Rc::new(Outflow::open(&self.streams, timeout));
         match source {
             StreamSource::Writes { expected_bytes } => outflow.begin(expected_bytes),
-            StreamSource::Parts(parts) => outflow.join(parts).await?,
+            StreamSource::Join(parts) => outflow.join(parts).await?,
         }
         let id = StreamName(Core::current().random());
         let (writes, inbox) = mailbox(1);

@@ -27,8 +27,8 @@ mod view;
 
 pub use chunk_cache::ChunkCache;
 pub use object::{ObjectVersion, Unread};
+pub(crate) use record::open_readable;
 pub use record::{decode_readable, encode_readable};
-pub(crate) use record::{load_readable, restore_readable};
 pub use state::Readers;
 pub use versions::HeldVersion;
 pub use view::VersionPage;

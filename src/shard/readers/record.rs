@@ -13,7 +13,7 @@ use crate::ids::SegmentId;
 use crate::journal::{read_start, replace};
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::manifest::{Entry, ReadableVersion};
-use crate::segment::Store;
+use crate::segment::{DiskError, Store};
 use crate::uring::{Core, Dir, Errno, OpenOptions};
 use crate::wire::{RecordFormat, RecordLayout};
 
@@ -26,8 +26,21 @@ const HEAD_BYTES: usize = 16;
 /// Level of the cluster from which on the record is written. Older builds do not read it.
 const RECORD_LEVEL: Level = Level(3);
 
+/// Returns the versions that an earlier process has recorded, if it has.
+pub(crate) async fn open_readable(
+    journal: &Dir,
+    store: &Store,
+) -> Result<Option<ReadableVersions>, DiskError> {
+    let Some(record) = load_readable(journal).await else { return Ok(None) };
+    if !record.retired.is_empty() {
+        // The files that readers still need may have nothing but their pins.
+        store.list_pins().await?;
+    }
+    Ok(Some(restore_readable(record, store)))
+}
+
 /// Reads the record of an earlier start. A record that cannot be read counts as none.
-pub(crate) async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
+async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
     let file = journal.open(NAME, OpenOptions::default()).await.ok()?;
     let most = HEAD_BYTES + ENTRY_BYTES_MAX;
     let bytes = usize::try_from(file.stat().await.ok()?.bytes).ok().filter(|bytes| *bytes <= most)?;
@@ -55,7 +68,7 @@ pub fn decode_readable(bytes: &[u8]) -> Option<ReadableVersion> {
 
 /// Continues with the readable version of a record, as far as its removed segments are here. The manifest may be older
 /// than the record, because the log is applied again from the last snapshot.
-pub(crate) fn restore_readable(record: ReadableVersion, store: &Store) -> ReadableVersions {
+fn restore_readable(record: ReadableVersion, store: &Store) -> ReadableVersions {
     let mut versions = ReadableVersions::default();
     let is_here = |entry: &Entry| {
         store.is_held(entry.id, entry.root) || store.place_of_kept(entry.id, entry.root).is_some()

@@ -66,7 +66,11 @@ impl Outflow {
     /// Begins a content, whose bytes come by `write`.
     pub(crate) fn begin(&self, expected_bytes: Option<u64>) {
         let hasher = self.begin_content(expected_bytes);
-        self.feeding.replace(Feeding::Open(Box::new(OpenContent { hasher, expected_bytes, rest: Vec::new() })));
+        self.feeding.replace(Feeding::Open(Box::new(OpenContent {
+            hasher,
+            expected_bytes,
+            rest: Vec::new(),
+        })));
     }
 
     /// Appends to the content. Returns before the holders have written the last bytes.
@@ -79,7 +83,8 @@ impl Outflow {
         if content.expected_bytes.is_some_and(|expected| total > expected) {
             return Err(refused("the content is longer than told"));
         }
-        let end = if content.expected_bytes == Some(total) { total } else { total - total % LEAF_BYTES as u64 };
+        let end =
+            if content.expected_bytes == Some(total) { total } else { total - total % LEAF_BYTES as u64 };
         while content.hasher.len() < end {
             self.wait_for_room().await?;
             // A piece ends with its chunk, whose leaves are hashed side by side.
@@ -108,7 +113,9 @@ impl Outflow {
                 self.end_content(content.hasher);
             }
             Feeding::Ended => {}
-            Feeding::Incomplete => return Err(refused("a write of the content has failed, or has not ended")),
+            Feeding::Incomplete => {
+                return Err(refused("a write of the content has failed, or has not ended"));
+            }
         }
         self.feeding.replace(Feeding::Ended);
         Ok(self.flow.script.borrow().last_end().expect("the content has ended"))
@@ -116,7 +123,8 @@ impl Outflow {
 
     /// Adds a private file as a content. The file itself becomes the own draft.
     pub(crate) async fn add_file(&self, file: &PrivateFile) -> Result<Digested, ChangeError> {
-        let (draft, bytes) = self.flow.streams.replica.store.adopt_draft(&file.name).await.map_err(disk_failure)?;
+        let (draft, bytes) =
+            self.flow.streams.replica.store.adopt_draft(&file.name).await.map_err(disk_failure)?;
         check_size(bytes)?;
         let draft = Rc::new(draft);
         self.flow.own.adopted.borrow_mut().insert(self.contents.get(), Rc::clone(&draft));

@@ -84,7 +84,8 @@ impl Tally {
 
     /// Returns whether so many voters have refused the stream that the others are no majority.
     pub(super) fn is_hopeless(&self) -> bool {
-        !self.voters.is_empty() && !self.is_majority(|lane| matches!(lane.phase, Phase::Idle | Phase::Running))
+        !self.voters.is_empty()
+            && !self.is_majority(|lane| matches!(lane.phase, Phase::Idle | Phase::Running))
     }
 
     pub(super) fn has_full_voter(&self) -> bool {
@@ -92,7 +93,10 @@ impl Tally {
     }
 
     fn is_majority(&self, counts: impl Fn(&Lane) -> bool) -> bool {
-        let has_most = |set: &BTreeSet<NodeId>| set.iter().filter(|node| counts(&self.lane(**node))).count() > set.len() / 2;
+        let has_most = |set: &BTreeSet<NodeId>| {
+            let counted = set.iter().filter(|node| counts(&self.lane(**node)));
+            counted.count() > set.len() / 2
+        };
         !self.voters.is_empty() && self.voters.iter().all(has_most)
     }
 }
