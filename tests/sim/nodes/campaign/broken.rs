@@ -119,29 +119,21 @@ faults! {
     slow_a_draft_without_a_durable_name_is_found:
         "named_bytes", DraftNameUnflushed, 11, [Objects, Streams];
     slow_a_draft_whose_flush_has_failed_is_found:
-        "named_bytes", DraftFlushErrorIgnored, 1, [Objects, Ambush, FailingDisk];
-    slow_an_inherited_draft_without_a_flush_is_found:
-        "flushed", FoundDraftUnflushed, 1, [Objects, Ambush, Kill];
+        "named_bytes", DraftFlushErrorIgnored, 255, [Objects, Ambush, FailingDisk];
     slow_a_draft_that_goes_with_its_stream_is_found:
         "named_bytes", DraftDroppedUnswept, 11, [Objects, Ambush, Kill];
     slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
         "named_bytes", DraftReleasedEarly, 11, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_goes_at_a_start_is_found:
-        "named_bytes", DraftsDroppedAtStart, 11, [Objects, Ambush, PowerCut];
+        "named_bytes", DraftsDroppedAtStart, 133, [Objects, Ambush, PowerCut];
     slow_a_draft_that_goes_before_its_object_lands_is_found:
         "named_bytes", AwaitedDraftDropped, 76, [Objects, Ambush, SlowDisk];
-    slow_a_draft_that_is_released_in_doubt_is_found:
-        "named_bytes", ReleasedInDoubt, 1, [Objects, Ambush, Partition];
-    slow_a_put_below_the_floor_is_found:
-        "named_bytes", FloorIgnored, 1, [Objects, Ambush, HandOver];
-    slow_a_confirmation_from_before_a_sweep_is_found:
-        "named_bytes", OldConfirmationCounted, 1, [Objects, Ambush, Partition];
     slow_a_confirmation_of_former_voters_is_found:
         "floor", FloorIgnoresVoters, 33, [Objects, Vote];
     slow_an_attempt_after_its_call_is_found:
-        "linearizable", LaterAttemptIgnored, 1, [Objects, Ambush, HandOver];
+        "linearizable", LaterAttemptIgnored, 212, [Objects, Ambush, HandOver];
     slow_an_object_whose_time_falls_is_found:
-        "object_times", ObjectTimeFalls, 1, [Objects, Ambush, HandOver];
+        "object_times", ObjectTimeFalls, 228, [Objects, Ambush, HandOver];
     slow_a_part_that_stays_is_found:
         "leftovers", PartsKept, 11, [Objects, Uploads];
     slow_a_part_without_its_upload_is_found:

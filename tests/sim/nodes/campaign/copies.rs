@@ -321,7 +321,14 @@ impl Run {
                 let (bytes, mut root) = (disk.stat(inode).bytes, None);
                 let open = segments.iter().zip(&mut best).filter(|((path, one), best)| {
                     let may_be_source = counts_sources && is_object(path);
-                    one.2 == bytes && **best < Best::Good && (may_be_source || belongs(name, path, one))
+                    // A node that does not know of a loss removes the draft from which the lost file has landed.
+                    let is_spent = !counts_sources
+                        && name.contains("/drafts/")
+                        && self.copies.removed.contains(&(*node, one.1));
+                    !is_spent
+                        && one.2 == bytes
+                        && **best < Best::Good
+                        && (may_be_source || belongs(name, path, one))
                 });
                 for ((path, (_, wanted, _)), best) in open {
                     if self.cluster.ledger.rotten_files.contains(&(*node, disk.serial(inode))) {

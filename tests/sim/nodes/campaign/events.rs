@@ -54,7 +54,7 @@ impl Run {
         self.race_for_buckets(seed);
         let mut aim = self.aim();
         if self.plan.has(Item::Ambush) && self.choose(3) > 0 {
-            self.ambush(self.without_cuts(aim))?;
+            self.ambush(self.without_cuts(aim));
         }
         for (place, item) in items.iter().enumerate() {
             aim.is_urgent = place > 0;

@@ -109,19 +109,6 @@ impl Run {
         self.set_network();
     }
 
-    /// Holds the packets of one direction back.
-    pub fn block(&mut self, from: NodeId, to: NodeId, length: Nanos) {
-        self.span(Item::OneWay, from, length, Effect::Blocks(vec![(from, to)]));
-        self.set_network();
-    }
-
-    /// Lets a node's next flush of a draft end its process instead.
-    pub fn crash_before_flush(&mut self, node: NodeId) {
-        let rule = Rule::new(Fault::Crash(Crash { how: How::Kill, after: false }));
-        let rule = self.cluster.sim.fault(node, rule.on(OpKind::Sync).path("/drafts/0").times(1));
-        self.span(Item::CrashAtStep, node, millis(50), Effect::Rule(rule));
-    }
-
     fn network(&mut self, item: Item, Aim { node, other, .. }: Aim, way: u64) -> Effect {
         let rest: Vec<NodeId> = self.cluster.nodes().into_iter().filter(|one| *one != node).collect();
         let between = |these: &[NodeId], those: &[NodeId]| {

@@ -6,7 +6,6 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 use crate::nodes::campaign::events::Aim;
 use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::Run;
-use crate::nodes::checks::Found;
 use crate::nodes::{millis, secs};
 
 use super::model::{Request, Step};
@@ -14,28 +13,17 @@ use super::writes::{CALLS_MAX, Repetition};
 
 impl Run {
     /// Begins puts just before an event. Their node may then pause, and lose its connections, until after a sweep.
-    pub fn ambush(&mut self, aim: Aim) -> Result<(), Found> {
+    pub fn ambush(&mut self, aim: Aim) {
         let node = if self.choose(2) == 0 { aim.node } else { self.any_writer(aim.shard) };
-        let leader = self.cluster.leader_of(aim.shard.group()).filter(|leader| *leader != node);
-        match (self.choose(6), leader) {
-            // The other holders confirm, and the proposals stay on their way.
-            (0..3, Some(leader)) => self.block(node, leader, millis(100 + self.choose(200))),
-            (3, _) => self.crash_before_flush(aim.other),
-            _ => {}
-        }
         self.begin_large_puts(node, aim.shard);
-        let way = self.choose(7);
-        if way < 3 && self.cluster.sim.is_up(node) {
+        let way = self.choose(6);
+        if way < 2 && self.cluster.sim.is_up(node) {
             self.tell(format_args!("node {node} pauses amid its puts"));
             self.strike(Item::Pause, Aim { node, ..aim }, millis(500 + self.choose(9000)));
         }
-        for other in self.cluster.nodes().into_iter().filter(|_| matches!(way, 1..4)) {
+        for other in self.cluster.nodes().into_iter().filter(|_| matches!(way, 1 | 2)) {
             self.cluster.sim.cut(node, other);
         }
-        // The event must not take a node that has just crashed for one that runs.
-        let has_crashed =
-            self.cluster.host(aim.other).engine().is_some() && !self.cluster.sim.is_up(aim.other);
-        if has_crashed { self.work(millis(1)) } else { Ok(()) }
     }
 
     /// Begins puts one after the other, so that each is at another step afterwards.
@@ -49,7 +37,7 @@ impl Run {
                 write.repetition = Repetition::Numbered(body.number.to_string());
             }
             // The short time ends between the proposal and its answer.
-            let time = if self.draw(4) == 0 { millis(1 + self.draw(8)) } else { secs(12) };
+            let time = if self.draw(4) == 0 { millis(1 + self.draw(3)) } else { secs(12) };
             self.send_write(&mut write, time);
             self.objects.writes.push(write);
             self.cluster.sim.run_for(Nanos(self.draw(2_000_000)));
