@@ -64,9 +64,9 @@ fn a_size_one_past_its_limit_is_refused_and_the_limit_is_taken() {
 }
 
 #[test]
-fn only_chunks_carry_a_payload() {
+fn only_chunks_and_puts_carry_a_payload() {
     for kind in Kind::ALL {
-        let carries = *kind == Kind::Chunk;
+        let carries = matches!(kind, Kind::Chunk | Kind::Put);
         let one = Header { kind: *kind, body_bytes: 0, payload_bytes: 1, ..header() };
         assert_eq!(Header::decode(&one.encode()).is_ok(), carries, "{kind}");
     }
