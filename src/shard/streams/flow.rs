@@ -15,8 +15,10 @@ use crate::segment::Draft;
 use crate::types::change::ChangeError;
 use crate::uring::{Buffer, Notify};
 
-/// Time by which a lane may outlast its put, and by which the own lane may trail a majority of the others.
+/// Time by which a lane may outlast its put, and for which the own lane may hold a majority of the others up.
 pub(super) const BEHIND_TIME_MAX: Nanos = Nanos::from_secs(2);
+/// Bytes by which a lane may trail the majority, unless the put has needed it.
+pub(super) const BEHIND_BYTES_MAX: u64 = 64 << 20;
 /// Bytes by which a writer may be ahead of the majority.
 const WINDOW_BYTES: u64 = 8 << 20;
 /// Such bytes of all streams of a shard, from which on each stream has one piece at a time.
@@ -100,7 +102,8 @@ impl Flow {
     pub(super) fn note_answer(&self, node: NodeId, answer: &Answer) {
         let mut tally = self.tally.borrow_mut();
         let lane = tally.lane_mut(node);
-        lane.has_answered = true;
+        // A backlog is no failure of the holder, which the put may still need.
+        lane.has_answered |= *answer != Answer::Behind;
         match answer {
             Answer::Written(position) => lane.written = lane.taken.min(*position),
             Answer::Confirmed(since) => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::flow::Flow;
+use super::flow::{BEHIND_BYTES_MAX, Flow};
 use super::tally::Phase;
 use super::{own_lane, peer_lane};
 use crate::ids::{Nanos, NodeId};
@@ -60,8 +60,10 @@ pub(super) async fn wait_for(
         is_first = false;
         let voters = flow.tally.borrow().voters.clone();
         let is_needed = is_short() || !has_moved;
+        // A lane that begins too late is cut at once, and its healthy peer would rest for all other puts.
+        let can_follow = flow.secured() <= BEHIND_BYTES_MAX;
         for node in voters.into_iter().flatten() {
-            if is_needed || !flow.streams.link(node).is_resting() {
+            if is_needed || (can_follow && !flow.streams.link(node).is_resting()) {
                 begin_lane(flow, node, is_needed);
             }
         }

@@ -154,8 +154,7 @@ impl Outflow {
         let flow = &self.flow;
         let replica = &flow.streams.replica;
         let last = flow.script.borrow().last_end().map_or(0, |content| content.bytes);
-        let bytes = flow.script.borrow().bytes().max(last);
-        let timeout = self.timeout.plus(Nanos::from_secs(bytes / FLUSHED_BYTES_A_SECOND_MIN));
+        let timeout = self.timeout_with_flush_of(flow.script.borrow().bytes().max(last));
         loop {
             // These are the voters at `since`. Any later change of them raises the floor above it.
             let since = replica.manifest().applied();
@@ -205,7 +204,13 @@ impl Outflow {
             // The last piece leaves, and consensus gets the core, before the next one is hashed.
             yield_now().await;
         }
-        wait_for(&self.flow, self.timeout, || self.flow.has_room()).await
+        // A holder reports the writes of a content only after the flushes of the earlier ones.
+        let timeout = self.timeout_with_flush_of(self.flow.script.borrow().last_start());
+        wait_for(&self.flow, timeout, || self.flow.has_room()).await
+    }
+
+    fn timeout_with_flush_of(&self, bytes: u64) -> Nanos {
+        self.timeout.plus(Nanos::from_secs(bytes / FLUSHED_BYTES_A_SECOND_MIN))
     }
 }
 

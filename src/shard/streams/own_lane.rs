@@ -12,13 +12,15 @@ use super::message::{Answer, Step};
 use super::script::{Cursor, Digested};
 use super::sink::{Done, Job};
 use super::tally::Phase;
-use crate::ids::SegmentId;
+use crate::ids::{Nanos, SegmentId};
 use crate::replica::disk_failure;
 use crate::types::change::ChangeError;
 use crate::uring::sleep;
 
 /// Unwritten bytes of all streams of a shard, from which on an answered put no longer waits for this node's disk.
 const UNWRITTEN_BYTES_MAX: u64 = 128 << 20;
+/// Looks at the own lane in the time for which it may be behind.
+const BEHIND_LOOKS: u64 = 8;
 
 /// Follows the script of a stream until it ends. After a failure, the put goes on with the other holders.
 pub(super) async fn run(flow: Rc<Flow>) {
@@ -38,15 +40,22 @@ pub(super) async fn run(flow: Rc<Flow>) {
     flow.end_lane(replica.node, phase);
 }
 
-/// Returns once the other holders have long written what this disk has not. Until then, the put keeps its pace.
+/// Returns once this disk has been the only one at work for some time. A disk that is a little slower than the others
+/// keeps its draft, because a fetch would write the bytes again.
 async fn until_behind(flow: &Flow) {
-    loop {
-        let due = flow.tally.borrow().written_by_majority();
-        sleep(BEHIND_TIME_MAX).await;
-        if written(flow) < due {
-            return;
-        }
+    let mut looks_in_a_row = 0;
+    while looks_in_a_row < BEHIND_LOOKS {
+        sleep(Nanos(BEHIND_TIME_MAX.0 / BEHIND_LOOKS)).await;
+        looks_in_a_row = if is_last_at_work(flow) { looks_in_a_row + 1 } else { 0 };
     }
+}
+
+/// Returns whether this lane has pieces left, and the put either waits for it alone or has ended.
+fn is_last_at_work(flow: &Flow) -> bool {
+    let bytes = flow.script.borrow().bytes();
+    let has_ended = flow.script.borrow().ending.is_some();
+    let is_awaited = flow.tally.borrow().written_by_majority() == bytes && !flow.has_room();
+    written(flow) < bytes && (has_ended || is_awaited)
 }
 
 /// Returns if the put has ended without this lane, and the rest of its work is useless or takes scarce memory.

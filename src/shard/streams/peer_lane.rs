@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select, try_join};
 
-use super::flow::{BEHIND_TIME_MAX, Flow};
+use super::flow::{BEHIND_BYTES_MAX, BEHIND_TIME_MAX, Flow};
 use super::link::{Link, SMALL_PIECE_BYTES_MAX};
 use super::message::{Answer, Step};
 use super::script::Cursor;
@@ -15,9 +15,6 @@ use super::tally::Phase;
 use crate::ids::NodeId;
 use crate::transport::{Class, Purpose, StreamError, StreamReceiver, StreamSender};
 use crate::uring::{Buffer, Permit, Priority, sleep};
-
-/// Bytes by which a lane may trail the majority, unless the put has needed it.
-const BEHIND_BYTES_MAX: u64 = 64 << 20;
 
 /// Reason why a lane has ended early.
 enum Failure {

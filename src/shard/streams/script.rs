@@ -144,6 +144,11 @@ impl Script {
         self.pieces.front().map_or(self.bytes, |(position, _)| *position)
     }
 
+    /// Returns the position at which the last content begins.
+    pub(super) fn last_start(&self) -> u64 {
+        self.contents.last().map_or(0, |content| content.start)
+    }
+
     pub(super) fn last_end(&self) -> Option<Digested> {
         self.contents.last()?.end
     }

@@ -11,7 +11,7 @@ use support::chance::Chance;
 use support::seeds::Seeds;
 
 use super::checks::Found;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, poll_call};
 use super::host::{Shape, three};
 use super::ledger::file;
 use super::{millis, secs, seeds};
@@ -190,7 +190,10 @@ fn slow_a_stream_that_loses_both_peers_is_sent_again_from_the_own_draft_unless_t
             scene.cluster.go_on(secs(1))?;
             if is_rotten {
                 let draft = scene.drafts(scene.writer).remove(0);
-                assert!(scene.cluster.sim.host(scene.writer).disk.rot(&draft, 70_000, 1));
+                // The draft is not flushed yet, so its bytes may be in the cache alone.
+                let mut rotten = scene.cluster.sim.host(scene.writer).disk.file(&draft).expect("it exists");
+                rotten[70_000] ^= 1;
+                scene.cluster.sim.host(scene.writer).disk.overwrite(&draft, &rotten);
             }
             scene.others.into_iter().for_each(|node| scene.cluster.kill(node, millis(300)));
             let answer =
@@ -255,6 +258,86 @@ fn slow_a_proposer_with_a_slow_disk_goes_on_without_its_own_draft() {
         assert!(time < secs(7), "{time}");
         assert!(scene.lands("large", &content)?);
         scene.expect_no_draft(secs(30))
+    });
+}
+
+/// Regression test: a disk that still took a window in two seconds held a put to its pace, however long that was.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_proposer_whose_disk_crawls_does_not_set_the_pace() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        let (_, usual) = scene.put("before", 60 * MIB)?;
+        scene.on_drafts(scene.writer, OpKind::Write, Fault::Slow(millis(500)));
+        let (_, time) = scene.put("large", 60 * MIB)?;
+
+        assert!(time < usual.plus(secs(3)), "{time} instead of {usual}");
+        Ok(())
+    });
+}
+
+/// Regression test: answered puts kept their pieces for the slow disk, and later puts waited for that memory.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_answered_puts_leave_no_pieces_behind_for_the_slow_disk_of_their_proposer() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        let (_, usual) = scene.put("before", 4 * MIB)?;
+        scene.on_drafts(scene.writer, OpKind::Write, Fault::Slow(secs(20)));
+        for at in 0..36 {
+            scene.put(&at.to_string(), MIB)?;
+        }
+        scene.cluster.go_on(secs(3))?;
+        let (_, time) = scene.put("later", 4 * MIB)?;
+
+        assert!(time < usual.plus(secs(1)), "{time} instead of {usual}");
+        Ok(())
+    });
+}
+
+/// Regression test: a long put began a lane to a node that had returned, and cut it at once as too far behind. That node
+/// then rested, and all other puts went at the pace of the slow one.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_long_put_keeps_no_returned_holder_out_of_other_puts() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        let [returning, weak] = scene.others;
+        let (_, usual) = scene.put("before", 8 * MIB)?;
+        scene.cluster.kill(returning, secs(1000));
+        let long = scene.stream(scene.writer, &[])?;
+        scene.cluster.answer_of(long.write(vec![vec![7; MIB]; 70]))?.expect("two nodes take it");
+        scene.cluster.kill(returning, millis(1));
+        scene.cluster.go_on(secs(8))?;
+        let rates = Rates { receive: Some(4 << 20), ..Rates::default() };
+        let limited = scene.cluster.host(weak).engine().expect("it runs").admin().set_rates(rates);
+        scene.cluster.answer_of(limited)?.expect("the limit is valid");
+        let mut rest = Box::pin(long.write(vec![vec![7; MIB]; 40]));
+        assert!(poll_call(rest.as_mut()).is_none());
+        scene.cluster.go_on(secs(1))?;
+        let (_, time) = scene.put("beside", 8 * MIB)?;
+
+        assert!(time < Nanos(3 * usual.0).plus(millis(500)), "{time} instead of {usual}");
+        Ok(())
+    });
+}
+
+/// Regression test: the second content of a batch got no time for the flush of the first one.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_batch_outlasts_the_flush_of_its_first_content() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        for node in scene.cluster.nodes() {
+            scene.cluster.sim.fault(node, Rule::new(Fault::Slow(millis(1200))).on(OpKind::Sync).path(DRAFTS));
+        }
+        let batch = Batch::new().put("first", vec![1; 100 * MIB]).put("second", vec![2; 10 * MIB]);
+        scene.cluster.answer_of(scene.shard.within(millis(700)).commit(batch))?.expect("the disks are sound");
+        Ok(())
     });
 }
 
@@ -332,9 +415,11 @@ fn loses_only_by(fault: Broken, scene: impl Fn(Scene) -> Result<bool, Found>) {
         Ok(())
     });
     broken::set(Some(fault));
-    let is_kept = Scene::new(1, Rates::default()).and_then(scene);
+    support::seeds::search(&format!("{fault:?}"), 2, 1..=16, |seed| {
+        let is_kept = Scene::new(seed, Rates::default()).and_then(&scene);
+        (!is_kept.unwrap_or(false)).then_some(())
+    });
     broken::set(None);
-    assert!(!is_kept.unwrap_or(false), "{fault:?} is not found");
 }
 
 #[cfg(feature = "all-tests")]
