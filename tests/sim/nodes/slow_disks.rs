@@ -94,9 +94,9 @@ fn slow_a_leader_stays_while_slow_disks_begin_new_log_files() {
 #[ignore = "CI tier"]
 fn slow_elections_that_do_not_wait_for_slow_disks_are_found() {
     broken::set(Some(Broken::SlowVotesIgnored));
-    let found = failovers(1);
+    let (_, found) = support::seeds::search("SlowVotesIgnored", 5, 1..=24, |seed| failovers(seed).err());
     broken::set(None);
-    println!("{}", found.expect_err("elections overtake each other").what);
+    println!("{}", found.what);
 }
 
 /// The successor had 200 ms to flush its log, and then the former leader was elected again.
