@@ -223,7 +223,13 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         // The removal of a node ends its replicas. If it is added again, its log shows that it has had the shard.
         // Below the level at which the holders answer file by file, it may have the only copy of a file.
         let has_log = shard.group().figures().last.index > LogIndex(0);
-        let has_returned = has_files && has_log && now.level >= Level::HOLDINGS;
+        let has_drafts = shard.store().draft_count() > 0;
+        let has_returned = (has_files || has_drafts) && has_log && now.level >= Level::HOLDINGS;
+        if has_returned && has_drafts && replica.is_none() {
+            // A draft may be the last copy of an object. Only a member learns which entries name its drafts.
+            report(node, id, Some(none), Some(ReplicaState::Copying));
+            return true;
+        }
         match replica.or(has_returned.then_some(none)) {
             Some(replica) if !may_delete(node, shard, now, replica, inquiry) => return true,
             // The node has joined with segments of its own, which no other node may have.

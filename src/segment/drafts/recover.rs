@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::folder::{DRAFTS_FOLDER, open_drafts};
 use super::table::DraftName;
 use crate::broken::{self, Broken};
-use crate::digest::ChunkList;
+use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::Digest;
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::grown::copy_start;
 use crate::segment::store::Store;
-use crate::uring::{Dir, OpenOptions};
+use crate::uring::{Dir, File, OpenOptions};
 
 impl Store {
     /// Copies the drafts with these lengths and roots from the private folder of another node's root. The store of
@@ -23,25 +23,39 @@ impl Store {
         let Some(dir) = open_drafts(private).await? else { return Ok(()) };
         let lengths = BTreeSet::from_iter(wanted.iter().map(|(bytes, _)| *bytes));
         for name in names_in(&dir).await?.iter().map(DraftName::to_string) {
-            let (file, stat) = dir
-                .open_with_stat(&name, OpenOptions::default())
-                .await
-                .map_err(failed(Doing::Open, &name))?;
-            if !lengths.contains(&stat.bytes) {
-                continue;
-            }
-            let tree = self.0.tree(&(file.clone(), false), &name, stat.bytes).await?;
-            let root = tree.root;
-            if wanted.contains(&(stat.bytes, root))
-                && !self.has_draft(root)
-                && let Ok(chunks) = ChunkList::from(tree).verify(root)
-            {
-                let draft = self.create_joined_draft(stat.bytes).await?;
-                copy_start(&file, &draft.file()?, stat.bytes).await?;
+            let (file, chunks) = match self.hash_foreign(&dir, &name, &lengths).await {
+                Ok(Some(found)) => found,
+                Ok(None) => continue,
+                // Most drafts are orphans. If an object needs this one, the recovery reports its file as missing.
+                Err(error) => {
+                    tracing::warn!(%error, "the recovery goes on without a draft of another root");
+                    continue;
+                }
+            };
+            if wanted.contains(&(chunks.len(), chunks.root())) && !self.has_draft(chunks.root()) {
+                let draft = self.create_joined_draft(chunks.len()).await?;
+                copy_start(&file, &draft.file()?, chunks.len()).await?;
                 draft.finish(chunks).await?;
             }
         }
         Ok(())
+    }
+
+    /// Opens and hashes a draft of another root, if it has one of these lengths.
+    async fn hash_foreign(
+        &self,
+        dir: &Dir,
+        name: &str,
+        lengths: &BTreeSet<u64>,
+    ) -> Result<Option<(File, VerifiedChunks)>, DiskError> {
+        let (file, stat) =
+            dir.open_with_stat(name, OpenOptions::default()).await.map_err(failed(Doing::Open, name))?;
+        if !lengths.contains(&stat.bytes) {
+            return Ok(None);
+        }
+        let tree = self.0.tree(&(file.clone(), false), name, stat.bytes).await?;
+        let root = tree.root;
+        Ok(ChunkList::from(tree).verify(root).ok().map(|chunks| (file, chunks)))
     }
 }
 

@@ -72,6 +72,8 @@ pub(crate) struct Needs<'a> {
     pub(crate) of_root: &'a dyn Fn(Digest) -> usize,
     /// Returns the roots of the unlanded versions with a length.
     pub(crate) of_length: &'a dyn Fn(u64) -> &'a [Digest],
+    /// Returns whether another node offers an unlanded version with a root.
+    pub(crate) is_offered: &'a dyn Fn(Digest) -> bool,
 }
 
 /// Drafts to remove, and the lengths of those whose roots decide that.
@@ -192,7 +194,7 @@ impl Table {
                     if row.is_doubted
                         && *is_lacking
                             .entry(whole.chunks.len())
-                            .or_insert_with_key(|bytes| self.lacks_any((needs.of_length)(*bytes))) =>
+                            .or_insert_with_key(|bytes| self.may_be_last(*bytes, needs)) =>
                 {
                     false
                 }
@@ -261,8 +263,10 @@ impl Table {
         others >= needed
     }
 
-    fn lacks_any(&self, roots: &[Digest]) -> bool {
-        roots.iter().any(|root| self.with_root(*root).next().is_none())
+    /// Returns whether an unlanded version of this length has neither a draft nor another node that offers it.
+    fn may_be_last(&self, bytes: u64, needs: &Needs<'_>) -> bool {
+        let has_source = |root: Digest| self.with_root(root).next().is_some() || (needs.is_offered)(root);
+        !(needs.of_length)(bytes).iter().copied().all(has_source)
     }
 
     fn insert(&mut self, name: DraftName, row: Row) {

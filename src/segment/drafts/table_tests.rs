@@ -123,6 +123,7 @@ impl World {
             applied: self.position(),
             of_root: &|root| unlanded.iter().filter(|one| one.root() == root).count(),
             of_length: &|bytes| &roots[bytes as usize - 1],
+            is_offered: &|_| false,
         });
         for name in due.removals {
             self.table.remove(name);

@@ -102,10 +102,15 @@ impl Replication {
                 lengths
             });
             let listed = |root| awaited.contents.get(&root).map_or(0, |content| content.objects.len());
+            let is_offered = |root| {
+                let content = awaited.contents.get(&root);
+                content.is_some_and(|content| content.objects.iter().any(|id| self.is_offered(*id)))
+            };
             self.replica.store.remove_drafts(&Needs {
                 applied: self.applied_for_drafts(),
                 of_root: &|root| listed(root) + rescued.get(&root).unwrap_or(&0),
                 of_length: &|bytes| lengths.get(&bytes).map_or(&[], Vec::as_slice),
+                is_offered: &is_offered,
             })
         };
         removal.await;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use ringway::broken::Broken;
+use ringway::engine::{MemberRole, RemovalOptions};
 use ringway::uring::Errno;
 
 use super::scene::{FOR_GOOD, SHARD, Scene, check};
@@ -34,6 +35,10 @@ fn slow_a_recovery_takes_a_draft_from_its_own_root_from_a_copied_one_or_from_a_n
                 let bytes = scene.cluster.sim.host(scene.third).disk.file(&draft).expect("it is durable");
                 scene.cluster.sim.host(kept).disk.plant_dir("/copy/shard-0000/.ringway/drafts");
                 scene.cluster.sim.host(kept).disk.plant_file(&draft.replacen(ROOT, "/copy", 1), &bytes);
+                // One draft that could not be read ended the recovery halfway.
+                let unreadable = "/copy/shard-0000/.ringway/drafts/00000000000000ff";
+                scene.cluster.sim.host(kept).disk.plant_file(unreadable, &bytes);
+                scene.refuse(kept, unreadable);
                 roots.push(PathBuf::from("/copy"));
             }
             scene.cluster.recover(kept, &roots)?;
@@ -131,5 +136,53 @@ fn slow_a_shard_that_leaves_a_node_takes_its_drafts_to_the_trash() {
         scene.cluster.answer_of(engine.set_placement(rules(1), secs(20)))?.expect("it is committed");
         scene.expect_no_drafts(&[scene.third])?;
         Ok(scene.has_private(scene.third, "trash", &scene.bytes))
+    });
+}
+
+/// Regression test: the orphans of an earlier process stayed while any object of their length was missing. Near the
+/// reserve they held the room for which its fetch waited.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_an_old_orphan_goes_while_an_object_of_its_length_is_missing_that_others_have() {
+    check(&[], |scene| {
+        let _put = scene.confirm(secs(5))?;
+        scene.cluster.kill(scene.third, FOR_GOOD);
+        scene.cluster.kill(scene.writer, millis(10));
+        scene.cluster.go_on(secs(5))?;
+        scene.bytes.reverse();
+        scene.put()?;
+        scene.cluster.kill(scene.third, millis(10));
+        scene.refuse(scene.third, "/staging/");
+        scene.expect_no_drafts(&[scene.third])?;
+        Ok(!scene.has_file(scene.third))
+    });
+}
+
+/// Regression test: a node that was removed and added again took its drafts for nothing, and deleted them unasked.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_removed_holder_that_is_added_again_offers_the_last_copy_in_its_draft() {
+    check(&[], |scene| {
+        let engine = scene.cluster.host(scene.leader).engine().expect("it runs").clone();
+        [scene.writer, scene.third].into_iter().for_each(|node| scene.refuse(node, "/staging/"));
+        scene.put_apart()?;
+        scene.cluster.kill(scene.third, FOR_GOOD);
+        let draft = scene.private(scene.writer, "drafts").concat();
+        scene.cluster.sim.host(scene.writer).disk.remove(&draft);
+        scene.mend();
+        let mut options = RemovalOptions::default();
+        options.accept_loss = true;
+        scene.cluster.answer_of(engine.remove_member_with(scene.third, options, secs(60)))?.expect("removed");
+        let mut change = rules(2);
+        change.held = Some(true);
+        scene.cluster.answer_of(engine.set_placement(change, secs(20)))?.expect("it is committed");
+        scene.cluster.kill(scene.third, millis(10));
+        scene.cluster.go_on(secs(1))?;
+        let address = scene.cluster.config(scene.third).listen;
+        let added = engine.add_member(scene.third, address, MemberRole::Voter, secs(20));
+        scene.cluster.answer_of(added)?.expect("added");
+        scene.lands_on(&[scene.leader, scene.writer])
     });
 }
