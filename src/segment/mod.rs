@@ -52,6 +52,7 @@ mod space;
 mod staging;
 mod step;
 mod store;
+mod strays;
 mod trash;
 
 pub use attributes::{ATTRIBUTES_LABEL, Attributes};

@@ -76,7 +76,10 @@ impl Shard {
                 self.readers.advance_readable();
                 self.proposals.retire_soon();
             }
-            ReplicationEvent::CaughtUp(index) => self.readers.begin_at(index),
+            ReplicationEvent::CaughtUp(index) => {
+                self.readers.begin_at(index);
+                self.uploads.look_for_strays();
+            }
             ReplicationEvent::DiskFull => self.readers.give_up_kept("the disk is full"),
         }
     }

@@ -19,6 +19,8 @@ use crate::uring::{Core, timeout, yield_now};
 const ARRIVAL_TIME: Nanos = Nanos::from_secs(1);
 /// Interval at which a waiting join looks at the others.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(250);
+/// Size up to which a join is small. A disk writes that in well under a second.
+const SMALL_JOIN_BYTES_MAX: u64 = 32 << 20;
 
 /// Maker of drafts from the segments of a shard.
 pub struct Joiner {
@@ -27,6 +29,8 @@ pub struct Joiner {
     readers: Rc<Readers>,
     /// Turns of the joins, each of which has two files and a few chunks of memory.
     turns: Rc<Turns>,
+    /// Turns of the small joins, which do not wait for the large completions of another bucket.
+    small_turns: Rc<Turns>,
     /// Number of times that any join has moved bytes.
     steps: Cell<u64>,
 }
@@ -38,6 +42,7 @@ impl Joiner {
             replication: Rc::clone(replication),
             readers: Rc::clone(readers),
             turns: Rc::default(),
+            small_turns: Rc::default(),
             steps: Cell::default(),
         }
     }
@@ -57,7 +62,7 @@ impl Joiner {
             let why = format!("the parts have {bytes} bytes, and a join takes 1 to {SEGMENT_BYTES_MAX}");
             return Err(ChangeError::Refused { ordinal: None, why });
         }
-        let _turn = self.turn(progress).await;
+        let _turn = self.turn(bytes, progress).await;
         let progress = &|| {
             self.steps.set(self.steps.get() + 1);
             progress();
@@ -79,8 +84,9 @@ impl Joiner {
     }
 
     /// Waits for a turn. The progress of the joins before this one counts as its own.
-    async fn turn(&self, progress: &dyn Fn()) -> impl Sized {
-        let mut turn = pin!(self.turns.take());
+    async fn turn(&self, bytes: u64, progress: &dyn Fn()) -> impl Sized {
+        let turns = if bytes <= SMALL_JOIN_BYTES_MAX { &self.small_turns } else { &self.turns };
+        let mut turn = pin!(turns.take());
         loop {
             let before = self.steps.get();
             match timeout(LOOK_INTERVAL, turn.as_mut()).await {

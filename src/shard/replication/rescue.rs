@@ -44,9 +44,12 @@ impl Replication {
         let is_read = self.is_pinned(entry.id);
         let is_logged =
             is_new && (is_read || store.has_trash()) && (entry.bytes == 0 || self.is_inline(entry));
-        let is_wanted = is_read || !(entry.is_hidden() || store.skips_trash(entry.id));
+        let is_wanted = is_read || !(entry.is_interim() || store.skips_trash(entry.id));
         if !is_wanted || !(is_logged || store.may_have_draft(entry.root, entry.bytes)) {
             return;
+        }
+        if entry.is_interim() {
+            store.skip_trash(entry.id, true);
         }
         let mut rescues = self.rescues.borrow_mut();
         if let Some(this) = self.this.upgrade().filter(|_| rescues.is_empty() && !self.replica.is_stopped()) {

@@ -10,6 +10,7 @@ use super::table::objects_of;
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::PROPOSE_TIMEOUT;
+use crate::manifest::UPLOADS_PREFIX;
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Pause before each deletion. Uploads that end meanwhile share its entry.
@@ -26,6 +27,23 @@ impl Uploads {
         if !table.open.is_empty() && !self.is_ageing.replace(true) {
             self.replica.spawn(Priority::Bulk, Rc::clone(self).age());
         }
+    }
+
+    /// Sets the parts aside that the manifest does not list, once it is current. A recovery leaves the files of the
+    /// entries that it drops, and no list shows this folder.
+    pub(crate) fn look_for_strays(&self) {
+        // A shard without a floor has had no upload, and its start is spared the look.
+        if self.replica.manifest().floor().is_none() {
+            return;
+        }
+        let replica = Rc::clone(&self.replica);
+        self.replica.spawn(Priority::Bulk, async move {
+            let is_listed = |path: &str| replica.manifest().by_path(path).is_some();
+            let folder = UPLOADS_PREFIX.trim_end_matches('/');
+            if let Err(error) = replica.store.set_strays_aside(folder, is_listed).await {
+                tracing::warn!(%error, shard = %replica.id, "parts of ended uploads may stay until the next start");
+            }
+        });
     }
 
     /// Deletes what ended uploads have left. A stale manifest does no harm, because an end is final.

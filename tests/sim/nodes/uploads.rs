@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringway::broken::Broken;
 use ringway::engine::PlacementChange;
 use ringway::ids::{GroupId, Nanos, NodeId, SegmentId, ShardId};
-use ringway::internal::{Joined, UploadRecord, Uploads};
+use ringway::internal::{Joined, PutStream, UploadRecord, Uploads};
 use ringway::limits::CHUNK_BYTES;
 use ringway::manifest::UPLOADS_PREFIX;
 use ringway::uring::Errno;
@@ -17,8 +17,9 @@ use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::broken::with;
 use super::checks::Found;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, poll_call};
 use super::host::{ROOT, Shape, three};
+use super::last_copy::rules;
 use super::ledger::file;
 use super::object_reads::handle;
 use super::returning::empty;
@@ -301,6 +302,96 @@ fn slow_an_abort_and_a_completion_have_one_winner_and_nothing_follows_an_end() {
         let leader = scene.cluster.leader_of(GroupId(1)).expect("it has just committed");
         scene.cluster.power_cut(leader, secs(3));
         scene.becomes_clean()
+    });
+}
+
+/// Regression test: a small completion waited until 32 large ones of another bucket had ended.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_small_join_passes_many_large_ones() {
+    check(Seeds::one_of(1..=2), &[], |seed| {
+        let mut scene = Scene::new(seed, false)?;
+        let upload = scene.begin()?;
+        scene.put(&upload, 1, &[CHUNK_BYTES])?;
+        scene.cluster.go_on(secs(1))?;
+        let shard = handle(&scene.cluster, scene.node);
+        let parts = scene.cluster.answer_of(Uploads(&shard).parts(&upload.name, 0, 1))?;
+        let part = parts.expect("a leader").expect("open")[0].1.id;
+        for node in NODES {
+            let slow = Rule::new(Fault::Slow(secs(1))).on(OpKind::Read).path(UPLOADS_PREFIX);
+            scene.cluster.sim.fault(node, slow.times(u64::MAX));
+        }
+        let mut large = Vec::from_iter((0..32).map(|_| Box::pin(PutStream::join(&shard, vec![part; 40]))));
+        assert!(large.iter_mut().all(|join| poll_call(join.as_mut()).is_none()));
+        scene.cluster.go_on(millis(500))?;
+        let began = scene.cluster.sim.now();
+        scene.cluster.answer_of(PutStream::join(&shard, vec![part]))?.expect("joined");
+        Ok(scene.cluster.sim.now().since(began) < secs(5))
+    });
+}
+
+/// Regression test: the parts whose entries a recovery had dropped stayed in their hidden folder for good.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_parts_that_a_recovery_drops_go_to_the_quarantine() {
+    check(Seeds::one_of(1..=4), &[], |seed| {
+        let mut scene = Scene::new(seed, false)?;
+        let kept = scene.begin()?;
+        let bytes = scene.put(&kept, 1, &[30_000])?;
+        scene.cluster.go_on(secs(2))?;
+        scene.cluster.power_cut(NODES[2], secs(10_000));
+        scene.cluster.go_on(secs(3))?;
+        scene.commit(Batch::new().put("dropped", "too"))?;
+        scene.put(&kept, 2, &[40_000])?;
+        scene.cluster.go_on(secs(2))?;
+        for node in NODES {
+            scene.cluster.power_cut(node, secs(10_000));
+            scene.cluster.checks.borrow_mut().leaders.emptied(node);
+        }
+        scene.cluster.recover(NODES[2], &[])?;
+        let go_on = |cluster: &mut Cluster| {
+            cluster.until(secs(30), |cluster| {
+                cluster.checks.borrow_mut().leaders.emptied(NODES[0]);
+                false
+            })
+        };
+        // The node hears of the recovery, and joins only when an operator has given its own changes up.
+        scene.cluster.kill(NODES[0], millis(10));
+        go_on(&mut scene.cluster)?;
+        scene.cluster.recover(NODES[0], &[])?;
+        go_on(&mut scene.cluster)?;
+        let disk = &scene.cluster.sim.host(NODES[0]).disk;
+        let is_aside = |path: &String| {
+            path.contains("/quarantine/") && disk.file(path).is_some_and(|it| it.len() == 40_000)
+        };
+        Ok(disk.file(&file(SHARD, &kept.path(Some(1)))) == Some(bytes)
+            && disk.file(&file(SHARD, &kept.path(Some(2)))).is_none()
+            && disk.paths(ROOT).iter().any(is_aside))
+    });
+}
+
+/// Regression test: a part that had only its draft entered the trash without a name when its shard left the node.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_part_that_has_not_landed_does_not_enter_the_trash() {
+    check(Seeds::one_of(1..=4), &[], |seed| {
+        let mut scene = Scene::new(seed, false)?;
+        let upload = scene.begin()?;
+        scene.cluster.go_on(secs(1))?;
+        let refused = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Open).on(OpKind::Link).path("/staging/");
+        scene.cluster.sim.fault(NODES[2], refused.times(u64::MAX));
+        let bytes = scene.put(&upload, 1, &[30_000])?;
+        let engine = scene.cluster.host(NODES[0]).engine().expect("it runs").clone();
+        scene.cluster.answer_of(engine.set_placement(rules(3), secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.pin_shard(SHARD, NODES[0], secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.set_placement(rules(1), secs(20)))?.expect("committed");
+        assert!(scene.soon(|cluster| cluster.shard(NODES[2], SHARD).is_none())?);
+        scene.cluster.go_on(secs(5))?;
+        let disk = &scene.cluster.sim.host(NODES[2]).disk;
+        Ok(!disk.paths(ROOT).iter().any(|path| disk.file(path).as_ref() == Some(&bytes)))
     });
 }
 

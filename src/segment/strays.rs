@@ -1,0 +1,46 @@
+//! Moves the files that no record knows out of a folder in which only Ringway has names.
+
+use super::disk_error::{DiskError, Doing, failed};
+use super::file::stat::look_at;
+use super::path::RelativePath;
+use super::quarantine::Why;
+use super::store::Store;
+use crate::uring::{Errno, yield_now};
+
+/// Names that are compared with the records in one turn.
+const NAMES_IN_A_TURN: usize = 1024;
+
+impl Store {
+    /// Moves each file of a folder to the quarantine that has no record, and for whose path `is_listed` is false.
+    pub(crate) async fn set_strays_aside(
+        &self,
+        folder: &str,
+        is_listed: impl Fn(&str) -> bool,
+    ) -> Result<(), DiskError> {
+        let inner = &self.0;
+        let dir = match inner.segments().open_dir(folder).await {
+            Err(Errno::NOT_FOUND) => return Ok(()),
+            opened => opened.map_err(failed(Doing::Open, folder))?,
+        };
+        let is_stray = |path: &RelativePath| !is_listed(path.as_str()) && self.id_at(path).is_none();
+        let mut has_moved = false;
+        for names in dir.list().await.map_err(failed(Doing::List, folder))?.chunks(NAMES_IN_A_TURN) {
+            let files =
+                names.iter().filter(|name| !name.is_dir).filter_map(|name| str::from_utf8(&name.bytes).ok());
+            for path in files.filter_map(|name| RelativePath::parse(&format!("{folder}/{name}")).ok()) {
+                if !is_stray(&path) {
+                    continue;
+                }
+                let _name = inner.names.lock(path.clone()).await;
+                let found = look_at(&dir, path.name(), path.as_str()).await?;
+                if let Some(found) = found.filter(|found| is_stray(&path) && !inner.is_landing(&path, found))
+                {
+                    inner.set_aside(&dir, &path, &found, &Why::Unknown(found)).await?;
+                    has_moved = true;
+                }
+            }
+            yield_now().await;
+        }
+        if has_moved { inner.sync_folder(folder).await } else { Ok(()) }
+    }
+}
