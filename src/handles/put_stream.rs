@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::repeat::with_room;
 use super::shard::Shard;
 use crate::ids::SegmentId;
-use crate::node::state::request::Need;
+use crate::node::calls::change::{admit_change, spawn_change};
 use crate::shard::StreamSource;
 use crate::types::change::ChangeError;
 use crate::types::content::{Content, OpenStream, PutContent, StreamWrite};
@@ -25,7 +25,7 @@ impl PutStream {
     /// Begins a content of this length, if that is known.
     ///
     /// # Errors
-    /// `NeedsLevel` below level 16.
+    /// `NeedsLevel` below level 16, and `NotHolder` if another node has the writer lease.
     pub fn begin(shard: &Shard, expected_bytes: Option<u64>) -> Reply<Self, ChangeError> {
         Self::open(shard.clone(), StreamSource::Writes { expected_bytes })
     }
@@ -33,7 +33,7 @@ impl PutStream {
     /// Returns a content that each holder joins from these segments.
     ///
     /// # Errors
-    /// `NeedsLevel` below level 16, and the reason why the segments cannot be joined.
+    /// Those of [`begin`](Self::begin), and the reason why the segments cannot be joined.
     pub fn join(shard: &Shard, parts: Vec<SegmentId>) -> Reply<Self, ChangeError> {
         Self::open(shard.clone(), StreamSource::Join(parts))
     }
@@ -63,8 +63,13 @@ impl PutStream {
             let absence = shard.presence.watch();
             let open = || {
                 let source = source.clone();
-                shard.ask_with(Need::Change, async move |shard, replier| {
-                    replier.answer(shard.objects.open_stream(source, timeout).await);
+                shard.on_core(move |node, id, replier| {
+                    // Without the lease, the commit would fail after all the work. The guards go at once, so that a
+                    // long join delays no hand-over.
+                    let admitted = admit_change(node, id, false).map(|(shard, _guards)| (shard, ()));
+                    spawn_change(admitted, replier, async move |shard| {
+                        shard.objects.open_stream(source, timeout).await
+                    });
                 })
             };
             with_room(&shard, open).await.map(|stream| Self { stream: Arc::new(stream), absence })

@@ -208,7 +208,7 @@ impl Payload {
         Ok((Kept::Streamed(stream), self.finish()?))
     }
 
-    /// Writes the content as a part of an upload. Returns its places there.
+    /// Writes the content as a part of a local upload. Returns its places there.
     pub(super) async fn write(mut self, upload: &Upload) -> Result<(Vec<Range<u64>>, Received)> {
         let first = self.piece(|| PIECE_BYTES).await?;
         self.write_from(first, upload).await

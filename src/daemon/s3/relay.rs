@@ -53,16 +53,16 @@ const JSON_BYTES_MAX: usize = 64 << 20;
 pub(super) enum Relayed {
     /// Answers the request, and does not pass it on.
     Whole,
-    /// Tells the buckets of a shard, or its uploads.
+    /// Tells the buckets of a shard, or its local uploads.
     Buckets(u32),
     Uploads,
-    /// Returns the source of a copy, or the content of its upload.
+    /// Returns the source of a copy, or the content of its local upload.
     Source,
-    /// Commits the upload of a node.
+    /// Commits the local upload of a node.
     Take(u64),
     /// Answers the completion of an upload that has ended.
     Ended,
-    /// Ends the uploads in the deleted bucket with this id.
+    /// Ends the local uploads in the deleted bucket with this id.
     Deleted(u64),
     /// Checks whether something would refuse the request, and changes nothing.
     Check(Subject),
@@ -171,7 +171,7 @@ impl Peers {
         Ok(Some(node))
     }
 
-    /// Returns another node that can begin an upload in a shard, if this one is drained or stops.
+    /// Returns another node that can begin a local upload in a shard, if this one is drained or stops.
     pub(super) async fn relief(&self, shard: ShardId) -> Result<Option<NodeId>> {
         if !is_stopping() && !self.engine.admin().is_drained().await.map_err(unavailable)? {
             return Ok(None);
@@ -201,11 +201,17 @@ impl Peers {
 
     /// Returns another holder of a shard that can do some work.
     async fn other_for(&self, shard: ShardId, work: Capability) -> Result<Option<NodeId>> {
+        let own = self.engine.config().node;
+        Ok(self.able_holders(shard, work).await?.into_iter().find(|node| *node != own))
+    }
+
+    /// Returns the holders of a shard that can do some work, and whose endpoints are reached. This node may be one.
+    pub(super) async fn able_holders(&self, shard: ShardId, work: Capability) -> Result<Vec<NodeId>> {
         let report = self.report().await?;
         let placed = self.engine.admin().placement().await.map_err(unavailable)?;
         let able = report.able(work).filter(|one| !one.is_drained && !one.client_address.is_empty());
-        let holders = able.filter(|one| one.node != report.node && has_shard(&placed, shard, one));
-        Ok(holders.map(|member| NodeId(member.node)).find(|node| !self.lock().unreached.contains(node)))
+        let holders = able.filter(|one| has_shard(&placed, shard, one)).map(|member| NodeId(member.node));
+        Ok(holders.filter(|node| !self.lock().unreached.contains(node)).collect())
     }
 
     /// Returns the other nodes that answer and have an endpoint.

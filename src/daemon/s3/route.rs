@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, select};
+use futures_util::stream::{self, Stream, StreamExt};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use ringway::NodeId;
@@ -106,8 +107,13 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
         }
     }
     let mut doubt = None;
-    if let Some(first) = meeting_place(call).filter(|first| *first != own && Some(*first) != node) {
-        match at(call, Some(first), Relayed::Whole, body()).await {
+    let mut places = pin!(meeting_places(call));
+    while let Some(place) = places.next().await.filter(|place| *place != node.unwrap_or(own)) {
+        // This node lacks the shard or its lease, as the route leads elsewhere.
+        if place == own {
+            continue;
+        }
+        match at(call, Some(place), Relayed::Whole, body()).await {
             Err(error) if error.code == Code::InternalError => doubt = Some(error),
             Err(error) if error.code.status().is_server_error() => {}
             done => return done,
@@ -116,12 +122,24 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
     at(call, node, Relayed::Whole, body()).await.map_err(|error| doubt.unwrap_or(error))
 }
 
-/// Returns the node that is asked first for a completion whose client ends each attempt after a fixed time. There the
+/// Returns the nodes that are asked first for a completion whose client ends each attempt after a fixed time. There the
 /// repetitions wait for the running join. Behind a balancer, each would begin another one.
-fn meeting_place(call: &Call) -> Option<NodeId> {
-    let Home::Shard(first) = home_of(&call.head)? else { return None };
-    (call.operation == Operation::CompleteMultipartUpload && precheck::needs_silence(&call.head))
-        .then_some(first)
+fn meeting_places(call: &Call) -> impl Stream<Item = NodeId> {
+    let is_hasty =
+        call.operation == Operation::CompleteMultipartUpload && precheck::needs_silence(&call.head);
+    let first = match is_hasty.then(|| home_of(&call.head)).flatten() {
+        Some(Home::Shard(first)) => Some(first),
+        Some(Home::Node(_)) | None => None,
+    };
+    // The second place takes a question to all nodes, so it is looked up only after the first one has failed.
+    let second = stream::iter(first).filter_map(move |first| {
+        Box::pin(async move {
+            let shard = call.shard().await.ok()?.id();
+            let holders = call.service.peers.able_holders(shard, Capability::Ingest).await.ok()?;
+            holders.into_iter().filter(|holder| *holder != first).min()
+        })
+    });
+    stream::iter(first).chain(second)
 }
 
 pub(super) async fn node_for(call: &Call, work: Capability) -> Result<Option<NodeId>> {
