@@ -240,8 +240,8 @@ pub enum ChangeError {
         /// Level that the batch needs.
         level: u32,
     },
-    /// The disk of this node is full up to its reserve, or no majority has room. None of the batch's changes happened.
-    /// Deletions go on, and puts succeed again as soon as there is room.
+    /// No majority has room, or the content needs room on this node, whose disk is full up to its reserve. None of the
+    /// batch's changes happened. Deletions go on, and puts succeed again as soon as there is room.
     #[error("{why}; delete files, or add space")]
     DiskFull {
         /// Disks that are full.

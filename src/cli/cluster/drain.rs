@@ -55,7 +55,7 @@ struct Drained {
     copies: Vec<CopyReport>,
     /// Losses of majorities and of closed files that `--accept-loss` has accepted.
     accepted: Vec<String>,
-    /// Open uploads of S3 that rest. A stop ends them.
+    /// Local uploads of S3 that rest. A stop ends them.
     uploads: Vec<UploadStatus>,
 }
 

@@ -12,13 +12,13 @@ use crate::daemon::serving;
 const CLIENTS_TIME: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Hands the node's work over, and waits for balancers, uploads and answers. The stop `began` at its signal.
+/// Hands the node's work over, and waits for balancers, answers and local uploads. The stop `began` at its signal.
 pub(super) fn see_clients_off(engine: &Engine, s3: Option<&Server>, began: Instant) {
     if s3.is_none() && !serving::is_in_a_balancer() {
         return;
     }
     serving::hand_over(engine);
-    // The port stays open meanwhile, because other nodes pass the parts of this node's uploads on.
+    // The port stays open meanwhile, because other nodes pass the parts of this node's local uploads on.
     let is_needed = || {
         serving::is_in_a_balancer()
             || figures::work().uploads.iter().any(|upload| upload.is_moving)

@@ -29,16 +29,17 @@ impl Replication {
         self.replica.is_reserve_reached() || self.lacks_majority_with_space()
     }
 
-    /// Returns the problem of a shard that takes no write through any node, for lack of space.
+    /// Returns the problem of a shard that refuses writes through every node, for lack of space.
     pub(crate) fn full_problem(&self, is_writer: impl FnOnce() -> bool) -> Option<Problem> {
         let is_full = self.takes_no_data();
-        let why = match self.lacks_space_in_majority(is_full) {
-            true => "no majority of its nodes has space",
-            false if is_full && is_writer() => "the disk of its writer is full",
-            false => return None,
+        let what = match self.lacks_space_in_majority(is_full) {
+            true => "no write is taken, because no majority of its nodes has space",
+            false if !is_full || !is_writer() => return None,
+            false if self.passes_puts_on() => "only puts are taken, because the disk of its writer is full",
+            false => "no write is taken, because the disk of its writer is full",
         };
         let remedy = "add space on the full disks, or delete files; writes resume by themselves";
-        Some(Problem::new(ProblemKind::ShardFull, format!("no write is taken, because {why}"), remedy))
+        Some(Problem::new(ProblemKind::ShardFull, what, remedy))
     }
 
     /// Returns whether this node tells the others that it is full. That is also so while one file does not fit.
