@@ -23,7 +23,11 @@ fn a_host_is_checked_and_nothing_is_left_in_the_directory() {
             .unwrap_or_else(|| panic!("no {name} in {report}"));
         assert!(check["found"].as_str().is_some_and(|found| !found.is_empty()), "{check}");
     }
-    for check in checks.iter().filter(|check| check["name"] != "power cuts") {
+    let sharing = checks.iter().find(|check| check["name"] == "copy on write").expect("it is checked");
+    let has_sharing = sharing["found"] == "blocks are shared (FICLONE)";
+    assert_eq!(sharing["change"].as_str().map(|change| change.contains("use XFS")), Some(!has_sharing));
+    // These two advise a change that only some loads need.
+    for check in checks.iter().filter(|check| check["name"] != "power cuts" && *check != sharing) {
         let is_good = check["standing"] != "slower";
         assert_eq!(
             check["change"].as_str().map(str::is_empty),
