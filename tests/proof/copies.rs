@@ -79,7 +79,8 @@ fn has_object(segments: &Path, bucket: &str, value: u64) -> Option<bool> {
     };
     let named = || is_right(segments.join(bucket).join(object_path(value)));
     let has_source = || {
-        has(PUTS_FOLDER)
+        has("../.ringway/drafts")
+            || has(PUTS_FOLDER)
             || is_right(segments.join(spare_path(value))) == Some(true)
             || has("../.ringway/pins")
     };

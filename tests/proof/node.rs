@@ -185,8 +185,8 @@ impl Node {
             ));
         }
         let hidden = || {
-            let folders =
-                [PUTS_FOLDER, "../.ringway/checkpoints"].map(|name| self.shard.directory().join(name));
+            let folders = [PUTS_FOLDER, "../.ringway/checkpoints", "../.ringway/drafts"]
+                .map(|name| self.shard.directory().join(name));
             let names = folders.into_iter().flat_map(fs::read_dir).flatten();
             Vec::from_iter(names.flatten().map(|entry| entry.file_name()))
         };
