@@ -12,13 +12,13 @@ use object_store::{
     CopyMode, CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, RenameOptions, RenameTargetMode, Result,
 };
-use ringway::{Batch, Shard};
+use ringway::{Batch, ChangeError, Shard, repeat};
 
 use crate::multipart::{OpenUploads, OrderedUpload, Upload};
 use crate::write::Put;
-use crate::{list, read, write};
+use crate::{errors, list, read, write};
 
-/// Bytes of a put that are copied on the caller's thread. The shard's core writes a larger one to a private file.
+/// Bytes of a put that are copied on the caller's thread. The shard's core streams a larger one from its pieces.
 const COPIED_BYTES_MAX: usize = 256 * 1024;
 
 /// Object store whose keys are the paths of one shard. Its calls work in any runtime.
@@ -51,10 +51,17 @@ impl ObjectStore for RingwayStore {
         if payload.content_length() <= COPIED_BYTES_MAX {
             return put.commit(|| async { Ok(payload.as_ref().concat().into()) }).await;
         }
-        let upload = Upload::begin(put).await?;
-        let part = upload.reserve(&payload)?;
-        upload.write(part.clone(), payload).await?;
-        upload.complete(&[part]).await
+        match repeat(&self.shard, |_| write::stream(&self.shard, &payload)).await {
+            Ok(stream) => put.commit(|| async { Ok(stream.content()) }).await,
+            // A cluster without streams takes the content from a private file.
+            Err(ChangeError::NeedsLevel { .. }) => {
+                let upload = Upload::begin(put).await?;
+                let part = upload.reserve(&payload)?;
+                upload.write(part.clone(), payload).await?;
+                upload.complete(&[part]).await
+            }
+            Err(error) => Err(errors::of_change(key, error)),
+        }
     }
 
     async fn put_multipart_opts(

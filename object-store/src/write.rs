@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::path::Path;
-use object_store::{Attributes, Error, Extensions, PutMode, PutResult, Result};
+use object_store::{Attributes, Error, Extensions, PutMode, PutPayload, PutResult, Result};
 use ringway::ids::Digest;
+use ringway::internal::PutStream;
 use ringway::{Batch, ChangeError, Committed, Condition, Content, LocateError, SegmentId, Shard, repeat};
 
 use crate::{errors, metadata};
@@ -29,6 +30,13 @@ pub struct Put {
     /// Root of the content, once an attempt has digested it.
     root: Arc<OnceLock<Digest>>,
     pub token: String,
+}
+
+/// Sends a content to all holders, for a put that follows.
+pub async fn stream(shard: &Shard, payload: &PutPayload) -> Result<PutStream, ChangeError> {
+    let stream = PutStream::begin(shard, Some(payload.content_length() as u64)).await?;
+    stream.write(payload.as_ref().to_vec()).await?;
+    Ok(stream)
 }
 
 fn foreign_tag(key: &Path, tag: &str) -> Error {

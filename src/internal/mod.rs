@@ -1,4 +1,4 @@
-//! Names that only the program `ringway` and the crate's own tests need. They may change or vanish in any release.
+//! Names that only the program `ringway`, its adapter and its tests need. They may change or vanish in any release.
 //!
 //! No module that embedders import from exports them, because a glob import would collide with an embedder's own names.
 

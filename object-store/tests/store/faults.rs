@@ -34,6 +34,17 @@ async fn a_node_that_is_cut_off_gives_no_old_answer_and_its_objects_stay_readabl
     assert_eq!(read(&store.nodes[0], "new").await, "majority");
 }
 
+/// Regression test: a large put went into a private file first, for which a full node has no room.
+#[tokio::test]
+async fn a_node_whose_own_disk_is_full_takes_puts_of_any_size() {
+    let (cluster, store) = three_nodes();
+    cluster.fill_disk(1, 4 << 20);
+    for bytes in SIZES {
+        store.nodes[0].put(&bytes.to_string().into(), vec![1; bytes].into()).await.unwrap();
+        assert!(read(&store.nodes[1], &bytes.to_string()).await == vec![1; bytes]);
+    }
+}
+
 /// The time-out grows past the time of a commit, so attempts end in every phase.
 #[tokio::test]
 async fn a_repeated_creation_does_not_lose_against_itself() {

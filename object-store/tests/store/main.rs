@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt};
 
-/// Sizes of a put that travels in the log, of one that does not, and of one that the store writes to a private file.
+/// Sizes of a put that travels in the log, of one that does not, and of one that the store does not copy.
 const SIZES: [usize; 3] = [100, 20_000, 300_000];
 
 async fn read(store: &dyn ObjectStore, key: &str) -> Bytes {
