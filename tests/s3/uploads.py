@@ -113,8 +113,6 @@ def main():
     parser.add_argument("programs", nargs="+", choices=[*CLIENTS, "haproxy"])
     asked = parser.parse_args()
     isolate()
-    # A build whose own level is lower keeps an upload on one node.
-    os.environ["RINGWAY_LEVEL"] = "16"
     results = [passes(asked.binary, True, partial(run_client, name)) for name in asked.programs if name in CLIENTS]
     sys.exit(0 if results and all(results) else 1)
 

@@ -227,8 +227,8 @@ impl Hooks {
     }
 }
 
-/// Returns the level in the variable `RINGWAY_LEVEL`. Tests with real processes try a level with it before the build
-/// has that level.
+/// Returns the level in the variable `RINGWAY_LEVEL`. Tests with real processes act as an older build with it, or try a
+/// level before the build has it.
 #[cfg(feature = "sim")]
 fn level_of_environment() -> Option<Level> {
     let level = Level(std::env::var("RINGWAY_LEVEL").ok()?.parse().ok()?);

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::time::Duration;
 
 use ringway::engine::{
     ChangeOptions, DirectoryAdapter, Durability, RecoverRequest, SealRule, TrashRules, TrashSelection,
@@ -103,17 +102,21 @@ fn slow_a_node_that_joins_a_recovery_gives_the_dropped_objects_their_files() {
     );
 }
 
-/// The file of such a put once stayed among the pins until the next start.
+/// The file of such a put once stayed in the private folder until the next start.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_put_that_the_disk_refuses_after_its_upload_leaves_no_pin() {
+fn slow_an_object_that_cannot_land_is_read_from_its_draft_and_leaves_no_file() {
     let cluster = TestCluster::new(1);
-    let shard = cluster.shard(1);
+    let shard = cluster.shard(1).within(PATIENCE);
     let private = shard.directory().with_file_name(".ringway");
     fs::remove_dir(private.join("digests")).expect("removed");
-    shard.within(Duration::from_secs(1)).put("a", vec![7; 1_100_000]).wait().expect_err("it cannot land");
-    until("the file goes", || fs::read_dir(private.join("pins")).expect("it exists").count() == 0);
+    let bytes = vec![7; 1_100_000];
+    shard.put("a", bytes.clone()).wait().expect("the draft is durable");
+    assert!(shard.get("a").wait().expect("it exists").read(..).wait().expect("the draft has it") == bytes);
+    shard.commit(Batch::new().delete("a")).wait().expect("committed");
+    let is_empty = |folder| fs::read_dir(private.join(folder)).expect("it exists").count() == 0;
+    until("the file goes", || ["drafts", "pins", "staging"].into_iter().all(is_empty));
 }
 
 /// The source of a rename was once listed as a deletion, and quick puts left versions without a path.

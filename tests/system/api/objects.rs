@@ -3,15 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use ringway::config::Rates;
 use ringway::engine::{
     ChangeError, Committed, Condition, Durability, LeaseKind, LeaseMode, LeaseRule, LocateError, Reply, Shard,
 };
+use ringway::internal::PutStream;
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
-use ringway::{Batch, NewFile, NodeId, ShardId};
+use ringway::{Batch, NewFile};
 
 use crate::nodes::{Appender, FETCHED_BYTES, seal};
 use support::wait::{PATIENCE, until, until_some, with_enough_time};
@@ -43,12 +45,21 @@ fn missing(cluster: &TestCluster, node: usize) -> u64 {
     cluster.engine(node).status().wait().expect("it runs").shards[0].missing
 }
 
-/// Begins a large put on node 1 that the other nodes cannot land.
+fn drafts_folder(cluster: &TestCluster, node: usize) -> PathBuf {
+    cluster.shard(node).directory().with_file_name(".ringway/drafts")
+}
+
+fn drafts(cluster: &TestCluster, node: usize) -> usize {
+    fs::read_dir(drafts_folder(cluster, node)).map_or(0, Iterator::count)
+}
+
+/// Begins a large put on node 1 that the other nodes cannot store.
 fn stuck_put(cluster: &TestCluster) -> Reply<Committed, ChangeError> {
-    (2..=3)
-        .for_each(|node| seal(&cluster.shard(node), ".ringway-puts", b"a file in the place of the folder"));
+    for node in 2..=3 {
+        fs::write(drafts_folder(cluster, node), "a file in the place of the folder").expect("written");
+    }
     let put = cluster.shard(1).within(PATIENCE).put("stuck", LARGE);
-    until("node 2 lacks the hidden file", || missing(cluster, 2) == 1);
+    until("node 1 has its draft", || drafts(cluster, 1) == 1);
     put
 }
 
@@ -197,6 +208,9 @@ fn a_refused_batch_names_its_cause_and_leaves_no_file() {
     commit(&cluster.shard(writer), new().put("b", LARGE)).expect("it has the lease");
     let refused = commit(&cluster.shard(3 - writer), new().put("b", LARGE));
     assert!(matches!(refused, Err(ChangeError::NotHolder { .. })), "{refused:?}");
+    // Such a node once let all holders join the parts of an upload, and was refused only then.
+    let refused = PutStream::begin(&cluster.shard(3 - writer), None).wait();
+    assert!(matches!(refused, Err(ChangeError::NotHolder { .. })), "{refused:?}");
 }
 
 #[cfg(feature = "all-tests")]
@@ -207,7 +221,7 @@ fn slow_no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leave
     let (_put, _unused) = (stuck_put(&cluster), file(&cluster.shard(1), b"never put"));
     cluster.crash(1);
     cluster.restart(1);
-    until("the hidden file is deleted", || missing(&cluster, 2) == 0);
+    until("the draft is swept", || drafts(&cluster, 1) == 0);
     let shard = cluster.shard(1);
     assert_eq!((read(&shard, "stuck"), private_files(&shard)), (None, 0));
 
@@ -226,20 +240,18 @@ fn slow_no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leave
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_leader_ends_the_put_of_a_silent_node() {
+fn slow_the_drafts_of_a_silent_node_go_and_its_put_goes_on_when_it_is_back() {
     let cluster = TestCluster::new(3);
-    // The loss of a follower wakes no group.
-    until("node 2 leads", || {
-        let _repeated =
-            cluster.engine(cluster.leader()).transfer_leader(ShardId(0).group(), NodeId(2)).wait();
-        cluster.leader() == 2
-    });
-    let put = stuck_put(&cluster);
+    let shard = cluster.shard(1).within(PATIENCE);
+    let bytes = vec![7; 200_000];
+    let stream = PutStream::begin(&shard, None).wait().expect("the level is high");
+    stream.write(vec![bytes.clone()]).wait().expect("all nodes run");
+    until("the others have a draft", || drafts(&cluster, 2) + drafts(&cluster, 3) == 2);
     cluster.cut_off(1);
-    until("the hidden file is deleted", || missing(&cluster, 2) == 0);
+    until("these are gone", || drafts(&cluster, 2) + drafts(&cluster, 3) == 0);
     cluster.heal();
-    assert_eq!(put.wait(), Err(ChangeError::NoMajority { path: "stuck".to_owned() }));
-    assert_eq!(read(&cluster.shard(1), "stuck"), None);
+    shard.put("resumed", stream.content()).wait().expect("node 1 sends its own draft");
+    assert_eq!(read(&cluster.shard(2), "resumed"), Some(bytes));
 }
 
 #[cfg(feature = "all-tests")]

@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use ringway::config::{Rates, TransferConfig};
 use ringway::engine::{Change, Durability, LocateError, NewSegment, SegmentFilter, Shard, block_on};
 use ringway::ids::Nanos;
+use ringway::internal::UploadRecord;
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
 use ringway::{Batch, Listing, Object};
@@ -192,16 +193,23 @@ fn an_object_outlasts_the_rename_of_its_path_and_the_next_put() {
 }
 
 #[test]
-fn no_listing_shows_a_put_in_progress() {
-    let cluster = TestCluster::with(2, |builder| builder.sources(|_, _| Vec::new()));
+fn no_listing_shows_an_upload_in_progress() {
+    let cluster = TestCluster::new(1);
     let shard = cluster.shard(1).within(PATIENCE);
-    let _never_copied = shard.put("large", content(FETCHED_BYTES));
-    let lacks_it = || cluster.engine(2).status().wait().expect("it runs").shards[0].missing == 1;
-    until("the put has its entry", lacks_it);
-    let view = shard.current_view().wait().expect("the origin has every file");
-    assert_eq!(paths(shard.list("")).len() + paths(view.list("")).len(), 0);
-    assert!(shard.find(SegmentFilter::All, None).wait().expect("it runs").segments.is_empty());
-    assert!(shard.segments(None, 10).wait().expect("it runs").segments.is_empty());
+    let owner = shard.put("owner", "").wait().expect("committed").segments[0];
+    let upload = UploadRecord {
+        name: "1".to_owned(),
+        key: "key".to_owned(),
+        owner_path: "owner".to_owned(),
+        owner,
+        note: "note".to_owned(),
+    };
+    shard.commit(upload.begin(b"description".into())).wait().expect("committed");
+    shard.commit(upload.put_part(1, content(FETCHED_BYTES))).wait().expect("committed");
+    let view = shard.current_view().wait().expect("the node has every file");
+    assert_eq!([paths(shard.list("")), paths(view.list(""))], [["owner"]; 2]);
+    assert_eq!(shard.find(SegmentFilter::All, None).wait().expect("it runs").segments.len(), 1);
+    assert_eq!(shard.segments(None, 10).wait().expect("it runs").segments.len(), 1);
 }
 
 #[test]

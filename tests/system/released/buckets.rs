@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::make::content;
 use super::make_buckets::{HEADERS, KEYS, done, listings, lock, nodes, request};
+use super::make_store::succeeds;
 use super::unpacked::Unpacked;
 use support::binary::files;
 use support::wait::until;
@@ -36,4 +37,33 @@ fn buckets_open_whole_on_roots_that_keep_an_overwritten_key_and_go_on() {
         .extend(["again", "data", "deleted"].map(|name| (format!(".ringway-buckets/{name}"), Vec::new())));
     let directory = |node| files(&scene.path().join(format!("node-{node}/shard-0000/segments")));
     until("each node has these files, and no others", || (1..=3).all(|node| directory(node) == expected));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_these_buckets_take_streams_and_replicated_parts_once_the_level_is_raised() {
+    let scene = Unpacked::new(include_bytes!("roots/15/buckets.roots"), 3);
+    let _nodes = nodes(scene.path(), "");
+    let drafts = scene.path().join("node-1/shard-0000/.ringway/drafts");
+    let bytes = content("new", 70_000);
+    done("PUT /data/hidden", &bytes);
+    assert!(!drafts.exists(), "a start leaves the way back to the old build open");
+
+    succeeds(scene.path(), &["members", "raise-level"]);
+    until("a put streams", || done("PUT /data/streamed", &bytes).status == 200 && drafts.exists());
+    let id = done("POST /data/joined?uploads=", b"").all("UploadId").concat();
+    let part = request(2, &format!("PUT /data/joined?partNumber=1&uploadId={id}")).send(&bytes).succeeded();
+    let uploads = scene.path().join("node-3/shard-0000/segments/.ringway-puts/uploads");
+    until("node 3 has the part", || uploads.exists() && files(&uploads).values().any(|file| *file == bytes));
+    let part = format!("<PartNumber>1</PartNumber><ETag>{}</ETag>", part.header("etag").expect("it has one"));
+    let parts = format!("<CompleteMultipartUpload><Part>{part}</Part></CompleteMultipartUpload>");
+    request(3, &format!("POST /data/joined?uploadId={id}")).send(parts.as_bytes()).succeeded();
+
+    let old = KEYS.map(|(key, name, length)| (key, content(name, length)));
+    let new = ["data/hidden", "data/streamed", "data/joined"].map(|key| (key, bytes.clone()));
+    for (key, bytes) in old.into_iter().chain(new) {
+        let has_it = |node| request(node, &format!("GET /{key}")).send(b"").succeeded().body == bytes;
+        assert!((1..=3).all(has_it), "{key}");
+    }
 }

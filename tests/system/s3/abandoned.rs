@@ -66,7 +66,7 @@ fn attempt(request: Request<'_>, id: usize, number: u32) -> Request<'_> {
 
 /// Returns a filled cluster, the only holder of its shard, and a node that passes requests on.
 fn relaying() -> (Store, u64, u64) {
-    let store = Store::found_at(16, 3, "1\ncopies = 1");
+    let store = Store::found(3, "1\ncopies = 1");
     let holder = store.fleet.wait_some("the shard has one node", |fleet| {
         let holds = |node: &u64| fleet.status(*node).is_none_or(|one| !one["shards"][0].is_null());
         let holders = Vec::from_iter(fleet.numbers().filter(holds));
@@ -231,7 +231,7 @@ fn overtake(store: &mut Store, pause: Pause, number: u32) -> [bool; 3] {
 #[test]
 #[ignore = "CI tier"]
 fn slow_no_attempt_commits_after_its_call_has_succeeded_wherever_it_has_paused() {
-    let mut store = Store::found_at(16, 3, "1");
+    let mut store = Store::found(3, "1");
     let pauses = [
         (Pause::InSocket, 1),
         (Pause::BeforeLastByte, 2),
@@ -244,7 +244,7 @@ fn slow_no_attempt_commits_after_its_call_has_succeeded_wherever_it_has_paused()
 /// A later attempt may find its result there already. The earlier one then undid the next write all the same.
 #[test]
 fn a_success_without_a_change_ends_the_earlier_attempts_and_a_fork_loses_no_write() {
-    let store = Store::found_at(16, 1, "1");
+    let store = Store::found(1, "1");
     fill(&store, 1);
     let sent = |line, number| attempt(store.request(1, line), 1, number);
     store.done(1, "PUT /gone", b"");

@@ -46,7 +46,7 @@ fn until_clean(store: &Store) {
 
 #[test]
 fn uploads_are_listed_in_pages_and_end_by_an_abort_or_with_their_bucket() {
-    let store = &Store::found_at(16, 1, "1");
+    let store = &Store::found(1, "1");
     store.done(1, "PUT /data", b"");
     let keys = ["a", "a"].into_iter().chain(["b-x"; 66]).chain(["c"]);
     let ids = Vec::from_iter(keys.map(|key| begin(store, 1, &format!("/data/{key}"))));
@@ -77,7 +77,7 @@ fn uploads_are_listed_in_pages_and_end_by_an_abort_or_with_their_bucket() {
 
 #[test]
 fn a_stale_attempt_of_a_part_replaces_no_later_part() {
-    let store = &Store::found_at(16, 1, "1");
+    let store = &Store::found(1, "1");
     store.done(1, "PUT /data", b"");
     let id = begin(store, 1, "/data/a");
     let part = format!("PUT /data/a?partNumber=1&uploadId={id}");
@@ -99,7 +99,7 @@ fn a_stale_attempt_of_a_part_replaces_no_later_part() {
 fn slow_an_upload_outlasts_the_rise_of_the_level_and_from_then_on_its_node() {
     let mut store = Store::found_at(15, 3, "1");
     store.done(1, "PUT /data", b"");
-    store.fleet.level = Some(16);
+    store.fleet.level = None;
     for node in 1..=3 {
         store.fleet.stop(node);
         store.fleet.start(node);
@@ -133,7 +133,7 @@ fn slow_an_upload_outlasts_the_rise_of_the_level_and_from_then_on_its_node() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_completion_waits_with_spaces_or_through_repetitions_for_a_holder_that_lacks_its_parts() {
-    let mut store = Store::prepare(Fleet::temporary(2).at_level(16), "1");
+    let mut store = Store::prepare(Fleet::temporary(2), "1");
     store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
     store.fleet.found();
     store.done(1, "PUT /data", b"");
@@ -161,6 +161,26 @@ fn slow_a_completion_waits_with_spaces_or_through_repetitions_for_a_holder_that_
     }
 }
 
+/// Regression test: without the node that had begun the upload, each repetition began a join of its own. A client that
+/// left each of them too early never got its object.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_repetitions_of_a_completion_meet_at_one_node_after_the_end_of_the_first_one() {
+    let mut store = Store::found(3, "1");
+    store.done(1, "PUT /data", b"");
+    let (line, parts) = upload(&store, 1, "/data/a", &[&content(1, 30_000)]);
+    store.fleet.kill(1);
+    let sessions = || store.fleet.status(3).expect("it runs")["shards"][0]["sessions"].clone();
+    // Each node that has proposed has a session.
+    store.fleet.wait("node 2 writes", |_| store.request(2, "PUT /data/b").send(b"").status == 200);
+    store.fleet.wait("node 3 knows that", |_| store.request(3, "GET /data/b").send(b"").status == 200);
+    assert_eq!(sessions(), 2);
+    store.request(3, &line).with("accept", "*/*").send(&parts).succeeded();
+    assert_eq!(store.done(3, "GET /data/a", b"").body.len(), 30_000);
+    assert_eq!(sessions(), 2, "node 3 has passed the completion on");
+}
+
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
@@ -168,7 +188,7 @@ fn slow_a_completion_on_xfs_needs_no_room_for_a_second_copy() {
     let place = Place::new();
     let root = place.root.join("node-1");
     let Some(_disk) = Disk::with_projects(&root) else { return };
-    let mut store = Store::prepare(Fleet::new(&place.root, &loopback(1)).at_level(16), "1");
+    let mut store = Store::prepare(Fleet::new(&place.root, &loopback(1)), "1");
     store.fleet.found();
     store.done(1, "PUT /data", b"");
     let bytes = content(1, 8 * PART_BYTES + 20_001);
@@ -186,7 +206,7 @@ fn slow_a_completion_on_xfs_needs_no_room_for_a_second_copy() {
 #[test]
 #[ignore = "long tier"]
 fn long_a_bucket_has_twenty_thousand_open_uploads_and_another_one_an_upload_of_ten_thousand_parts() {
-    let mut store = Store::found_at(16, 1, "1");
+    let mut store = Store::found(1, "1");
     ["PUT /data", "PUT /other"].into_iter().for_each(|line| drop(store.done(1, line, b"")));
     let id = begin(&store, 1, "/other/a");
     let begun = (0..20_000).map(|key| format!("POST /data/{key}?uploads="));
