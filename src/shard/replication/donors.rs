@@ -71,6 +71,21 @@ impl Replication {
         }
     }
 
+    /// Takes the name of an unlisted empty file from its engine if an object needs it. A snapshot does not tell of a
+    /// rename. Any other file gives way because an object awaits its content.
+    pub(super) fn disown_if_empty_and_in_the_way(&self, id: SegmentId) {
+        let Some(record) = self.replica.store.record(id).filter(|record| record.len == 0) else { return };
+        let state = self.replica.manifest();
+        let path = record.path.as_str();
+        let folder = format!("{path}/");
+        let below =
+            state.after_path(Some(&folder)).next().filter(|entry| entry.path().as_str().starts_with(&folder));
+        let above = path.match_indices('/').filter_map(|(end, _)| state.by_path(&path[..end]));
+        if above.chain(below).any(|entry| entry.is_object()) {
+            self.replica.store.disown(id);
+        }
+    }
+
     /// Notes a listed object if it is missing. Its removal must still be to come, or its donors would wait in vain.
     pub(super) fn await_object(&self, entry: &Entry) {
         if entry.is_object() && !self.replica.store.is_held(entry.id, entry.root) {

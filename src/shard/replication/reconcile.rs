@@ -120,7 +120,10 @@ impl Replication {
         if !broken::is(Broken::MissingForgotten) {
             missing.iter().for_each(|entry| self.obtain(entry, Work::CatchUp));
         }
-        surplus.into_iter().for_each(|id| self.remove(id));
+        for id in surplus {
+            self.disown_if_empty_and_in_the_way(id);
+            self.remove(id);
+        }
     }
 
     fn end_walk(self: &Rc<Self>) {

@@ -124,6 +124,8 @@ impl Scene {
 }
 
 /// The seed chooses the step, and how many landings pass it first. A second power cut hits the next start.
+///
+/// With seeds 2 and 3, an empty file of the engine stayed in the way of its own new path after a snapshot.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
