@@ -185,6 +185,8 @@ fn slow_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group()
         let mut placed = Placed::found(seed, Shape { shards: 6, ..three() })?;
         let reply = placed.engine().plan_member(NodeId(3), PlanChange::Drained(true), secs(5));
         assert_eq!(placed.answer(reply)?, Ok(()));
+        // The founding has only just ended, and a transfer to a new voter may still time out.
+        placed.until(secs(1), |_| false)?;
         for group in 1..=5 {
             let reply = placed.engine().transfer_leader(GroupId(group), NodeId(2));
             assert_eq!(placed.answer(reply)?, Ok(()));

@@ -261,8 +261,12 @@ fn slow_a_join_gets_a_rotten_or_missing_part_from_another_node() {
             scene.cluster.sim.host(*node).disk.evict();
         }
         NODES[1..].iter().for_each(|node| scene.cluster.sim.host(*node).disk.remove(&path(1)));
-        scene.complete(&upload)?;
-        Ok(scene.has_object(&upload, &bytes)? && scene.becomes_clean()?)
+        let joined = scene.join(&upload)?;
+        // Holders that join different bytes refuse the completion.
+        let commit = handle(&scene.cluster, scene.node).commit(completion(&upload, &joined));
+        let is_committed = scene.cluster.answer_of(commit)?.is_ok();
+        drop(joined);
+        Ok(is_committed && scene.has_object(&upload, &bytes)? && scene.becomes_clean()?)
     });
 }
 
