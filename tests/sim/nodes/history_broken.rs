@@ -73,7 +73,7 @@ fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 13);
+    is_found(Broken::FoundedUnheard, 14);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
@@ -81,7 +81,7 @@ fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
-    is_found(Broken::RejoinRenews, 7);
+    is_found(Broken::RejoinRenews, 2);
 }
 
 #[cfg(feature = "all-tests")]

@@ -297,8 +297,8 @@ fn slow_answered_puts_leave_no_pieces_behind_for_the_slow_disk_of_their_proposer
     });
 }
 
-/// Regression test: a long put began a lane to a node that had returned, and cut it at once as too far behind. That node
-/// then rested, and all other puts went at the pace of the slow one.
+/// Regression test: a long put began a lane to a node that had returned, and cut it at once as too far behind. That
+/// node then rested, and all other puts went at the pace of the slow one.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]

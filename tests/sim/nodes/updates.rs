@@ -106,7 +106,7 @@ fn overtaken(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_newest_version_takes_its_name_back_from_one_that_landed_there_late() {
     seeds::campaign(Seeds::one_of(1..=8), overtaken);
-    found_by("never_older", Broken::NameLeft, 1, overtaken);
+    found_by("never_older", Broken::NameLeft, 6, overtaken);
 }
 
 /// A version lands on a node and is superseded before the node's shard is told of the landing.

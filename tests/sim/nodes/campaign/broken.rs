@@ -61,15 +61,15 @@ macro_rules! faults {
 }
 
 faults! {
-    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 238, [Leave, LostFiles];
-    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 11548, [Leave, LostFiles];
+    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 161, [Leave, LostFiles];
+    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 7694, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     slow_a_writer_that_waits_for_other_shards_is_found:
         "takes_writes", AllFencesAwaited, 47, [Copies, WriterLease, Outage];
     slow_a_leader_that_cannot_be_dialled_is_found: "lands", CallBacksUnasked, 8, [Wall];
     slow_a_shard_that_stops_its_node_is_found: "starts", ShardStopsNode, 19, [Unopened];
-    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
+    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 24, [SmallFiles, Blocked];
     slow_a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 1737, [Copies, Outage];
     slow_a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
     slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 541, [LostDisk, LostFiles];
@@ -78,11 +78,11 @@ faults! {
     slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
     slow_a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     slow_a_compactor_that_writes_through_the_queue_is_found:
-        "one_writer", QueueUnleased, 121, [WriterLease, CompactorLease, Queue];
-    slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
+        "one_writer", QueueUnleased, 268, [WriterLease, CompactorLease, Queue];
+    slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 22, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 25917, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 12561, [Growing, Cut, Race, Partition];
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
@@ -102,7 +102,7 @@ faults! {
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
-    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 178, [Markers, SlowLink];
+    slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
@@ -125,7 +125,7 @@ faults! {
     slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
         "named_bytes", DraftReleasedEarly, 11, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_goes_at_a_start_is_found:
-        "named_bytes", DraftsDroppedAtStart, 133, [Objects, Ambush, PowerCut];
+        "named_bytes", DraftsDroppedAtStart, 210, [Objects, Ambush, PowerCut];
     slow_a_draft_that_goes_before_its_object_lands_is_found:
         "named_bytes", AwaitedDraftDropped, 76, [Objects, Ambush, SlowDisk];
     slow_a_confirmation_of_former_voters_is_found:
@@ -139,7 +139,7 @@ faults! {
     slow_a_part_without_its_upload_is_found:
         "uploads", UploadUnrequired, 66, [Objects, Uploads, HandOver];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
-    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 11, [Objects, Kill];
+    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 94, [Objects, Kill];
     slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];
     slow_puts_that_take_the_last_block_are_found: "full_disks", ReserveIgnored, 13, [Store];
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
@@ -147,7 +147,7 @@ faults! {
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
     slow_a_task_before_the_start_is_found:
         "a panic", TasksBeforeStart, 1328, [Objects, Buckets, LateUpgrade, Kill];
-    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 118, [Buckets, Kill];
+    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 269, [Buckets, Kill];
 }
 
 #[cfg(feature = "all-tests")]
