@@ -28,6 +28,8 @@ pub enum Fitness {
     },
     /// A start has to wait for this.
     CatchingUp(String),
+    /// The node has yet to get its vote in this group. Until then, the stop of the next node may end the majority.
+    LacksVote(GroupId),
     /// The node has no copy of a growing file of this shard.
     LacksGrowingFile(ShardId),
     /// A shard works together with other nodes.
@@ -104,14 +106,14 @@ fn of_log<M: Machine>(node: &CoreNode, group: &Group<M>) -> Option<Fitness> {
     Some(if lasts { stalled(node, id, voters, why) } else { Fitness::CatchingUp(why) })
 }
 
-/// Tells that the node has yet to get its vote. Until then, the stop of the next node may end the majority.
+/// Tells that the node should vote, and does not. After a wipe, its log first names the former root as a voter.
 fn of_vote<M: Machine>(node: &CoreNode, group: &Group<M>) -> Option<Fitness> {
     let own = node.parts.config.node;
     let placement = node.admission.placement()?;
     let role = placement.nodes.get(&own)?.role;
     let leaves = group.id().shard().is_some_and(|shard| placement.moves_away(own, shard));
-    (role != Role::NonVoter && !leaves && !group.voters().contains_key(&own))
-        .then(|| Fitness::CatchingUp(format!("the node does not vote in group {} yet", group.id())))
+    let votes = group.voters().get(&own) == Some(&node.identity.incarnation);
+    (role != Role::NonVoter && !leaves && !votes).then(|| Fitness::LacksVote(group.id()))
 }
 
 fn stalled(node: &CoreNode, group: GroupId, voters: Vec<NodeId>, why: String) -> Fitness {

@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::ShardId;
 use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_on};
+use ringway::internal::{Fitness, fitness};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::address::local_address;
@@ -31,6 +32,9 @@ pub(in crate::daemon) struct Figures {
     /// Most severe problems. The cluster's report has more, but leaves out a member that is slow or far away.
     pub(super) problems: Vec<Problem>,
     groups: Vec<GroupFigures>,
+    /// Groups in which the node should vote, and does not yet. Earlier releases tell none.
+    #[serde(default)]
+    pub(super) awaited_votes: Vec<u32>,
     pub(super) shards: Vec<ShardFigures>,
     /// Time in seconds since 1970. Earlier releases tell none.
     pub(super) clock: Option<u64>,
@@ -77,6 +81,11 @@ impl Figures {
     pub(in crate::daemon) fn of(engine: &Engine) -> Result<Self, NoAnswer> {
         let mut status = with_readiness(engine.status().wait()?);
         status.not_ready.truncate(LINES_MAX);
+        // These come after the status, because a copy becomes ready before it gets its vote.
+        let awaited_votes = block_on(fitness(engine))?.into_iter().filter_map(|fact| match fact {
+            Fitness::LacksVote(group) => Some(group.0),
+            _ => None,
+        });
         let (mut warnings, mut problems) = (block_on(engine.warnings())?, engine.problems());
         warnings.retain(|line| !problems.iter().any(|problem| line.contains(&problem.message)));
         if problems.len() > LINES_MAX {
@@ -120,6 +129,7 @@ impl Figures {
             warnings,
             problems,
             groups,
+            awaited_votes: awaited_votes.collect(),
             shards,
             clock,
             endpoint,

@@ -21,6 +21,9 @@ pub(super) const DAMAGE: [ProblemKind; 4] = [
 /// Problems that mark a disk as full.
 pub(super) const FULL: [ProblemKind; 2] = [ProblemKind::DiskFull, ProblemKind::LogFull];
 
+/// States of the copies that a shard can rely on.
+const GOOD: [CopyState; 3] = [CopyState::Complete, CopyState::Fetching, CopyState::Held];
+
 /// Shard with its copies.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ShardRow {
@@ -101,8 +104,12 @@ pub(super) struct Known<'a> {
 impl ShardRow {
     /// Returns the number of copies that the shard can rely on.
     pub(super) fn good_copies(&self) -> usize {
-        let good = [CopyState::Complete, CopyState::Fetching, CopyState::Held];
-        self.copies.iter().filter(|copy| good.contains(&copy.state)).count()
+        self.copies.iter().filter(|copy| GOOD.contains(&copy.state)).count()
+    }
+
+    /// Returns whether a node has one of these copies.
+    pub(super) fn relies_on(&self, node: u64) -> bool {
+        self.copies.iter().any(|copy| copy.node == node && GOOD.contains(&copy.state))
     }
 }
 
@@ -173,6 +180,9 @@ impl Known<'_> {
         let copies = Vec::from_iter(placed.replicas.iter().map(cell));
         let lease = self.cluster.lease_of(LeaseKind::Writer, ShardId(shard));
         let writer = lease.filter(|lease| lease.mode != "off").and_then(|lease| lease.holder);
+        // Without a number of copies, each member should have one. A node that has lost its disk is only copying.
+        let staying =
+            placed.replicas.iter().filter(|one| matches!(one.state.as_str(), "present" | "copying"));
         ShardRow {
             shard,
             leader,
@@ -180,7 +190,7 @@ impl Known<'_> {
             is_full: self.lacks_space(&copies, writer),
             segments: furthest.map(|figures| figures.segments),
             bytes: furthest.map(|figures| figures.bytes),
-            wanted: self.placement.copies.map_or_else(|| placed.holders().count(), |copies| copies as usize),
+            wanted: self.placement.copies.map_or(staying.count(), |copies| copies as usize),
             waits_for: placed.waits_for.clone(),
             copies,
         }

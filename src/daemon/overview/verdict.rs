@@ -1,14 +1,14 @@
 //! Verdict on the whole cluster.
 //!
 //! Nodes report most problems only after some seconds. A script that stops one node after the other cannot wait for
-//! that, so silent members, missing leaders and copies that are not ready count at once.
+//! that, so silent members, missing leaders, missing votes and copies that are not ready count at once.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 
 use ringway::engine::{ClusterMember, Problem, ProblemKind};
-use ringway::ids::{NodeId, ShardId};
+use ringway::ids::{GroupId, NodeId, ShardId};
 use ringway::status::Severity;
 use serde::{Deserialize, Serialize};
 
@@ -85,6 +85,7 @@ impl Verdict {
         judge.cluster();
         known.cluster.members.iter().for_each(|member| judge.member(member));
         shards.iter().for_each(|shard| judge.shard(shard));
+        judge.votes(shards);
         let mut problems = merged(&judge.problems, known);
         problems.sort_by_key(|one| (one.kind != ProblemKind::MemberLost, Reverse(one.severity)));
         let state = match problems.iter().filter_map(|one| one.severity).max() {
@@ -263,6 +264,24 @@ impl Judge<'_> {
             self.problems.push((None, new(ProblemKind::Other, &what, &why)));
         } else if let Some(why) = &row.waits_for {
             self.notes.push((None, new(ProblemKind::PlacementWaits, why, remedy())));
+        }
+    }
+
+    /// Names the votes that nodes still wait for. A node with a new disk is ready a moment before it votes.
+    fn votes(&mut self, shards: &[ShardRow]) {
+        let remedy = "wait a moment, and stop no other node until then";
+        for (node, figures) in self.known.figures {
+            for group in &figures.awaited_votes {
+                let problem = match GroupId(*group).shard() {
+                    None => Problem::new(ProblemKind::Other, "no vote in the cluster yet", remedy),
+                    Some(shard) if shards.get(shard.0 as usize).is_some_and(|row| row.relies_on(*node)) => {
+                        Problem::new(ProblemKind::Other, "the copy has no vote yet", remedy).in_shard(shard)
+                    }
+                    // The copy is part of a move, or has a problem already.
+                    Some(_) => continue,
+                };
+                self.problems.push((Some(*node), problem));
+            }
         }
     }
 

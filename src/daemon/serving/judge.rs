@@ -49,10 +49,14 @@ fn judge_alone(engine: &Engine, facts: &[Fitness], is_starting: bool) -> Result<
         match fact {
             Fitness::Unfit(why) => return Err(why.clone()),
             Fitness::CatchingUp(why) if is_starting => return Err(format!("the node starts: {why}")),
+            Fitness::LacksVote(group) if is_starting => {
+                return Err(format!("the node starts: the node does not vote in group {group} yet"));
+            }
             Fitness::LacksGrowingFile(shard) if waits_for(shard.0) => {
                 return Err(format!("the node starts: shard {shard} lacks a growing file"));
             }
             Fitness::CatchingUp(_)
+            | Fitness::LacksVote(_)
             | Fitness::LacksGrowingFile(_)
             | Fitness::Stalled { .. }
             | Fitness::InContact

@@ -208,6 +208,29 @@ fn only_older_and_embedded_members_need_not_report_their_readiness() {
     }
 }
 
+/// Regression test: the check passed before the node had its votes, and the stop of another one ended the majority.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_check_passes_after_a_wipe_only_when_the_node_votes_again() {
+    let mut fleet = Fleet::temporary(3);
+    fleet.set_shards("8");
+    fleet.found();
+    for wiped in [2, 3, 1] {
+        let config = fs::read(fleet.config(wiped)).expect("read");
+        fleet.kill(wiped);
+        fs::remove_dir_all(fleet.config(wiped).parent().expect("the root")).expect("removed");
+        write(fleet.config(wiped).parent().expect("the root"), "node.toml", &config);
+        fleet.start(wiped);
+        let other = wiped % 3 + 1;
+        fleet.wait("the check passes", |fleet| fleet.run(other, &["cluster", "--check"]).status.success());
+        let status = fleet.status(wiped).expect("it answers");
+        for group in status["groups"].as_array().expect("a list") {
+            assert_eq!(group["voters"], json!([1, 2, 3]), "{group}");
+        }
+    }
+}
+
 #[test]
 fn more_copies_than_nodes_fail_the_check() {
     let fleet = placed(1, 1, 1);
