@@ -3,6 +3,7 @@
 use ringway::cluster::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::engine::{
     ChangeOptions, Durability, NewSegment, PlacedShard, PlacementReport, PlanChange, ProblemKind,
+    TransferLeaderError,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
@@ -185,11 +186,16 @@ fn slow_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group()
         let mut placed = Placed::found(seed, Shape { shards: 6, ..three() })?;
         let reply = placed.engine().plan_member(NodeId(3), PlanChange::Drained(true), secs(5));
         assert_eq!(placed.answer(reply)?, Ok(()));
-        // The founding has only just ended, and a transfer to a new voter may still time out.
-        placed.until(secs(1), |_| false)?;
         for group in 1..=5 {
-            let reply = placed.engine().transfer_leader(GroupId(group), NodeId(2));
-            assert_eq!(placed.answer(reply)?, Ok(()));
+            let mut transfer = || {
+                let reply = placed.engine().transfer_leader(GroupId(group), NodeId(2));
+                placed.answer(reply)
+            };
+            // The network loses packets, and may take longer than an election to send one again.
+            match transfer()? {
+                Err(TransferLeaderError::TimedOut) => assert_eq!(transfer()?, Ok(())),
+                first => assert_eq!(first, Ok(())),
+            }
         }
         let chosen = [2, 2, 2, 2, 2, 1].map(|node| Some(NodeId(node)));
         placed.until(secs(40), |_| false)?;
