@@ -23,8 +23,8 @@ use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
 /// Levels of the roots in `ONE`.
-const LEVELS: [u32; 10] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14];
-const ONE: [&[u8]; 10] = [
+const LEVELS: [u32; 11] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15];
+const ONE: [&[u8]; 11] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
@@ -35,8 +35,9 @@ const ONE: [&[u8]; 10] = [
     include_bytes!("roots/12/one.roots"),
     include_bytes!("roots/13/one.roots"),
     include_bytes!("roots/14/one.roots"),
+    include_bytes!("roots/15/one.roots"),
 ];
-const THREE: [&[u8]; 10] = [
+const THREE: [&[u8]; 11] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
@@ -47,8 +48,9 @@ const THREE: [&[u8]; 10] = [
     include_bytes!("roots/12/three.roots"),
     include_bytes!("roots/13/three.roots"),
     include_bytes!("roots/14/three.roots"),
+    include_bytes!("roots/15/three.roots"),
 ];
-const PULL: [&[u8]; 10] = [
+const PULL: [&[u8]; 11] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
@@ -59,8 +61,9 @@ const PULL: [&[u8]; 10] = [
     include_bytes!("roots/12/pull.roots"),
     include_bytes!("roots/13/pull.roots"),
     include_bytes!("roots/14/pull.roots"),
+    include_bytes!("roots/15/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 7] = [
+const UNFLUSHED: [&[u8]; 8] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
@@ -68,6 +71,7 @@ const UNFLUSHED: [&[u8]; 7] = [
     include_bytes!("roots/12/unflushed.roots"),
     include_bytes!("roots/13/unflushed.roots"),
     include_bytes!("roots/14/unflushed.roots"),
+    include_bytes!("roots/15/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.

@@ -76,6 +76,25 @@ fn slow_those_of_level_14_go_on_too_and_their_shard_can_get_buckets() {
     assert_eq!(fixed(), Ok(vec![ShardId(0)]));
 }
 
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_15_go_on_too_and_stream_their_puts_once_the_level_has_risen() {
+    let scene = Unpacked::new(include_bytes!("roots/15/store.roots"), 3);
+    let engines = objects_go_on(&scene);
+    let writer = shard(&engines[0], 0).within(PATIENCE);
+    let drafts = scene.path().join("node-1/shard-0000/.ringway/drafts");
+    let bytes = content("streamed", 100_000);
+    writer.put("hidden", bytes.clone()).wait().expect("a majority runs");
+    assert!(!drafts.exists());
+    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
+    until("a put has a draft", || writer.put("streamed", bytes.clone()).wait().is_ok() && drafts.exists());
+    for path in ["hidden", "streamed"] {
+        let found = shard(&engines[1], 0).get(path).wait().expect("it is listed");
+        assert!(found.read(..).wait().expect("readable") == bytes);
+    }
+}
+
 fn objects_go_on(scene: &Unpacked) -> [Engine; 3] {
     let engines = embed(scene.path());
     let shards = engines.each_ref().map(|engine| shard(engine, 0).within(PATIENCE));
