@@ -117,6 +117,31 @@ fn handle(cluster: &Cluster, node: NodeId) -> Shard {
     cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists")
 }
 
+/// The flush of the drafts is the first one, and that of the entry the second.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_put_waits_for_two_flushes_in_series() {
+    const FLUSH: Nanos = Nanos::from_millis(40);
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut scene = Scene::new(seed, Rates::default())?;
+        for node in scene.cluster.nodes() {
+            scene.cluster.sim.host(node).disk.options.sync_time = (FLUSH, FLUSH);
+        }
+        for bytes in [128 << 10, MIB] {
+            let mut flushes = Vec::new();
+            for number in 0..5 {
+                flushes.push(scene.put(&format!("{bytes}/{number}"), bytes)?.1.0 / FLUSH.0);
+                scene.cluster.go_on(millis(500))?;
+            }
+            // The first draft creates its folder, and a packet may be lost.
+            flushes.sort_unstable();
+            assert_eq!(flushes[2], 2, "{bytes} bytes: {flushes:?}");
+        }
+        Ok(())
+    });
+}
+
 #[test]
 fn a_batch_of_large_puts_takes_one_entry_and_one_flush_of_each_content_and_reads_nothing() {
     seeds::campaign(Seeds::one_of(1..=16), |seed| {

@@ -9,7 +9,7 @@ use super::store::{Store, send_parts, upload};
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
 use crate::processes::Place;
-use support::binary::{content, printed, succeeded, write};
+use support::binary::{content, files, printed, run, succeeded, utf8, write};
 
 const PART_BYTES: usize = 5 << 20;
 
@@ -90,6 +90,28 @@ fn a_stale_attempt_of_a_part_replaces_no_later_part() {
     attempt("attempt=1").send(&old);
     store.done(1, &line, &parts);
     assert_eq!(store.done(1, "GET /data/a", b"").text(), "new");
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_backup_has_no_part_of_an_open_upload_and_the_whole_object_of_a_completed_one() {
+    let store = Store::found(3, "1");
+    store.done(1, "PUT /data", b"");
+    let bytes = content(1, PART_BYTES + 20_000);
+    let (line, parts) = upload(&store, 1, "/data/a", &Vec::from_iter(bytes.chunks(PART_BYTES)));
+    let backups = store.fleet.root.join("backups");
+    let backed_up = |folder: &str| {
+        let plain = store.fleet.root.join(folder);
+        succeeded(&store.fleet.run(3, &["backup", "create", utf8(&backups)]));
+        succeeded(&run(&["backup", "restore", utf8(&backups), "--to", utf8(&plain)]));
+        // The record of the bucket is empty.
+        Vec::from_iter(files(&plain.join("shard-0000")).into_values().filter(|file| !file.is_empty()))
+    };
+    assert!(backed_up("open").is_empty());
+    store.done(2, &line, &parts);
+    assert!(backed_up("completed") == [bytes]);
+    until_clean(&store);
 }
 
 /// A restart of one node failed the jobs of its clients.
