@@ -151,8 +151,13 @@ fn opens_whole(packed: &[u8], released: u32) {
     let node = scene.path().join("node-1");
     let names = fs::read_dir(node.join("shard-0000/raft")).expect("readable").flatten();
     assert!(names.into_iter().any(|name| name.file_name().to_string_lossy().starts_with("snapshot-")));
-    // Nineteen of these are in the manifest. Three were deleted just before the kill, and level 14 had removed them.
-    sound(&node, 0, if released < 14 { 22 } else { 19 });
+    // Nineteen files are in the manifest. Three were deleted just before the kill, which met their removal.
+    let unremoved = match released {
+        14 => 0,
+        15 => 2,
+        _ => 3,
+    };
+    sound(&node, 0, 19 + unremoved);
     sound(&node, 1, 1);
     assert!(!node.join("shard-0000/segments/base/07").exists(), "its pin is all that there is");
 
