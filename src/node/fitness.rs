@@ -53,8 +53,12 @@ pub(crate) fn of_core(node: &CoreNode) -> Vec<Fitness> {
         let voting = control.group.voters().into_keys().collect();
         let chosen = control.group.state().cluster_voters(&voting, &BTreeSet::new());
         let is_chosen = chosen.is_none_or(|chosen| chosen.contains(&config.node));
-        let vote = || of_vote(node, &control.group).filter(|_| is_chosen);
-        facts.extend(of_log(node, &control.group).or_else(vote));
+        let log = of_log(node, &control.group);
+        // A start does not wait for a vote in a group that stalls.
+        if is_chosen && !matches!(log, Some(Fitness::Stalled { .. })) {
+            facts.extend(of_vote(node, &control.group));
+        }
+        facts.extend(log);
     }
     // The requests for all other shards are passed on.
     let is_here = |id: &ShardId| {
@@ -82,6 +86,7 @@ fn of_shard(node: &CoreNode, shard: &Shard, facts: &mut Vec<Fitness>) {
         // A stall looks shared if the other nodes report late. That must not end a start, and release a rollout.
         let takes_entries = can_catch_up && log_not_ready(group.id(), group).is_none();
         facts.extend(takes_entries.then(|| Fitness::CatchingUp(why.clone())));
+        facts.extend(of_vote(node, group).filter(|_| takes_entries));
         facts.push(stalled(node, id.group(), voters, why));
     } else if can_catch_up {
         if shard.replication.is_filling() {

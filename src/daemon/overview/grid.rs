@@ -180,9 +180,6 @@ impl Known<'_> {
         let copies = Vec::from_iter(placed.replicas.iter().map(cell));
         let lease = self.cluster.lease_of(LeaseKind::Writer, ShardId(shard));
         let writer = lease.filter(|lease| lease.mode != "off").and_then(|lease| lease.holder);
-        // Without a number of copies, each member should have one. A node that has lost its disk is only copying.
-        let staying =
-            placed.replicas.iter().filter(|one| matches!(one.state.as_str(), "present" | "copying"));
         ShardRow {
             shard,
             leader,
@@ -190,7 +187,7 @@ impl Known<'_> {
             is_full: self.lacks_space(&copies, writer),
             segments: furthest.map(|figures| figures.segments),
             bytes: furthest.map(|figures| figures.bytes),
-            wanted: self.placement.copies.map_or(staying.count(), |copies| copies as usize),
+            wanted: self.placement.copies.map_or_else(|| placed.holders().count(), |copies| copies as usize),
             waits_for: placed.waits_for.clone(),
             copies,
         }

@@ -270,10 +270,15 @@ impl Judge<'_> {
     /// Names the votes that nodes still wait for. A node with a new disk is ready a moment before it votes.
     fn votes(&mut self, shards: &[ShardRow]) {
         let remedy = "wait a moment, and stop no other node until then";
+        let outside = Problem::new(ProblemKind::Other, "no vote in the cluster yet", remedy);
+        // Such a member may not know the cluster yet, and its copies count as new ones.
+        let promotable = self.known.cluster.members.iter().filter(|member| member.role == "promotable");
+        let answering = promotable.filter(|member| self.known.answers(member.node));
+        self.problems.extend(answering.map(|member| (Some(member.node), outside.clone())));
         for (node, figures) in self.known.figures {
             for group in &figures.awaited_votes {
                 let problem = match GroupId(*group).shard() {
-                    None => Problem::new(ProblemKind::Other, "no vote in the cluster yet", remedy),
+                    None => outside.clone(),
                     Some(shard) if shards.get(shard.0 as usize).is_some_and(|row| row.relies_on(*node)) => {
                         Problem::new(ProblemKind::Other, "the copy has no vote yet", remedy).in_shard(shard)
                     }
