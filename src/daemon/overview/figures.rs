@@ -82,9 +82,9 @@ impl Figures {
         let mut status = with_readiness(engine.status().wait()?);
         status.not_ready.truncate(LINES_MAX);
         // These come after the status, because a copy becomes ready before it gets its vote.
-        let awaited_votes = block_on(fitness(engine))?.into_iter().filter_map(|fact| match fact {
-            Fitness::LacksVote(group) => Some(group.0),
-            _ => None,
+        let awaited_votes = block_on(fitness(engine))?.into_iter().filter_map(|fact| {
+            let Fitness::LacksVote(group) = fact else { return None };
+            Some(group.0)
         });
         let (mut warnings, mut problems) = (block_on(engine.warnings())?, engine.problems());
         warnings.retain(|line| !problems.iter().any(|problem| line.contains(&problem.message)));
