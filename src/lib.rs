@@ -96,6 +96,9 @@ mod problems;
 #[doc(hidden)]
 pub mod stats;
 
+// The last module of row 0.
+mod buckets;
+
 // The modules, from the lowest layer to the highest. A module imports only from layers above it in this list
 // (docs/internals/architecture.md, checked by tests/tidy). The feature `sim` opens the modules to the crate's own tests
 // and benches. Each one is declared twice, because rustfmt does not follow a `mod` in a macro.

@@ -12,7 +12,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(16);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(16);
+    pub const READ: Self = Self(17);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -51,6 +51,8 @@ impl Level {
     pub const BUCKETS: Self = Self(15);
     /// Level from which on a put streams into drafts, and the parts of uploads are objects.
     pub const STREAMS: Self = Self(16);
+    /// Level from which on the entries of a shard have the leader's time, and buckets have settings.
+    pub const DATED: Self = Self(17);
 }
 
 impl Default for Level {

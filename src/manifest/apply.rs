@@ -255,6 +255,7 @@ impl State {
             origin: registration.origin.native(),
             sealed_at: registration.sealed_at.native(),
             proposed_at,
+            dated_at: UnixNanos(self.clock.as_ref().map_or(0, |clock| clock.now)),
             extras: Extras::new(registration.flat.as_ref().map(|flat| flat.native()), labels),
         }
     }

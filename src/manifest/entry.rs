@@ -32,6 +32,8 @@ pub struct Entry {
     pub sealed_at: UnixNanos,
     /// Time of the proposal by the proposer's clock.
     pub proposed_at: UnixNanos,
+    /// Time of the log at the entry that created this one. It is 0 below level 17.
+    pub dated_at: UnixNanos,
     pub(super) extras: Option<Box<Extras>>,
 }
 

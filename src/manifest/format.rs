@@ -13,6 +13,7 @@ use rkyv::with::{ArchiveWith, DeserializeWith, SerializeWith};
 use rkyv::{Archive, Deserialize, Place, Serialize};
 
 use super::attempts::AttemptRecord;
+use super::dates::ClockRecord;
 use super::entry::Entry;
 use super::fence::FenceRecord;
 use super::growing::GrowingRecord;
@@ -40,6 +41,12 @@ pub const HEAD_VERSION_WITH_GROWING: u16 = 5;
 
 /// Version of the head of a snapshot whose state has a floor.
 pub const HEAD_VERSION_WITH_FLOOR: u16 = 6;
+
+/// Version of the head of a snapshot whose state has a time.
+pub const HEAD_VERSION_WITH_CLOCK: u16 = 7;
+
+/// Version of a part of which some entry has a time of the log.
+pub const DATED_ENTRIES_VERSION: u16 = 8;
 
 /// Payload of one archive. A snapshot has a head, then sessions, then entries; the last archive's header is marked.
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -99,6 +106,25 @@ pub(super) struct HeadWithFloor {
     pub(super) growing: Option<GrowingRecord>,
     pub(super) floor: LogIndex,
     pub(super) attempts: Vec<AttemptRecord>,
+}
+
+/// Payload of a head of version `HEAD_VERSION_WITH_CLOCK`.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct HeadWithClock {
+    pub(super) rest: HeadWithReceipts,
+    pub(super) growing: Option<GrowingRecord>,
+    pub(super) floor: Option<LogIndex>,
+    pub(super) attempts: Vec<AttemptRecord>,
+    pub(super) clock: ClockRecord,
+}
+
+/// Payload of a part of version `DATED_ENTRIES_VERSION`.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct DatedEntries {
+    pub(super) labels: Vec<LabelRecord>,
+    pub(super) entries: Vec<EntryRecord>,
+    /// Time of each entry.
+    pub(super) times: Vec<UnixNanos>,
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -214,6 +240,10 @@ impl EntryRecord {
         let label_bytes = |(name, value): (&str, &str)| {
             size_of::<u32>() + size_of::<ArchivedLabelRecord>() + name.len() + value.len()
         };
-        size_of::<ArchivedEntryRecord>() + entry.path.len() + entry.labels().map(label_bytes).sum::<usize>()
+        let time_bytes = if entry.dated_at.0 > 0 { size_of::<u64>() } else { 0 };
+        size_of::<ArchivedEntryRecord>()
+            + time_bytes
+            + entry.path.len()
+            + entry.labels().map(label_bytes).sum::<usize>()
     }
 }

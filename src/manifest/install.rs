@@ -12,17 +12,18 @@ use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
-use super::attempts::Attempts;
+use super::attempts::{ArchivedAttemptRecord, Attempts};
 use super::command::Tier;
 use super::entry::{Entry, Extras};
 use super::fence::Fence;
 use super::format::{
-    ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
+    ArchivedDatedEntries, ArchivedHeadWithChange, ArchivedHeadWithClock, ArchivedHeadWithFence,
+    ArchivedHeadWithFloor, ArchivedHeadWithGrowing, ArchivedHeadWithReceipts, DATED_ENTRIES_VERSION,
+    HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_CLOCK, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR,
+    HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS, SNAPSHOT_VERSION, SessionRecord,
 };
 use super::format::{
-    ArchivedHeadWithChange, ArchivedHeadWithFence, ArchivedHeadWithFloor, ArchivedHeadWithGrowing,
-    ArchivedHeadWithReceipts, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR,
-    HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS, SNAPSHOT_VERSION, SessionRecord,
+    ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
 };
 use super::growing::{ArchivedGrowingRecord, Growing};
 use super::keys::{ById, ByPath};
@@ -33,8 +34,9 @@ use super::session::{Session, Sessions};
 use super::state::State;
 use super::sum::ManifestSum;
 use super::validate::label_is_valid;
+use crate::buckets::LogClock;
 use crate::heap::grow_ahead;
-use crate::ids::{LogIndex, SegmentId};
+use crate::ids::{LogIndex, SegmentId, UnixNanos};
 use crate::limits::{ENTRIES_MAX, LABELS_MAX, SEGMENT_BYTES_MAX, SESSIONS_MAX, SNAPSHOT_ARCHIVE_BYTES_MAX};
 use crate::wire::aligned;
 use crate::wire::archive::{ArchiveError, ArchiveHeader, ArchiveKind, open_archive};
@@ -116,6 +118,7 @@ pub struct Installer {
     receipts: Receipts,
     attempts: Attempts,
     floor: Option<LogIndex>,
+    clock: Option<LogClock>,
     growing: Growing,
     labels: LabelIndex,
     carriers: Carriers,
@@ -190,6 +193,7 @@ impl Installer {
             receipts: Receipts::default(),
             attempts: Attempts::default(),
             floor: None,
+            clock: None,
             growing: Growing::default(),
             labels: LabelIndex::default(),
             carriers: Carriers::default(),
@@ -208,23 +212,17 @@ impl Installer {
         let mut scratch = std::mem::take(&mut self.scratch);
         let (header, payload) = match open(SNAPSHOT_VERSION) {
             Err(ArchiveError::Version {
-                found: found @ HEAD_VERSION_WITH_CHANGE..=HEAD_VERSION_WITH_FLOOR,
+                found: found @ HEAD_VERSION_WITH_CHANGE..=DATED_ENTRIES_VERSION,
                 ..
-            }) => {
-                let (header, payload) = open(found).map_err(SnapshotError::Archive)?;
-                self.take_later_head(&header, aligned(payload, &mut scratch))?;
-                self.parts += 1;
-                self.scratch = scratch;
-                return Ok(self);
-            }
-            opened => opened.map_err(SnapshotError::Archive)?,
-        };
-        let archived = access::<ArchivedPart>(&header, aligned(payload, &mut scratch))?;
-        self.check_sequence(&header, PartKind::of(archived))?;
-        match archived {
-            ArchivedPart::Head(head) => self.take_head(&header, head)?,
-            ArchivedPart::Sessions(records) => self.take_sessions(records)?,
-            ArchivedPart::Entries { labels, entries } => self.take_entries(labels, entries)?,
+            }) => open(found),
+            opened => opened,
+        }
+        .map_err(SnapshotError::Archive)?;
+        let payload = aligned(payload, &mut scratch);
+        match header.version {
+            SNAPSHOT_VERSION => self.take_part(&header, access(&header, payload)?)?,
+            DATED_ENTRIES_VERSION => self.take_dated_entries(&header, access(&header, payload)?)?,
+            _ => self.take_later_head(&header, payload)?,
         }
         self.parts += 1;
         if header.last {
@@ -265,6 +263,7 @@ impl Installer {
             sessions: self.sessions,
             receipts: self.receipts,
             attempts: self.attempts,
+            clock: self.clock,
             growing: self.growing,
             sum: ManifestSum::without_entries_to(self.index),
             ..State::default()
@@ -288,6 +287,27 @@ impl Installer {
         Err(SnapshotError::Sequence { expected: self.parts, found: header.ordinal })
     }
 
+    fn take_part(&mut self, header: &ArchiveHeader, part: &ArchivedPart) -> Result<(), SnapshotError> {
+        self.check_sequence(header, PartKind::of(part))?;
+        match part {
+            ArchivedPart::Head(head) => self.take_head(header, head),
+            ArchivedPart::Sessions(records) => self.take_sessions(records),
+            ArchivedPart::Entries { labels, entries } => self.take_entries(labels, entries, &[]),
+        }
+    }
+
+    fn take_dated_entries(
+        &mut self,
+        header: &ArchiveHeader,
+        part: &ArchivedDatedEntries,
+    ) -> Result<(), SnapshotError> {
+        self.check_sequence(header, PartKind::Entries)?;
+        if part.times.len() != part.entries.len() {
+            return Err(SnapshotError::Entry { entry: self.found.entries, rule: "each entry has one time" });
+        }
+        self.take_entries(&part.labels, &part.entries, &part.times)
+    }
+
     /// Takes a head of one of the versions after the first.
     fn take_later_head(&mut self, header: &ArchiveHeader, payload: &[u8]) -> Result<(), SnapshotError> {
         let (head, last_change, fence, receipts) = match header.version {
@@ -308,16 +328,19 @@ impl Installer {
                 self.take_growing(header, growing)?;
                 (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }
-            _ => {
+            HEAD_VERSION_WITH_FLOOR => {
                 let ArchivedHeadWithFloor { rest, growing, floor, attempts } = access(header, payload)?;
-                if let Some(growing) = growing.as_ref() {
-                    self.take_growing(header, growing)?;
-                }
-                bounded("the floor", floor.native().0, header.index)?;
-                self.floor = Some(floor.native());
-                let why = "its attempts break a rule".to_owned();
-                let attempts = Attempts::restore(attempts, LogIndex(header.index));
-                self.attempts = attempts.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
+                self.take_streams(header, growing.as_ref(), Some(floor.native()), attempts)?;
+                (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
+            }
+            version => {
+                debug_assert_eq!(version, HEAD_VERSION_WITH_CLOCK);
+                let ArchivedHeadWithClock { rest, growing, floor, attempts, clock } =
+                    access(header, payload)?;
+                self.take_streams(header, growing.as_ref(), floor.as_ref().map(|at| at.native()), attempts)?;
+                let why = "the time of its log breaks a rule".to_owned();
+                let clock = clock.restore(LogIndex(header.index));
+                self.clock = Some(clock.ok_or(SnapshotError::Payload { part: header.ordinal, why })?);
                 (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }
         };
@@ -331,6 +354,25 @@ impl Installer {
         let receipts = Receipts::restore(receipts, self.index);
         self.receipts =
             receipts.ok_or_else(|| SnapshotError::Payload { part: header.ordinal, why: why() })?;
+        Ok(())
+    }
+
+    /// Takes the parts that the heads have from level 16 on.
+    fn take_streams(
+        &mut self,
+        header: &ArchiveHeader,
+        growing: Option<&ArchivedGrowingRecord>,
+        floor: Option<LogIndex>,
+        attempts: &[ArchivedAttemptRecord],
+    ) -> Result<(), SnapshotError> {
+        if let Some(growing) = growing {
+            self.take_growing(header, growing)?;
+        }
+        bounded("the floor", floor.unwrap_or_default().0, header.index)?;
+        self.floor = floor;
+        let why = "its attempts break a rule".to_owned();
+        let attempts = Attempts::restore(attempts, LogIndex(header.index));
+        self.attempts = attempts.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
         Ok(())
     }
 
@@ -389,6 +431,7 @@ impl Installer {
         &mut self,
         labels: &[ArchivedLabelRecord],
         records: &[ArchivedEntryRecord],
+        times: &[rkyv::Archived<UnixNanos>],
     ) -> Result<(), SnapshotError> {
         self.phase = Phase::Entries;
         let place = self.found.entries;
@@ -402,8 +445,9 @@ impl Installer {
         let shared: Vec<_> =
             labels.iter().map(|label| self.labels.share(&label.name, &label.value)).collect();
         let mut carried = vec![false; shared.len()];
-        for record in records {
-            let entry = self.read_entry(record, &shared, &mut carried)?;
+        for (at, record) in records.iter().enumerate() {
+            let mut entry = self.read_entry(record, &shared, &mut carried)?;
+            entry.dated_at = times.get(at).map_or(entry.dated_at, |time| time.native());
             self.found.bytes += entry.bytes; // ENTRIES_MAX * SEGMENT_BYTES_MAX fits
             self.found.entries += 1;
             self.carriers.note(entry.id, entry.label_refs());
@@ -462,6 +506,7 @@ impl Installer {
             origin: record.origin.native(),
             sealed_at: record.sealed_at.native(),
             proposed_at: record.proposed_at.native(),
+            dated_at: UnixNanos(0),
             extras: Extras::new(record.flat.as_ref().map(|flat| flat.native()), labels.into()),
         })
     }

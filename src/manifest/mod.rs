@@ -17,6 +17,7 @@ mod attempts;
 mod changes;
 mod command;
 mod conditional;
+mod dates;
 mod difference;
 mod entry;
 mod fence;

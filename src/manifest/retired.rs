@@ -88,6 +88,8 @@ impl ReadableVersion {
                 origin: record.origin,
                 sealed_at: record.sealed_at,
                 proposed_at: record.proposed_at,
+                // Readers do not need it.
+                dated_at: UnixNanos(0),
                 extras: Extras::new(record.flat, shared),
             };
             (Rc::new(entry), record.until)

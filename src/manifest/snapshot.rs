@@ -19,19 +19,21 @@ use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
 use super::attempts::AttemptRecord;
+use super::dates::ClockRecord;
 use super::entry::Entry;
 use super::fence::{Fence, FenceRecord};
 use super::format::{
-    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR,
-    HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS, Head, HeadWithChange, HeadWithFence,
-    HeadWithFloor, HeadWithGrowing, HeadWithReceipts, LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
+    DATED_ENTRIES_VERSION, DatedEntries, EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_CLOCK,
+    HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_FLOOR, HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS,
+    Head, HeadWithChange, HeadWithClock, HeadWithFence, HeadWithFloor, HeadWithGrowing, HeadWithReceipts,
+    LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
 };
 use super::growing::GrowingRecord;
 use super::labels::LabelRef;
 use super::receipt::Receipt;
 use super::session::Sessions;
 use super::state::State;
-use crate::ids::{LogIndex, SessionId};
+use crate::ids::{LogIndex, SessionId, UnixNanos};
 use crate::limits::{SNAPSHOT_ARCHIVE_BYTES_MAX, SNAPSHOT_SLICE_BYTES};
 use crate::wire::archive::{
     ARCHIVE_ALIGNMENT, ARCHIVE_HEADER_BYTES, ArchiveHeader, ArchiveKind, archive_buffer, seal_archive,
@@ -77,6 +79,9 @@ pub struct SnapshotWriter {
     growing: Option<GrowingRecord>,
     floor: Option<LogIndex>,
     attempts: Vec<AttemptRecord>,
+    clock: Option<ClockRecord>,
+    /// Times of the entries in the part that is being made.
+    times: Vec<UnixNanos>,
     gone: Rc<RefCell<Gone>>,
     step: Step,
     ordinal: u32,
@@ -114,6 +119,8 @@ impl State {
             growing: self.growing.record(),
             floor: self.floor,
             attempts: self.attempts.records(),
+            clock: self.clock.as_ref().map(ClockRecord::new),
+            times: Vec::new(),
             gone,
             step: Step::Head,
             ordinal: 0,
@@ -198,16 +205,48 @@ impl SnapshotWriter {
             }
             let places = entry.label_refs().iter().map(|label| labels.place(label)).collect();
             records.push(EntryRecord::new(entry, places));
+            self.times.push(entry.dated_at);
             view.pass();
         }
         Part::Entries { labels: labels.records, entries: records }
     }
 
+    /// Returns the first version of a head that has all of the state, and the head's bytes in that version.
+    fn encode_later_head(
+        &mut self,
+        rest: HeadWithReceipts,
+        buffer: AlignedVec<ARCHIVE_ALIGNMENT>,
+    ) -> (u16, Result<AlignedVec<ARCHIVE_ALIGNMENT>, rancor::Error>) {
+        let attempts = std::mem::take(&mut self.attempts);
+        match (self.clock.take(), self.floor, self.growing.take()) {
+            (Some(clock), floor, growing) => {
+                let head = HeadWithClock { rest, growing, floor, attempts, clock };
+                (HEAD_VERSION_WITH_CLOCK, to_bytes_in(&head, buffer))
+            }
+            (None, Some(floor), growing) => {
+                let head = HeadWithFloor { rest, growing, floor, attempts };
+                (HEAD_VERSION_WITH_FLOOR, to_bytes_in(&head, buffer))
+            }
+            (None, None, Some(growing)) => {
+                (HEAD_VERSION_WITH_GROWING, to_bytes_in(&HeadWithGrowing { rest, growing }, buffer))
+            }
+            (None, None, None) => (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in(&rest, buffer)),
+        }
+    }
+
     fn seal(&mut self, part: Part) -> AlignedVec<ARCHIVE_ALIGNMENT> {
         let buffer = archive_buffer(SNAPSHOT_SLICE_BYTES);
+        let times = std::mem::take(&mut self.times);
         let (version, bytes) = match (part, self.last_change, self.fence) {
+            (Part::Entries { labels, entries }, ..) if times.iter().any(|time| time.0 > 0) => {
+                let part = DatedEntries { labels, entries, times };
+                (DATED_ENTRIES_VERSION, to_bytes_in::<_, rancor::Error>(&part, buffer))
+            }
             (Part::Head(head), last_change, fence)
-                if !self.receipts.is_empty() || self.growing.is_some() || self.floor.is_some() =>
+                if !self.receipts.is_empty()
+                    || self.growing.is_some()
+                    || self.floor.is_some()
+                    || self.clock.is_some() =>
             {
                 let fence = fence.map(|(fence, at)| FenceRecord { fence, at });
                 let head = HeadWithReceipts {
@@ -216,20 +255,7 @@ impl SnapshotWriter {
                     fence,
                     receipts: std::mem::take(&mut self.receipts),
                 };
-                match (self.floor, self.growing.take()) {
-                    (Some(floor), growing) => {
-                        let attempts = std::mem::take(&mut self.attempts);
-                        let head = HeadWithFloor { rest: head, growing, floor, attempts };
-                        (HEAD_VERSION_WITH_FLOOR, to_bytes_in::<_, rancor::Error>(&head, buffer))
-                    }
-                    (None, Some(growing)) => {
-                        let head = HeadWithGrowing { rest: head, growing };
-                        (HEAD_VERSION_WITH_GROWING, to_bytes_in::<_, rancor::Error>(&head, buffer))
-                    }
-                    (None, None) => {
-                        (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in::<_, rancor::Error>(&head, buffer))
-                    }
-                }
+                self.encode_later_head(head, buffer)
             }
             (Part::Head(head), last_change, Some((fence, at))) => {
                 let head = HeadWithFence { head, last_change, fence: FenceRecord { fence, at } };

@@ -21,6 +21,7 @@ use super::receipt::Receipts;
 use super::session::{Session, Sessions};
 use super::snapshot::Watches;
 use super::sum::ManifestSum;
+use crate::buckets::LogClock;
 use crate::ids::{LogIndex, SegmentId, SessionId};
 use crate::limits::{LABELS_MAX, PAGE_ENTRIES_MAX};
 
@@ -43,6 +44,7 @@ pub struct State {
     pub(super) receipts: Receipts,
     pub(super) attempts: Attempts,
     pub(super) floor: Option<LogIndex>,
+    pub(super) clock: Option<LogClock>,
     pub(super) growing: Growing,
     pub(super) watches: Watches,
     pub(super) sum: ManifestSum,

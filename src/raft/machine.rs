@@ -45,6 +45,9 @@ pub trait Machine: Sized + fmt::Debug + 'static {
     /// Notes that the members of the group have changed at the last applied index.
     fn change_members(&mut self) {}
 
+    /// Notes that a recovery continues the state in another log.
+    fn begin_generation(&mut self) {}
+
     /// Returns the index of the last applied entry.
     fn applied(&self) -> LogIndex;
 
@@ -115,18 +118,18 @@ impl Machine for State {
     }
 
     fn apply(&mut self, index: LogIndex, command: &CommandBytes) -> manifest::Effect {
-        match command.format() {
-            CommandFormat::V1 => Self::apply(self, index, command),
+        self.dated(index, command.time(), |state| match command.format() {
+            CommandFormat::V1 => Self::apply(state, index, command),
             // Levels 2, 6 and 11 have no command for a shard. No bytes are no command, which is refused.
-            CommandFormat::V2 | CommandFormat::V6 | CommandFormat::V11 => Self::apply(self, index, &[]),
-            CommandFormat::V3 => self.apply_v3(index, command),
-            CommandFormat::V5 => self.apply_v5(index, command),
-            CommandFormat::V7 => self.apply_v7(index, command),
-            CommandFormat::V9 | CommandFormat::V9Inline => self.apply_v9(index, command),
-            CommandFormat::V10 => self.apply_v10(index, command),
-            CommandFormat::V13 | CommandFormat::V13Inline => self.apply_v13(index, command),
-            CommandFormat::V16 | CommandFormat::V16Inline => self.apply_v16(index, command),
-        }
+            CommandFormat::V2 | CommandFormat::V6 | CommandFormat::V11 => Self::apply(state, index, &[]),
+            CommandFormat::V3 => state.apply_v3(index, command),
+            CommandFormat::V5 => state.apply_v5(index, command),
+            CommandFormat::V7 => state.apply_v7(index, command),
+            CommandFormat::V9 | CommandFormat::V9Inline => state.apply_v9(index, command),
+            CommandFormat::V10 => state.apply_v10(index, command),
+            CommandFormat::V13 | CommandFormat::V13Inline => state.apply_v13(index, command),
+            CommandFormat::V16 | CommandFormat::V16Inline => state.apply_v16(index, command),
+        })
     }
 
     fn outcome(effect: &manifest::Effect) -> Vec<u8> {
@@ -139,6 +142,10 @@ impl Machine for State {
 
     fn change_members(&mut self) {
         Self::change_members(self);
+    }
+
+    fn begin_generation(&mut self) {
+        self.end_era();
     }
 
     fn applied(&self) -> LogIndex {

@@ -7,13 +7,19 @@ use std::rc::Rc;
 
 use rkyv::util::AlignedVec;
 
+use crate::ids::UnixNanos;
 use crate::uring::Mapping;
+
+/// Size of the end of a dated command: the leader's time, and the number of the command's format.
+pub(super) const DATE_BYTES: usize = 9;
 
 /// Bytes of a command as they were proposed. Clones share the memory.
 #[derive(Clone)]
 pub struct CommandBytes {
     source: Source,
     format: CommandFormat,
+    /// Whether the source ends with a date, which is no part of the command.
+    is_dated: bool,
 }
 
 /// Format of a command. Each has a kind of log record of its own, so that a build that does not know the format refuses
@@ -52,6 +58,24 @@ pub enum CommandFormat {
 }
 
 impl CommandFormat {
+    /// Formats by their numbers in a date.
+    const NUMBERED: [Self; 14] = [
+        Self::V1,
+        Self::V2,
+        Self::V3,
+        Self::V5,
+        Self::V6,
+        Self::V7,
+        Self::V9,
+        Self::V9Inline,
+        Self::V10,
+        Self::V11,
+        Self::V13,
+        Self::V13Inline,
+        Self::V16,
+        Self::V16Inline,
+    ];
+
     /// Returns whether a command of this format has the content of small files.
     #[must_use]
     pub fn has_files(self) -> bool {
@@ -80,20 +104,53 @@ impl CommandBytes {
         Self::from(memory)
     }
 
+    /// Returns a copy of a command with the time of the leader. Such an entry exists from level 17 on.
+    #[must_use]
+    pub fn dated(bytes: &[u8], format: CommandFormat, time: UnixNanos) -> Self {
+        let number = (0_u8..).zip(CommandFormat::NUMBERED).find(|(_, known)| *known == format);
+        let mut memory = AlignedVec::with_capacity(bytes.len() + DATE_BYTES);
+        memory.extend_from_slice(bytes);
+        memory.extend_from_slice(&time.0.to_le_bytes());
+        memory.push(number.expect("every format has a number").0);
+        Self { format, is_dated: true, ..Self::from(memory) }
+    }
+
     pub(super) fn part_of(memory: &Rc<AlignedVec<16>>, range: Range<usize>) -> Self {
         assert!(range.end <= memory.len(), "{range:?} of {} bytes", memory.len());
-        Self { source: Source::Memory(Rc::clone(memory), range), format: CommandFormat::V1 }
+        Self { source: Source::Memory(Rc::clone(memory), range), format: CommandFormat::V1, is_dated: false }
     }
 
     pub(super) fn mapped(mapping: &Mapping, range: Range<usize>) -> Self {
         assert!(range.end <= mapping.len(), "{range:?} of {} bytes", mapping.len());
-        Self { source: Source::Mapped(mapping.clone(), range), format: CommandFormat::V1 }
+        Self { source: Source::Mapped(mapping.clone(), range), format: CommandFormat::V1, is_dated: false }
     }
 
     /// Returns the command as one of this format.
     #[must_use]
     pub fn in_format(self, format: CommandFormat) -> Self {
         Self { format, ..self }
+    }
+
+    /// Takes the end of the bytes for a date. Returns `None` if it is none.
+    pub(super) fn with_own_date(self) -> Option<Self> {
+        let date = self.stored().last_chunk::<DATE_BYTES>()?;
+        let format = *CommandFormat::NUMBERED.get(usize::from(date[DATE_BYTES - 1]))?;
+        Some(Self { format, is_dated: true, ..self })
+    }
+
+    /// Returns the time at which the leader has got the command, if the entry has one.
+    #[must_use]
+    pub fn time(&self) -> Option<UnixNanos> {
+        let date = self.stored().last_chunk::<DATE_BYTES>().filter(|_| self.is_dated)?;
+        Some(UnixNanos(u64::from_le_bytes(*date.first_chunk()?)))
+    }
+
+    /// Returns the bytes of the command and of its date.
+    pub(super) fn stored(&self) -> &[u8] {
+        match &self.source {
+            Source::Memory(memory, range) => &memory[range.clone()],
+            Source::Mapped(mapping, range) => &mapping[range.clone()],
+        }
     }
 
     /// Returns the format of the command.
@@ -106,7 +163,7 @@ impl CommandBytes {
 impl From<AlignedVec<16>> for CommandBytes {
     fn from(memory: AlignedVec<16>) -> Self {
         let range = 0..memory.len();
-        Self { source: Source::Memory(Rc::new(memory), range), format: CommandFormat::V1 }
+        Self { source: Source::Memory(Rc::new(memory), range), format: CommandFormat::V1, is_dated: false }
     }
 }
 
@@ -114,16 +171,14 @@ impl Deref for CommandBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        match &self.source {
-            Source::Memory(memory, range) => &memory[range.clone()],
-            Source::Mapped(mapping, range) => &mapping[range.clone()],
-        }
+        let stored = self.stored();
+        if self.is_dated { &stored[..stored.len() - DATE_BYTES] } else { stored }
     }
 }
 
 impl PartialEq for CommandBytes {
     fn eq(&self, other: &Self) -> bool {
-        self.format == other.format && **self == **other
+        self.format == other.format && self.time() == other.time() && **self == **other
     }
 }
 

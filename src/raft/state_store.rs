@@ -34,6 +34,9 @@ pub type Hook<M> = Rc<dyn Fn(Applied<'_, M>)>;
 /// refuses the snapshot.
 pub type BeforeReplacingLog<M> = Rc<dyn Fn(&M) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
+/// Callback that runs before a snapshot is stored. No later start applies the entries up to that snapshot again.
+pub type BeforeSnapshot = Rc<dyn Fn() -> Pin<Box<dyn Future<Output = ()>>>>;
+
 /// State of a group, and its snapshots. Clones share one state.
 pub struct StateMachineStore<M: Machine>(Rc<Inner<M>>);
 
@@ -53,6 +56,7 @@ struct Inner<M: Machine> {
     /// Snapshot that came from the leader and is checked, but not installed yet.
     arrived: RefCell<Option<Loaded<M>>>,
     hook: RefCell<Option<Hook<M>>>,
+    before_snapshot: RefCell<Option<BeforeSnapshot>>,
     changed: Rc<Notify>,
 }
 
@@ -97,6 +101,7 @@ impl<M: Machine> StateMachineStore<M> {
             since_snapshot: Cell::new(0),
             arrived: RefCell::new(None),
             hook: RefCell::new(None),
+            before_snapshot: RefCell::new(None),
             changed,
         })))
     }
@@ -104,6 +109,10 @@ impl<M: Machine> StateMachineStore<M> {
     /// Sets the callback for all later changes of the state.
     pub(super) fn set_hook(&self, hook: Option<Hook<M>>) {
         self.0.hook.replace(hook);
+    }
+
+    pub(super) fn set_before_snapshot(&self, save: BeforeSnapshot) {
+        self.0.before_snapshot.replace(Some(save));
     }
 
     /// Names the log whose pending writes go before a snapshot that comes in.
@@ -183,6 +192,13 @@ impl<M: Machine> StateMachineStore<M> {
         (head, self.0.machine.borrow_mut().freeze())
     }
 
+    async fn let_owner_save(&self) {
+        let save = self.0.before_snapshot.borrow().clone();
+        if let Some(save) = save {
+            save().await;
+        }
+    }
+
     /// Waits until everything that the log was given before is durable. The disk may still have entries that contradict
     /// a snapshot. A power cut between the two would leave both, and the group could not be opened.
     async fn log_is_durable(&self) -> Result<(), SnapshotFault> {
@@ -194,6 +210,7 @@ impl<M: Machine> StateMachineStore<M> {
     }
 
     async fn write(&self, head: SnapshotHead, frozen: M::Frozen) -> Result<SnapshotFile, SnapshotFault> {
+        self.let_owner_save().await;
         // The state may have entries that the leader committed while this node's log was slow.
         self.log_is_durable().await?;
         let Inner { group, dir, scheduler, machine, .. } = &*self.0;
@@ -262,6 +279,7 @@ impl<M: Machine> StateMachineStore<M> {
             self.0.machine.borrow_mut().pass(at.index);
         }
         self.0.machine.borrow_mut().change_members();
+        self.0.machine.borrow_mut().begin_generation();
         self.0.applied.set(at);
         *self.0.members.borrow_mut() = StoredMembership::new(at.log_id(), members);
     }
@@ -303,6 +321,7 @@ impl<M: Machine> StateMachineStore<M> {
         if file.head != head {
             return Err(SnapshotFault::OtherPoint { due: head.point, found: file.head.point });
         }
+        self.let_owner_save().await;
         self.log_is_durable().await?;
         snapshot::settle(dir, &file).await?;
         let mut replaced = machine.replace(state);

@@ -20,7 +20,7 @@ use crate::raft::machine::Machine;
 use crate::raft::network::{CallError, ChannelUse, RpcPool};
 use crate::raft::payload::CommandBytes;
 use crate::raft::serve::Server;
-use crate::raft::state_store::{BeforeReplacingLog, StateMachineStore};
+use crate::raft::state_store::{BeforeReplacingLog, BeforeSnapshot, StateMachineStore};
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::Stream;
 use crate::uring::{Core, Notify, Priority, Task, sleep};
@@ -172,6 +172,11 @@ impl<M: Machine> Group<M> {
     /// Sets the function that runs before a snapshot from the leader replaces the whole log.
     pub(crate) fn before_replacing_log(&self, save: BeforeReplacingLog<M>) {
         self.server().0.before_replacing_log.replace(Some(save));
+    }
+
+    /// Sets the function that runs before this node writes a snapshot, or installs one.
+    pub(crate) fn before_snapshot(&self, save: BeforeSnapshot) {
+        self.0.state_store.set_before_snapshot(save);
     }
 
     /// Returns whether the log has the entry at `index`, and the entry has the content of small files.

@@ -9,6 +9,7 @@
 
 use crate::ids::{GroupId, LogIndex, Term};
 use crate::limits::{ENTRY_BYTES_MAX, IO_ALIGNMENT};
+use crate::raft::payload::DATE_BYTES;
 use crate::wire::field_at;
 
 /// Size of a record's header in bytes.
@@ -92,10 +93,14 @@ pub(in crate::raft) enum Kind {
     CommandV16,
     /// Entry with a command of level 16 and small files.
     CommandV16Inline,
+    /// Entry with a command of any format and the leader's time, which exists from level 17 of the cluster on.
+    Dated,
+    /// Dated entry with small files.
+    DatedInline,
 }
 
 impl Kind {
-    const ALL: [Self; 25] = [
+    const ALL: [Self; 27] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -121,6 +126,8 @@ impl Kind {
         Self::CommandV13Inline,
         Self::CommandV16,
         Self::CommandV16Inline,
+        Self::Dated,
+        Self::DatedInline,
     ];
 
     fn number(self) -> u8 {
@@ -150,6 +157,8 @@ impl Kind {
             Self::CommandV13Inline => 23,
             Self::CommandV16 => 24,
             Self::CommandV16Inline => 25,
+            Self::Dated => 26,
+            Self::DatedInline => 27,
         }
     }
 
@@ -157,7 +166,11 @@ impl Kind {
     pub(super) fn has_files(self) -> bool {
         matches!(
             self,
-            Self::CommandV7 | Self::CommandV9Inline | Self::CommandV13Inline | Self::CommandV16Inline
+            Self::CommandV7
+                | Self::CommandV9Inline
+                | Self::CommandV13Inline
+                | Self::CommandV16Inline
+                | Self::DatedInline
         )
     }
 
@@ -248,7 +261,7 @@ impl<'a> Record<'a> {
     pub(in crate::raft) fn decode(bytes: &'a [u8], stamp: Stamp) -> Result<Self, RecordFault> {
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(RecordFault::Short)?;
         let length = u32::from_le_bytes(field_at(header, LENGTH_AT));
-        if length as usize > ENTRY_BYTES_MAX {
+        if length as usize > ENTRY_BYTES_MAX + DATE_BYTES {
             return Err(RecordFault::Length { bytes: length });
         }
         let payload = rest.get(..length as usize).ok_or(RecordFault::Short)?;

@@ -149,6 +149,8 @@ impl Replay {
             | Kind::CommandV13Inline
             | Kind::CommandV16
             | Kind::CommandV16Inline
+            | Kind::Dated
+            | Kind::DatedInline
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {

@@ -29,6 +29,8 @@ impl Shape {
             EntryPayload::Blank => Self { kind: Kind::Blank, content: Content::None },
             EntryPayload::Normal(bytes) => {
                 let kind = match bytes.format() {
+                    format if bytes.time().is_some() && format.has_files() => Kind::DatedInline,
+                    _ if bytes.time().is_some() => Kind::Dated,
                     CommandFormat::V1 => Kind::Command,
                     CommandFormat::V2 => Kind::CommandV2,
                     CommandFormat::V3 => Kind::CommandV3,
@@ -55,7 +57,7 @@ impl Shape {
     pub(in crate::raft) fn payload(&self) -> &[u8] {
         match &self.content {
             Content::None => &[],
-            Content::Command(bytes) => bytes,
+            Content::Command(bytes) => bytes.stored(),
             Content::Members(bytes) => bytes,
         }
     }
@@ -93,6 +95,11 @@ pub(in crate::raft) fn entry_of(
         Kind::CommandV16Inline => {
             EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V16Inline))
         }
+        Kind::Dated | Kind::DatedInline => {
+            let dated = command(record.payload.len()).with_own_date();
+            let dated = dated.filter(|dated| dated.format().has_files() == record.kind.has_files());
+            EntryPayload::Normal(dated.ok_or(Fault::Content)?)
+        }
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)
@@ -109,4 +116,32 @@ pub(in crate::raft) fn entry_of(
     };
     let id = LogPosition { term: record.term, index: record.index }.log_id().ok_or(Fault::Content)?;
     Ok(Entry::new(id, payload))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::{LogIndex, Term, UnixNanos};
+
+    #[test]
+    fn a_dated_command_reads_back_with_its_format_and_a_record_without_a_valid_date_is_refused() {
+        let point = LogPosition { term: Term(2), index: LogIndex(5) };
+        let read = |record: &Record<'_>| {
+            entry_of(record, &OwnLog::NOBODY, |_| CommandBytes::copy_of(record.payload))
+        };
+        for format in [CommandFormat::V1, CommandFormat::V7, CommandFormat::V16, CommandFormat::V16Inline] {
+            let command = CommandBytes::dated(b"command", format, UnixNanos(77));
+            assert_eq!((&*command, command.time()), (&b"command"[..], Some(UnixNanos(77))));
+            let id = point.log_id().expect("an entry");
+            let shape = Shape::of(&Entry::new(id, EntryPayload::Normal(command.clone())));
+            let record = shape.record(point);
+            assert!(
+                matches!(read(&record).map(|entry| entry.payload), Ok(EntryPayload::Normal(back)) if back == command)
+            );
+            let other = if format.has_files() { Kind::Dated } else { Kind::DatedInline };
+            assert!(read(&Record { kind: other, ..record }).is_err());
+            assert!(read(&Record { payload: &record.payload[8..], ..record }).is_err());
+            assert!(read(&Record { payload: &[0xff; 9], ..record }).is_err());
+        }
+    }
 }

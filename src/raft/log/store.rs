@@ -141,7 +141,7 @@ pub struct LogFigures {
 pub(super) fn content_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Blank => 0,
-        EntryPayload::Normal(bytes) => bytes.len(),
+        EntryPayload::Normal(bytes) => bytes.stored().len(),
         EntryPayload::Membership(members) => {
             members.nodes().map(|(_, member)| member.address.len() + 32).sum()
         }

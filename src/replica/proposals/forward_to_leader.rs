@@ -10,6 +10,7 @@ use futures_util::future::{Either, select};
 
 use super::attempt::{Attempt, Encoded};
 use super::state::Proposals;
+use crate::cluster::Level;
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, CommandV16, State};
@@ -29,10 +30,20 @@ impl Proposals {
         match self.replica.group().watermarks().leader.filter(|_| !self.replica.transport.is_silent()) {
             None => Attempt::NotTaken(None),
             Some(leader) if leader == self.replica.node => {
-                Attempt::of(self.replica.group().propose(command.to_command(), PROPOSE_TIMEOUT).await)
+                Attempt::of(self.replica.group().propose(self.for_log(command), PROPOSE_TIMEOUT).await)
             }
             // Boxed, to keep the future of a proposal small on the leader.
             Some(leader) => Box::pin(self.forward(leader, command, callers)).await,
+        }
+    }
+
+    /// Returns a command as this node logs it while it leads: with its time, from level 17 on. After a start, the
+    /// manifest may show that level before the cluster group.
+    fn for_log(&self, command: Encoded<'_>) -> CommandBytes {
+        if self.replica.level() >= Level::DATED || self.replica.manifest().clock().is_some() {
+            CommandBytes::dated(command.bytes, command.format, Core::current().wall())
+        } else {
+            command.to_command()
         }
     }
 
@@ -99,7 +110,7 @@ impl Proposals {
                 Ok(Body::ProposeV16(propose)) => (propose.id, Encoded::v16(propose.bytes)),
                 Ok(_) | Err(_) => return,
             };
-            let (this, sender, command) = (Rc::clone(&self), Rc::clone(&sender), command.to_command());
+            let (this, sender, command) = (Rc::clone(&self), Rc::clone(&sender), self.for_log(command));
             let place = places.take();
             let answer = async move {
                 let (status, bytes) = this.take_from(peer, command).await.encode();
