@@ -34,6 +34,8 @@ pub enum Broken {
     LaterAttemptIgnored,
     /// A manifest performs a batch whose drafts were confirmed below its floor.
     FloorIgnored,
+    /// A snapshot is stored before the notes of the trash that no start makes again.
+    NotesOutrun,
     /// A change of the voters does not raise the floor.
     FloorIgnoresVoters,
     /// An object keeps its proposer's time, also if it replaces a newer one.

@@ -11,7 +11,7 @@ use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, TreeHasher, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::CHUNK_BYTES;
-use crate::uring::Dir;
+use crate::uring::{Dir, Errno};
 
 use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
@@ -97,6 +97,40 @@ impl Store {
             return Ok(Some(landing));
         }
         unread.map_or(Ok(None), Err)
+    }
+
+    /// Gives a removed version a durable pin from another file with its content, as the source of a copy is. Returns
+    /// false if there is none. A restore verifies the bytes.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn pin_from_content(&self, want: &Want) -> Result<bool, DiskError> {
+        let pins = &self.0.folders.pins;
+        let pin = want.version().to_string();
+        let mut before = None;
+        self.list_pins().await?;
+        while let Some(id) = self.0.inventory.last_with_content(want.root, before) {
+            before = Some(id);
+            let mut linked = Err(Errno::NOT_FOUND);
+            if let Some(record) = self.record(id).filter(|record| record.owner == Ownership::Ours) {
+                let _name = self.0.names.lock(record.path.clone()).await;
+                if self.id_at(&record.path) == Some(id) {
+                    linked = async {
+                        self.0.folder_of(&record.path).await?.link(record.path.name(), pins, &pin).await
+                    }
+                    .await;
+                }
+            }
+            if linked.is_err() {
+                linked = pins.link(&SegmentVersion { id, root: want.root }.to_string(), pins, &pin).await;
+            }
+            if matches!(linked, Ok(()) | Err(Errno::EXISTS)) {
+                self.0.inventory.set_pin(want.version(), true);
+                self.0.folders.pins_sync.sync().await.map_err(failed(Doing::SyncFolder, "pins"))?;
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Waits for a landing of a removed segment, and gives what is left staged of it to `want`. A fetch resumes there.

@@ -97,5 +97,5 @@ pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use step::Step;
 pub use store::{Held, Paths, Store, StoreOptions, Want};
 pub use trash::{
-    TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState, TrashStatus,
+    Past, TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState, TrashStatus,
 };

@@ -20,6 +20,7 @@ use crate::journal::Queue;
 use crate::manifest::State;
 use crate::raft::{Group, Hook};
 use crate::replica::{CONDITIONS_LEVEL, Proposals, Replica, Reserves};
+use crate::shard::buckets::Buckets;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::{Events, open_events};
@@ -89,6 +90,7 @@ impl Shard {
                 Rc::new(Objects::new(&replica, &proposals, &replication, &streams, &commits, &copies));
             Parts {
                 uploads: Rc::new(Uploads::new(&replica, &proposals)),
+                buckets: Rc::new(Buckets::new(&replica, &proposals)),
                 replica,
                 proposals,
                 tails,
@@ -137,6 +139,7 @@ impl Shard {
         group.keep_log_from(Box::new(move || weak.upgrade()?.first_kept_in_log()));
         replica.set_group(group);
         replication.keep_puts_before_snapshots();
+        self.buckets.start(&replica.manifest());
         readers.serve_remote_readers();
         readers.confirm_readable(self.was_readable);
         self.tails.load().await.map_err(StartError::Segments)?;
@@ -164,6 +167,7 @@ impl Shard {
     pub fn has_level(&self, level: Level) {
         let before = self.replica.set_level(level);
         self.tails.wake();
+        self.buckets.date_soon();
         if before < CONDITIONS_LEVEL && level >= CONDITIONS_LEVEL {
             self.replica.spawn(Priority::Urgent, Rc::clone(&self.proposals).begin_conditions());
         }
@@ -192,6 +196,8 @@ impl Shard {
             tracing::error!(%error, shard = %self.replica.id, "the log had stopped before");
         }
         self.replica.changed.notify();
+        // The node may give the shard up, with its log.
+        self.replica.store.save_history().await;
         self.events.close().await;
     }
 

@@ -17,12 +17,14 @@
 //! | `hidden` | brings large puts to a majority while the cluster is below level 16 |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
 //! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
+//! | `buckets` | counts the objects of each bucket, and tells the trash which removals are theirs |
 //! | `registrar` | a durable queue of changes, for engines that cannot wait for a commit |
 //!
 //! The files beside the folders join the parts. `lifecycle` builds `parts` from `options`, and starts and stops them.
 //! `reactions` passes events upwards, and `announce` tells other nodes the state of several parts.
 
 mod announce;
+mod buckets;
 mod commits;
 mod copies;
 mod events;

@@ -13,6 +13,7 @@ use crate::problems::Problem;
 use crate::raft::Group;
 use crate::replica::{Proposals, Replica};
 use crate::segment::Store;
+use crate::shard::buckets::Buckets;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::Events;
@@ -59,6 +60,8 @@ pub struct Parts {
     pub objects: Rc<Objects>,
     /// Uploads in parts.
     pub uploads: Rc<Uploads>,
+    /// Sizes of the buckets.
+    pub buckets: Rc<Buckets>,
     /// Durable queue of changes, which the start opens.
     pub(super) registrar: OnceCell<Rc<Registrar>>,
     /// Write admission of the device that has the queue.

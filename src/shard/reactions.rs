@@ -20,7 +20,9 @@ impl Shard {
         match applied {
             Applied::Command { index, effect, state } => {
                 self.replication.await_listed(state);
+                self.buckets.note(&effect.changes, state);
                 self.entry_applied(index, &effect);
+                self.buckets.note_applied(index);
                 self.uploads.note(&effect.changes, state);
                 self.fence_applied(state, false);
                 self.objects.hidden.watch(effect.changes.came());
@@ -33,12 +35,15 @@ impl Shard {
                 self.events.log().begin(index);
                 self.readers.reach(index);
                 self.replication.note_applied(index);
+                self.buckets.note_applied(index);
                 self.readers.advance_readable();
                 self.tails.wake();
             }
             Applied::Installed { state, previous } => {
                 self.replication.await_installed(previous, state);
-                self.replication.note_snapshot_for_trash(previous, state);
+                let past_of = |entry: &Entry| self.buckets.undated_past_of(entry, state);
+                self.replication.note_snapshot_for_trash(previous, state, &past_of);
+                self.buckets.follow(state);
                 self.readers.retire_replaced(previous, state);
                 self.replication.note_snapshot(state);
                 self.uploads.follow(state);
@@ -97,7 +102,8 @@ impl Shard {
         let gone: BTreeSet<SegmentId> = own.collect();
         self.replication.await_changed(&effect.changes);
         for change in &effect.changes.0 {
-            self.replication.note_change_for_trash(change, index);
+            self.replication
+                .note_change_for_trash(change, index, &|entry| self.buckets.past_of(entry, index));
             match change {
                 Change::Registered(entry) => self.segment_added(entry, EventKind::Registered, &gone),
                 Change::Updated { entry, previous } => {

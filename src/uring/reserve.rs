@@ -127,7 +127,16 @@ impl Space {
         self.reserve().plus(MARGIN).plus(MARGIN).less(self.free())
     }
 
-    fn free(self) -> Room {
+    /// Returns a share of the file system. A file system that tells no size, or no inodes, has a share of 0.
+    #[must_use]
+    pub fn share(self, percent: u8) -> Room {
+        let of = |total: u64| total / 100 * u64::from(percent.min(100));
+        Room { bytes: of(self.total), inodes: of(self.inodes) }
+    }
+
+    /// Returns the room that is free for this process.
+    #[must_use]
+    pub fn free(self) -> Room {
         Room { bytes: self.available, inodes: if self.inodes == 0 { u64::MAX } else { self.free_inodes } }
     }
 }

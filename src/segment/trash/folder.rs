@@ -1,14 +1,16 @@
 //! Folders of the trash on the disk: reads them at a start, writes their notes, and moves files in and reads them.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 
-use crate::ids::ShardId;
+use crate::ids::{Nanos, ShardId, UnixNanos};
 use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
 use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
+use super::frames::Stored;
+use super::history::Noted;
 use super::index::{Bin, Loss, TrashIndex, TrashState};
 use super::note::{TrashCause, TrashNote};
 use crate::segment::disk::bytes::{create_anew, read_into, write_all};
@@ -21,6 +23,8 @@ use crate::segment::private_names::SegmentVersion;
 pub const TRASH_FOLDER: &str = "trash";
 const NOTES: &str = "notes";
 const NOTES_NEW: &str = "notes.new";
+/// Time in which a shard tells the settings of its buckets again, after damage to its file of notes.
+const UNSURE: Nanos = Nanos::from_secs(3600);
 
 /// Trash of a node, as one core uses it. Clones are the same.
 #[derive(Clone)]
@@ -46,7 +50,7 @@ impl Trash {
     pub async fn load(&self, shard: ShardId, beside: &str) {
         let device = self.watch_device(beside).await;
         if device.is_err() {
-            self.index().lock().add_device(u64::MAX, beside, 0);
+            self.index().lock().add_device(u64::MAX, beside, None);
         }
         self.index().lock().add_bin(shard, beside, device.unwrap_or(u64::MAX));
         match self.read_folder(shard).await {
@@ -73,21 +77,25 @@ impl Trash {
     /// The kernel's error.
     pub async fn watch_device(&self, path: &str) -> Result<u64, Errno> {
         let dir = Dir::open_root(path).await?;
-        let (number, total) = (dir.stat().await?.device, dir.space().await?.total);
-        self.index().lock().add_device(number, path, total);
+        let number = dir.stat().await?.device;
+        let space = dir.space().await?;
+        self.index().lock().add_device(number, path, Some(space));
         Ok(number)
     }
 
-    /// Writes the notes anew of those shards of this core whose files have many notes without use.
+    /// Writes the notes of those shards of this core whose files have many notes without use, or lack a new rule.
     pub async fn tidy(&self, is_own: &dyn Fn(ShardId) -> bool) {
+        let now = Core::current().wall().0;
         let stale: Vec<ShardId> = {
-            let table = self.index().lock();
-            table
-                .bins
-                .iter()
-                .filter(|(shard, bin)| bin.is_stale() && is_own(**shard))
-                .map(|(shard, _)| *shard)
-                .collect()
+            let mut table = self.index().lock();
+            let usual = table.rules.keep.as_secs();
+            let own = table.bins.iter_mut().filter(|(shard, _)| is_own(**shard));
+            Vec::from_iter(own.filter_map(|(shard, bin)| {
+                let longest =
+                    bin.history.buckets.values().filter_map(|rules| rules.keep).fold(usual, u64::max);
+                bin.history.tidy(now.saturating_sub(longest.saturating_mul(Nanos::SECOND.0)), now);
+                (bin.is_stale() || bin.history.is_urgent).then_some(*shard)
+            }))
         };
         for shard in stale {
             let _turn = self.0.writing.lock(shard).await;
@@ -95,6 +103,16 @@ impl Trash {
                 // The next file that comes reports the failure.
                 tracing::debug!(%error, %shard, "the notes of the trash are not written anew");
             }
+        }
+    }
+
+    /// Makes the ranges of a shard durable, with their notes. After a failure, a crash leaves a gap.
+    pub(super) async fn save_history(&self, shard: ShardId) {
+        let _turn = self.0.writing.lock(shard).await;
+        let has_grown = self.index().lock().bins.get(&shard).is_some_and(|bin| bin.history.has_grown);
+        if has_grown && let Err(error) = self.write_notes(shard).await {
+            let loss = if error.is_disk_full() { Loss::Space } else { Loss::Failure(error.to_string()) };
+            self.index().lock().report(shard, loss, Core::current().wall());
         }
     }
 
@@ -155,11 +173,15 @@ impl Trash {
             Ok(file) => read_into(&file, NOTES, &mut bytes).await,
             Err(errno) => Err(failed(Doing::Open, NOTES)(errno)),
         };
-        let mut stored = 0;
-        let notes = TrashNote::all_in(&bytes).inspect(|_| stored += 1);
-        let mut notes: BTreeMap<SegmentVersion, TrashNote> =
-            BTreeMap::from_iter(notes.map(|note| (note.version, note)));
-        self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = stored);
+        let Stored { mut notes, history, frames, has_damage } = Stored::decode(&bytes);
+        self.index().lock().bins.entry(shard).and_modify(|bin| {
+            bin.stored = frames;
+            bin.history = history;
+            bin.is_distrusted |= (has_damage || read.is_err()) && !bin.history.is_unused();
+            if has_damage || read.is_err() {
+                bin.unsure_until = UnixNanos(Core::current().wall().0.saturating_add(UNSURE.0));
+            }
+        });
         for name in folder.list().await.map_err(failed(Doing::List, TRASH_FOLDER))? {
             let version = std::str::from_utf8(&name.bytes).ok().and_then(SegmentVersion::parse);
             let Some(version) = version.filter(|_| !name.is_dir && !name.is_special) else { continue };
@@ -179,17 +201,21 @@ impl Trash {
 
     /// Makes all notes of a shard durable. The caller holds the shard's lock.
     async fn write_notes(&self, shard: ShardId) -> Result<(), DiskError> {
-        let (unwritten, is_stale) = {
+        // The ranges are taken first, so that each note in them is written before them.
+        let (unwritten, noted, is_stale) = {
             let mut table = self.index().lock();
             let Some(bin) = table.bins.get_mut(&shard) else { return Ok(()) };
             let is_stale = bin.is_stale();
             bin.is_distrusted = false;
-            (std::mem::take(&mut bin.unwritten), is_stale)
+            bin.history.has_grown = false;
+            bin.history.is_urgent = false;
+            (std::mem::take(&mut bin.unwritten), bin.history.noted.clone(), is_stale)
         };
-        let written = self.store_notes(shard, &unwritten, is_stale).await;
+        let written = self.store_notes(shard, &unwritten, &noted, is_stale).await;
         if written.is_err() {
             self.index().lock().bins.entry(shard).and_modify(|bin| {
                 bin.is_distrusted = true;
+                bin.history.has_grown = !bin.history.is_unused();
                 bin.unwritten.extend(unwritten);
             });
         }
@@ -200,6 +226,7 @@ impl Trash {
         &self,
         shard: ShardId,
         unwritten: &BTreeSet<SegmentVersion>,
+        noted: &Noted,
         is_stale: bool,
     ) -> Result<(), DiskError> {
         let private = self.private(shard).await.map_err(failed(Doing::Open, PRIVATE_FOLDER))?;
@@ -212,11 +239,11 @@ impl Trash {
         let is_anew = is_stale || found.bytes == 0 || found.links > 1;
         if is_anew {
             let new = create_anew(&folder, NOTES_NEW).await?;
-            let count = self.write_every_note(shard, &new).await?;
+            let count = self.write_every_note(shard, noted, &new).await?;
             folder.rename(NOTES_NEW, &folder, NOTES).await.map_err(failed(Doing::Rename, NOTES_NEW))?;
             self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = count);
         } else {
-            self.append(shard, unwritten, &file, found.bytes).await?;
+            self.append(shard, unwritten, noted, &file, found.bytes).await?;
         }
         if is_anew || !self.0.named.borrow().contains(&shard) {
             folder.sync().await.map_err(failed(Doing::SyncFolder, TRASH_FOLDER))?;
@@ -230,27 +257,34 @@ impl Trash {
         &self,
         shard: ShardId,
         versions: &BTreeSet<SegmentVersion>,
+        noted: &Noted,
         file: &File,
         mut end: u64,
     ) -> Result<(), DiskError> {
         let mut rest = versions.iter().peekable();
+        let mut count = self.index().lock().bins.get(&shard).map_or(0, |bin| bin.stored);
         while rest.peek().is_some() {
             let mut bytes = Vec::new();
             {
                 let table = self.index().lock();
                 let page = rest.by_ref().take(PAGE_ENTRIES_MAX);
-                page.filter_map(|version| table.item(shard, *version))
-                    .for_each(|(note, _)| note.encode(&mut bytes));
+                for (note, _) in page.filter_map(|version| table.item(shard, *version)) {
+                    note.encode(&mut bytes);
+                    count += 1;
+                }
             }
             write_all(file, NOTES, &bytes, end).await?;
             end += bytes.len() as u64;
         }
-        self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored += versions.len());
+        if let Some(bytes) = self.encode_history(shard, noted, false, &mut count) {
+            write_all(file, NOTES, &bytes, end).await?;
+        }
+        self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = count);
         file.sync_segment().await.map_err(failed(Doing::SyncData, NOTES))
     }
 
-    /// Writes all notes of a shard to an empty file, durably. Returns their number.
-    async fn write_every_note(&self, shard: ShardId, file: &File) -> Result<usize, DiskError> {
+    /// Writes all notes of a shard to an empty file, durably. Returns the number of frames.
+    async fn write_every_note(&self, shard: ShardId, noted: &Noted, file: &File) -> Result<usize, DiskError> {
         let (mut after, mut end, mut count, mut has_more) = (None, 0, 0, true);
         while has_more {
             let (mut bytes, from) = (Vec::new(), after);
@@ -262,8 +296,37 @@ impl Trash {
             write_all(file, NOTES_NEW, &bytes, end).await?;
             end += bytes.len() as u64;
         }
+        if let Some(bytes) = self.encode_history(shard, noted, true, &mut count) {
+            write_all(file, NOTES_NEW, &bytes, end).await?;
+        }
         file.sync_segment().await.map_err(failed(Doing::SyncData, NOTES_NEW))?;
         Ok(count)
+    }
+
+    /// Returns the frames that follow `count` others: the rules of all buckets or of the changed ones, and the ranges.
+    ///
+    /// The rules are read last, because a note may have been forgotten while the others were written.
+    fn encode_history(
+        &self,
+        shard: ShardId,
+        noted: &Noted,
+        is_whole: bool,
+        count: &mut usize,
+    ) -> Option<Vec<u8>> {
+        let mut table = self.index().lock();
+        let history = &mut table.bins.get_mut(&shard)?.history;
+        let changed = std::mem::take(&mut history.unwritten);
+        if history.is_unused() {
+            return None;
+        }
+        let mut bytes = Vec::new();
+        for (name, rules) in history.buckets.iter().filter(|(name, _)| is_whole || changed.contains(*name)) {
+            rules.encode(name, &mut bytes);
+            *count += 1;
+        }
+        history.still_true(noted).encode(*count, &mut bytes);
+        *count += 1;
+        Some(bytes)
     }
 }
 

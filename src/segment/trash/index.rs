@@ -1,4 +1,4 @@
-//! Table of a node's trash in memory. It decides which files go, and does no I/O.
+//! Table of a node's trash in memory. It does no I/O, and `surplus` decides which of its files go.
 //!
 //! Every call takes O(log n) time for each file that it changes or returns.
 
@@ -6,10 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::buckets::Stamp;
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId, UnixNanos};
 use crate::problems::{Problem, ProblemKind};
+use crate::uring::{Room, Space};
 
-use super::note::{TrashCause, TrashNote};
+use super::history::History;
+use super::note::{Past, TrashCause, TrashNote};
 use super::rules::{TrashRules, TrashStatus};
 use crate::segment::private_names::SegmentVersion;
 
@@ -22,7 +25,7 @@ const TROUBLE_SHOWN: Nanos = Nanos::from_secs(600);
 /// Notes without use that a file of notes may have, beyond as many as it has with use.
 const NOTES_SLACK: usize = 256;
 /// Most files that one call takes out, so that other cores wait only briefly for the table.
-const TAKEN_MAX: usize = 256;
+pub(super) const TAKEN_MAX: usize = 256;
 const FIRST: SegmentVersion =
     SegmentVersion { id: SegmentId { index: LogIndex(0), ordinal: 0 }, root: Digest([0; 32]) };
 
@@ -33,7 +36,8 @@ pub enum TrashState {
     Expected,
     /// The trash has the file.
     Kept,
-    /// The file is gone. The note of a deleted path stays for its time, so that a restore can name the loss.
+    /// The file is gone. The note of a deleted path or of a bucket stays for its time, so that a restore can name the
+    /// loss.
     Dropped,
 }
 
@@ -58,8 +62,11 @@ pub(super) struct Bin {
     pub(super) items: BTreeMap<SegmentVersion, (TrashNote, TrashState)>,
     /// Versions whose notes are not durable yet.
     pub(super) unwritten: BTreeSet<SegmentVersion>,
-    /// Number of notes in the file.
+    /// Number of frames in the file.
     pub(super) stored: usize,
+    pub(super) history: History,
+    /// Time until which no version of a bucket gets too old, because damage may have hit the bucket's rules.
+    pub(super) unsure_until: UnixNanos,
     /// Whether the file of notes has to be written anew.
     pub(super) is_distrusted: bool,
     /// Whether the folder of the trash was missing when it was read, as on a disk that is not mounted.
@@ -72,13 +79,25 @@ pub(super) struct Bin {
 pub(super) struct Device {
     /// Absolute path of a folder on the file system.
     pub(super) path: String,
-    /// Largest size of the trash here, in bytes.
-    pub(super) limit: u64,
+    /// Largest room of the groups that are not protected.
+    pub(super) limit: Room,
     /// Size of the largest file that a store could not create here since the last look, in bytes.
     pub(super) refused: Option<u64>,
-    pub(super) bytes: u64,
-    files: u64,
-    order: BTreeSet<Key>,
+    /// Room of all files.
+    pub(super) room: Room,
+    pub(super) groups: BTreeMap<Owner, Group>,
+}
+
+/// Shard and name of a bucket. `None` stands for all files of a file system that are in no bucket.
+pub(super) type Owner = Option<(ShardId, Box<str>)>;
+
+/// Notes that give way in one order.
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub(super) room: Room,
+    pub(super) order: BTreeSet<Key>,
+    /// Era, removal and id of each version of a bucket whose file is gone.
+    lost: BTreeSet<(u64, Stamp, SegmentId)>,
 }
 
 /// Reason why a file is not in the trash although its time is not over.
@@ -86,26 +105,32 @@ pub(super) struct Device {
 pub(super) enum Loss {
     Limit,
     Space,
+    /// A bucket has lost versions within its own time.
+    Protected(Box<str>),
     Failure(String),
 }
 
 /// Notes in the order in which they go.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Class {
+pub(super) enum Class {
     Dropped,
     Kept(TrashCause),
     Expected,
 }
 
-const CLASSES: [Class; 5] = [
-    Class::Dropped,
-    Class::Kept(TrashCause::Replaced),
-    Class::Kept(TrashCause::GivenUp),
-    Class::Kept(TrashCause::Deleted),
-    Class::Expected,
-];
-
 type Key = (Class, UnixNanos, ShardId, SegmentVersion);
+
+impl Class {
+    pub(super) const ALL: [Self; 5] = [
+        Self::Dropped,
+        Self::Kept(TrashCause::Replaced),
+        Self::Kept(TrashCause::GivenUp),
+        Self::Kept(TrashCause::Deleted),
+        Self::Expected,
+    ];
+    /// Class of all files of a bucket. A restore needs its replaced versions as much as its deleted ones.
+    pub(super) const OF_BUCKET: Self = Self::Kept(TrashCause::Deleted);
+}
 
 impl TrashIndex {
     /// Returns an empty table.
@@ -121,8 +146,8 @@ impl TrashIndex {
         let table = self.lock();
         TrashStatus {
             keep_seconds: table.rules.keep.as_secs(),
-            files: table.devices.values().map(|device| device.files).sum(),
-            bytes: table.devices.values().map(|device| device.bytes).sum(),
+            files: table.devices.values().map(|device| device.room.inodes).sum(),
+            bytes: table.devices.values().map(|device| device.room.bytes).sum(),
             dropped_early: table.dropped_early,
         }
     }
@@ -161,6 +186,14 @@ impl TrashIndex {
             let (why, remedy) = match loss {
                 Loss::Limit => ("it has reached its limit", "raise the limits under [trash]"),
                 Loss::Space => ("its disk lacks space", "free some space, or lower trash.free_percent"),
+                Loss::Protected(bucket) => {
+                    let message = format!(
+                        "the trash has not kept {count} versions for the whole time of the bucket {bucket:?}: it has \
+                         reached the reserve of its disk, or its limit of files"
+                    );
+                    let remedy = "add space, raise trash.max_files, or lower `ringway bucket set --keep`";
+                    return Some(Problem::new(ProblemKind::TrashFailing, message, remedy).in_shard(*shard));
+                }
                 Loss::Failure(why) => (why.as_str(), "check the disk and the folder .ringway/trash"),
             };
             let message = format!("the trash has not kept {count} of the latest removed files: {why}");
@@ -177,24 +210,45 @@ impl TrashIndex {
 impl Bin {
     /// Returns whether the file of notes has to be written anew, or is mostly of no use.
     pub(super) fn is_stale(&self) -> bool {
-        let slack = if self.items.is_empty() { 0 } else { NOTES_SLACK };
-        self.is_distrusted || self.stored > 2 * self.items.len() + slack
+        let slack = if self.items.is_empty() && self.history.is_unused() { 0 } else { NOTES_SLACK };
+        self.is_distrusted || self.stored > 2 * (self.items.len() + self.history.buckets.len()) + slack
+    }
+}
+
+impl Group {
+    /// Returns the notes of a class, the oldest first.
+    pub(super) fn of_class(&self, class: Class) -> impl Iterator<Item = Key> {
+        let from = self.order.range((class, UnixNanos(0), ShardId(0), FIRST)..);
+        from.copied().take_while(move |key| key.0 == class)
+    }
+
+    /// Returns the file that goes first.
+    pub(super) fn first_kept(&self) -> Option<Key> {
+        let files = Class::ALL.into_iter().filter(|class| matches!(class, Class::Kept(_)));
+        files.flat_map(|class| self.of_class(class)).next()
+    }
+
+    /// Returns the latest removal of an era whose file is gone.
+    pub(super) fn last_lost(&self, era: u64) -> Option<Stamp> {
+        let end = (era.saturating_add(1), Stamp::default(), SegmentId::default());
+        self.lost.range(..end).next_back().filter(|lost| lost.0 == era).map(|lost| lost.1)
     }
 }
 
 impl Table {
-    /// Adds a file system of this size, unless it is known.
-    pub(super) fn add_device(&mut self, number: u64, path: &str, total: u64) {
+    /// Adds a file system, unless it is known. `None` is one that tells no size.
+    pub(super) fn add_device(&mut self, number: u64, path: &str, space: Option<Space>) {
         self.devices.entry(number).or_insert_with(|| Device { path: path.to_owned(), ..Device::default() });
-        self.resize(number, total);
+        self.resize(number, space);
     }
 
     /// Sets the size of a file system.
-    pub(super) fn resize(&mut self, number: u64, total: u64) {
-        // Some file systems tell no size.
-        let share =
-            if total == 0 { u64::MAX } else { total / 100 * u64::from(self.rules.max_percent.min(100)) };
-        let limit = share.min(self.rules.max_bytes);
+    pub(super) fn resize(&mut self, number: u64, space: Option<Space>) {
+        let share = |space: Space| space.share(self.rules.max_percent);
+        // Some file systems tell no size, and some have no limit of inodes.
+        let bytes = space.filter(|space| space.total > 0).map_or(u64::MAX, |space| share(space).bytes);
+        let inodes = space.filter(|space| space.inodes > 0).map_or(u64::MAX, |space| share(space).inodes);
+        let limit = Room { bytes: bytes.min(self.rules.max_bytes), inodes };
         self.devices.entry(number).and_modify(|device| device.limit = limit);
     }
 
@@ -203,16 +257,27 @@ impl Table {
         self.bins.insert(shard, Bin { beside: beside.to_owned(), device, ..Bin::default() });
     }
 
-    /// Adds a note that is not durable yet. A file that the trash has already stays.
+    /// Adds the note of a file that is to come. A file that the trash has already stays.
     pub(super) fn expect(&mut self, shard: ShardId, note: TrashNote) {
-        let state = match self.item(shard, note.version) {
-            // The log is applied again after a start.
-            Some((known, TrashState::Expected)) if known == &(TrashNote { at: known.at, ..note.clone() }) => {
-                return;
+        self.note(shard, note, TrashState::Expected);
+    }
+
+    /// Adds a note that is not durable yet, and the state of its file unless the trash has that.
+    pub(super) fn note(&mut self, shard: ShardId, mut note: TrashNote, mut state: TrashState) {
+        if let Some((known, before)) = self.item(shard, note.version) {
+            // After a start, a snapshot may remove a version again. A range rests on the earlier note.
+            if known.past.life().is_some() && note.past.life().is_none() {
+                note = known.clone();
             }
-            Some((_, TrashState::Kept)) => TrashState::Kept,
-            Some((_, TrashState::Expected | TrashState::Dropped)) | None => TrashState::Expected,
-        };
+            // The log is applied again after a start.
+            let is_same = known == &(TrashNote { at: known.at, ..note.clone() });
+            if *before == TrashState::Kept {
+                state = TrashState::Kept;
+            }
+            if is_same && (note.past != Past::None || *before == TrashState::Expected) {
+                return self.put(shard, known.clone(), state);
+            }
+        }
         let version = note.version;
         self.put(shard, note, state);
         self.bins.entry(shard).and_modify(|bin| bin.unwritten.extend([version]));
@@ -223,31 +288,50 @@ impl Table {
         self.take(shard, note.version);
         let Some(bin) = self.bins.get_mut(&shard) else { return };
         let device = self.devices.get_mut(&bin.device).expect("a bin's device is known");
-        device.order.insert(key(shard, &note, state));
+        let group = device.groups.entry(owner_of(shard, &note)).or_default();
+        group.order.insert(key(shard, &note, state));
+        group.lost.extend(lost_key(&note, state));
         if state == TrashState::Kept {
-            device.files += 1;
-            device.bytes += charge(note.bytes);
+            let room = Room { bytes: charge(note.bytes), inodes: 1 };
+            group.room = group.room.plus(room);
+            device.room = device.room.plus(room);
         }
         bin.items.insert(note.version, (note, state));
     }
 
     /// Notes that the file of a version is gone.
     pub(super) fn drop_file(&mut self, shard: ShardId, version: SegmentVersion) {
-        if let Some(note) = self.take(shard, version).filter(|note| note.cause == TrashCause::Deleted) {
+        let stays = |note: &TrashNote| note.cause == TrashCause::Deleted || note.past.life().is_some();
+        if let Some(note) = self.take(shard, version).filter(stays) {
             self.put(shard, note, TrashState::Dropped);
         }
     }
 
     /// Notes that a file is gone before its time.
     pub(super) fn lose(&mut self, shard: ShardId, version: SegmentVersion, loss: Loss, now: UnixNanos) {
-        let is_missed = self.item(shard, version).is_some_and(|(note, _)| {
+        let note = self.item(shard, version).map(|(note, _)| note);
+        let is_missed = note.is_some_and(|note| {
             note.cause == TrashCause::Deleted && now.0.saturating_sub(note.at.0) < YOUNG.0
         });
+        let owner = note.and_then(|note| owner_of(shard, note));
+        let is_protected = self.is_protected(&owner, now);
         self.dropped_early += 1;
         self.drop_file(shard, version);
-        if is_missed || matches!(loss, Loss::Failure(_)) {
-            self.report(shard, loss, now);
+        match owner {
+            _ if matches!(loss, Loss::Failure(_)) => self.report(shard, loss, now),
+            Some((_, bucket)) if is_protected => self.report(shard, Loss::Protected(bucket), now),
+            _ if is_missed => self.report(shard, loss, now),
+            Some(_) | None => {}
         }
+    }
+
+    /// Takes a note out for good.
+    pub(super) fn forget(&mut self, shard: ShardId, version: SegmentVersion) -> Option<TrashNote> {
+        let note = self.take(shard, version)?;
+        if let Some((bucket, life)) = note.bucket().zip(note.past.life()) {
+            self.bins.get_mut(&shard)?.history.forget(bucket, life);
+        }
+        Some(note)
     }
 
     /// Notes a problem of a shard's trash.
@@ -255,43 +339,6 @@ impl Table {
         let Some(bin) = self.bins.get_mut(&shard) else { return };
         let before = bin.trouble.take().map_or(0, |(_, count, _)| count);
         bin.trouble = Some((now, before + 1, loss));
-    }
-
-    /// Takes some of the files out that have to leave a file system: those that are too old, those beyond the limits,
-    /// and `lack` bytes. Returns `None` if there is nothing to do. The caller unlinks the files, and calls again.
-    pub(super) fn take_surplus(
-        &mut self,
-        number: u64,
-        lack: &mut u64,
-        now: UnixNanos,
-    ) -> Option<Vec<(ShardId, SegmentVersion)>> {
-        let (keep, mut taken) = (Nanos::from(self.rules.keep), Vec::new());
-        for step in 0..TAKEN_MAX {
-            let device = self.devices.get(&number)?;
-            let first_from =
-                |class| device.order.range((class, UnixNanos(0), ShardId(0), FIRST)..).next().copied();
-            let is_old = |key: &Key| now.0.saturating_sub(key.1.0) >= keep.0;
-            let is_many = device.order.len() > self.rules.max_files;
-            let is_above = device.bytes > device.limit || device.files > self.rules.max_files as u64;
-            let old = CLASSES.into_iter().filter_map(first_from).find(is_old);
-            let needless = first_from(Class::Dropped).filter(|key| is_many && key.0 == Class::Dropped);
-            let early =
-                first_from(CLASSES[1]).filter(|key| (is_above || *lack > 0) && key.0 != Class::Expected);
-            let Some(key @ (class, _, shard, version)) = old.or(needless).or(early) else {
-                return (step > 0).then_some(taken);
-            };
-            if let Class::Kept(_) = class {
-                *lack =
-                    lack.saturating_sub(self.item(shard, version).map_or(0, |(note, _)| charge(note.bytes)));
-                taken.push((shard, version));
-            }
-            if old.or(needless) == Some(key) {
-                self.take(shard, version);
-            } else {
-                self.lose(shard, version, if is_above { Loss::Limit } else { Loss::Space }, now);
-            }
-        }
-        Some(taken)
     }
 
     /// Takes some notes of a shard out, after a version. Returns the last one, and those whose files the caller has to
@@ -308,7 +355,7 @@ impl Table {
         let last = page.last()?.0;
         bin.is_distrusted = true;
         let ended = page.into_iter().filter(|(_, state)| *state != TrashState::Expected);
-        let file = |(version, state)| self.take(shard, version).filter(|_| state == TrashState::Kept);
+        let file = |(version, state)| self.forget(shard, version).filter(|_| state == TrashState::Kept);
         Some((last, ended.filter_map(file).collect()))
     }
 
@@ -316,32 +363,52 @@ impl Table {
         self.bins.get(&shard)?.items.get(&version)
     }
 
-    /// Returns whether a file of this size fits the empty trash of a shard.
-    pub(super) fn fits(&self, shard: ShardId, bytes: u64) -> bool {
+    /// Returns whether a file fits the empty trash of a shard.
+    pub(super) fn fits(&self, shard: ShardId, note: &TrashNote, now: UnixNanos) -> bool {
         let device = self.bins.get(&shard).and_then(|bin| self.devices.get(&bin.device));
-        device.is_some_and(|device| charge(bytes) <= device.limit)
+        device.is_some_and(|device| {
+            charge(note.bytes) <= device.limit.bytes || self.is_protected(&owner_of(shard, note), now)
+        })
     }
 
     fn take(&mut self, shard: ShardId, version: SegmentVersion) -> Option<TrashNote> {
         let bin = self.bins.get_mut(&shard)?;
         let (note, state) = bin.items.remove(&version)?;
         let device = self.devices.get_mut(&bin.device).expect("a bin's device is known");
-        device.order.remove(&key(shard, &note, state));
+        let owner = owner_of(shard, &note);
+        let group = device.groups.get_mut(&owner).expect("a note is in its group");
+        group.order.remove(&key(shard, &note, state));
+        lost_key(&note, state).inspect(|lost| _ = group.lost.remove(lost));
         if state == TrashState::Kept {
-            device.files -= 1;
-            device.bytes -= charge(note.bytes);
+            let room = Room { bytes: charge(note.bytes), inodes: 1 };
+            group.room = group.room.less(room);
+            device.room = device.room.less(room);
+        }
+        if group.order.is_empty() {
+            device.groups.remove(&owner);
         }
         Some(note)
     }
 }
 
+pub(super) fn owner_of(shard: ShardId, note: &TrashNote) -> Owner {
+    note.bucket().map(|bucket| (shard, bucket.into()))
+}
+
 fn key(shard: ShardId, note: &TrashNote, state: TrashState) -> Key {
     let class = match state {
         TrashState::Expected => Class::Expected,
+        TrashState::Kept if note.past != Past::None => Class::OF_BUCKET,
         TrashState::Kept => Class::Kept(note.cause),
         TrashState::Dropped => Class::Dropped,
     };
     (class, note.at, shard, note.version)
+}
+
+fn lost_key(note: &TrashNote, state: TrashState) -> Option<(u64, Stamp, SegmentId)> {
+    // An empty object needs no file.
+    let life = note.past.life().filter(|_| state == TrashState::Dropped && note.bytes > 0)?;
+    Some((life.era, life.ended, note.version.id))
 }
 
 /// Returns the space with which a file of this size counts.

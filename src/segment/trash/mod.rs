@@ -9,10 +9,19 @@
 //!    flush, and renames the file into the trash.
 //! 3. [`Trash::shrink`] unlinks files that are too old, or whose space is needed.
 //!
+//! A version that leaves a bucket gets a note on every holder, also without a file. `history` knows for which parts of
+//! the log these notes are complete, so that a restore can rely on them (decision D46).
+//!
 //! All cores share one [`TrashIndex`], because several shards share a file system. Any core may unlink a file. Only the
 //! core of a shard writes its notes.
 
+mod buckets;
+mod fields;
 mod folder;
+mod frames;
+mod history;
+#[cfg(test)]
+mod history_tests;
 mod index;
 #[cfg(test)]
 mod index_tests;
@@ -20,8 +29,9 @@ mod note;
 mod removal;
 mod rules;
 mod shrink;
+mod surplus;
 
 pub use folder::{TRASH_FOLDER, Trash};
 pub use index::{TrashIndex, TrashState};
-pub use note::{TrashCause, TrashNote};
+pub use note::{Past, TrashCause, TrashNote};
 pub use rules::{TrashRules, TrashStatus};

@@ -1,16 +1,17 @@
 //! Notes of the trash, and their encoding. docs/internals/formats.md has the layout.
-//!
-//! Each frame begins with a mark and has a checksum of its own. A reader skips damage up to the next valid frame, so a
-//! torn or rotten frame costs one note.
 
 use std::fmt;
 
+use crate::buckets::{Life, Stamp, bucket_of};
 use crate::ids::{Digest, LogIndex, SegmentId, UnixNanos};
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX, PATH_BYTES_MAX};
 
+use super::fields::{after_checksum, numbers, put_numbers, put_text, seal, take, text};
 use crate::segment::private_names::SegmentVersion;
 
 const MARK: [u8; 4] = *b"RWT1";
+/// Mark of the note of a bucket's version, which exists from level 17 on.
+const BUCKET_MARK: [u8; 4] = *b"RWT2";
 /// Name of the last label of an object's note, whose value is the time of the put. Earlier builds take it for a label.
 const PUT_LABEL: &str = "ringway.put";
 
@@ -44,13 +45,43 @@ pub struct TrashNote {
     pub path: Box<str>,
     /// Names and values of the segment's labels.
     pub labels: Box<[(String, String)]>,
+    /// Place of the version in the past of a bucket.
+    pub past: Past,
+}
+
+/// Place of a removed version in the past of a bucket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Past {
+    /// The version was in no bucket, or the log had no time yet.
+    None,
+    /// A snapshot has removed the version from a bucket, and does not tell when.
+    Undated,
+    /// The node has applied the entry that removed the version from a bucket.
+    Dated(Life),
+}
+
+impl Past {
+    /// Returns the time for which the version was in its bucket, if that is known.
+    #[must_use]
+    pub fn life(self) -> Option<Life> {
+        if let Self::Dated(life) = self { Some(life) } else { None }
+    }
 }
 
 impl TrashNote {
     /// Returns a note without a path, a tier and labels.
     #[must_use]
     pub fn unnamed(version: SegmentVersion, cause: TrashCause, at: UnixNanos, bytes: u64) -> Self {
-        Self { version, cause, at, bytes, tier: 0, path: Box::default(), labels: Box::default() }
+        Self {
+            version,
+            cause,
+            at,
+            bytes,
+            tier: 0,
+            path: Box::default(),
+            labels: Box::default(),
+            past: Past::None,
+        }
     }
 
     /// Returns the note of an object with this time. An object with the most labels stays a file to the trash.
@@ -67,6 +98,12 @@ impl TrashNote {
         last.and_then(|((_, at), own)| Some((own, Some(at.parse().ok()?)))).unwrap_or((&self.labels, None))
     }
 
+    /// Returns the bucket whose rules decide how long the version stays.
+    #[must_use]
+    pub fn bucket(&self) -> Option<&str> {
+        bucket_of(&self.path).filter(|_| self.past != Past::None)
+    }
+
     /// Appends the note to `out` as a frame.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
@@ -75,7 +112,7 @@ impl TrashNote {
             TrashCause::GivenUp => 2,
             TrashCause::Deleted => 3,
         };
-        out.extend_from_slice(&MARK);
+        out.extend_from_slice(if self.past == Past::None { &MARK } else { &BUCKET_MARK });
         out.extend_from_slice(&self.version.id.ordinal.to_le_bytes());
         for number in [self.version.id.index.0, self.at.0, self.bytes] {
             out.extend_from_slice(&number.to_le_bytes());
@@ -83,18 +120,23 @@ impl TrashNote {
         out.extend_from_slice(&self.version.root.0);
         out.extend_from_slice(&[cause, self.tier, u8::try_from(self.labels.len()).expect("labels are few")]);
         let labels = self.labels.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
-        for text in std::iter::once(&*self.path).chain(labels) {
-            out.extend_from_slice(&u16::try_from(text.len()).expect("texts are bounded").to_le_bytes());
-            out.extend_from_slice(text.as_bytes());
+        std::iter::once(&*self.path).chain(labels).for_each(|text| put_text(out, text));
+        match self.past {
+            Past::None => {}
+            Past::Undated => put_numbers(out, [0; 4]),
+            Past::Dated(Life { era, began, ended }) => {
+                put_numbers(out, [era, began, ended.index, ended.time])
+            }
         }
-        let checksum = crc32fast::hash(&out[start..]);
-        out.extend_from_slice(&checksum.to_le_bytes());
+        seal(out, start);
     }
 
     /// Decodes the frame at the beginning of `bytes`. Returns its note and the bytes after it.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
-        let rest = &mut bytes.strip_prefix(&MARK)?;
+        let (mark, mut rest) =
+            bytes.split_first_chunk().filter(|(mark, _)| [MARK, BUCKET_MARK].contains(mark))?;
+        let rest = &mut rest;
         let ordinal = u32::from_le_bytes(take(rest)?);
         let mut number = || take(rest).map(u64::from_le_bytes);
         let (index, at, size) = (LogIndex(number()?), UnixNanos(number()?), number()?);
@@ -112,36 +154,14 @@ impl TrashNote {
         let path = text(rest, PATH_BYTES_MAX)?.into();
         let label = |_| Some((text(rest, LABEL_BYTES_MAX)?, text(rest, LABEL_BYTES_MAX)?));
         let labels = (0..labels).map(label).collect::<Option<_>>()?;
-        let checksum = crc32fast::hash(&bytes[..bytes.len() - rest.len()]);
-        let note = Self { version, cause, at, bytes: size, tier, path, labels };
-        (u32::from_le_bytes(take(rest)?) == checksum).then_some((note, *rest))
+        let past = match if *mark == MARK { None } else { Some(numbers(rest)?) } {
+            None => Past::None,
+            Some([_, _, 0, _]) => Past::Undated,
+            Some([era, began, index, time]) => Past::Dated(Life { era, began, ended: Stamp { index, time } }),
+        };
+        let note = Self { version, cause, at, bytes: size, tier, path, labels, past };
+        Some((note, after_checksum(bytes, rest)?))
     }
-
-    /// Returns the valid notes of a file, in their order.
-    pub(super) fn all_in(mut bytes: &[u8]) -> impl Iterator<Item = Self> {
-        std::iter::from_fn(move || {
-            loop {
-                if let Some((note, rest)) = Self::decode(bytes) {
-                    bytes = rest;
-                    return Some(note);
-                }
-                bytes = bytes.get(1..)?;
-            }
-        })
-    }
-}
-
-fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
-    let (first, rest) = bytes.split_first_chunk()?;
-    *bytes = rest;
-    Some(*first)
-}
-
-fn text(bytes: &mut &[u8], bytes_max: usize) -> Option<String> {
-    let length = usize::from(u16::from_le_bytes(take(bytes)?));
-    let (text, rest) = bytes.split_at_checked(length).filter(|_| length <= bytes_max)?;
-    *bytes = rest;
-    std::str::from_utf8(text).ok().map(str::to_owned)
 }
 
 impl fmt::Display for TrashCause {

@@ -3,12 +3,12 @@
 //! No function here fails. A file that the trash cannot take is reported, and the store unlinks it as it would without
 //! a trash.
 
-use crate::ids::{LogIndex, SegmentId, ShardId};
+use crate::ids::{LogIndex, Nanos, SegmentId, ShardId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::uring::{Core, Dir, Errno, OpenOptions, yield_now};
 
 use super::folder::Trash;
-use super::index::{Loss, TrashState};
+use super::index::{Loss, TrashState, owner_of};
 use super::note::{TrashCause, TrashNote};
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::inventory::record::Record;
@@ -34,7 +34,7 @@ impl Store {
     /// what the store's record tells.
     pub fn expect_in_trash(&self, note: TrashNote) {
         if let Some((trash, shard)) = &self.0.trash
-            && !self.0.handover.untrashed.borrow().contains(&note.version.id)
+            && !self.skips_trash(note.version.id)
         {
             trash.index().lock().expect(*shard, note);
         }
@@ -207,7 +207,11 @@ impl Inner {
     pub(in crate::segment) fn trash_bytes(&self) -> u64 {
         let Some((trash, shard)) = &self.trash else { return 0 };
         let table = trash.index().lock();
-        table.bins.get(shard).and_then(|bin| table.devices.get(&bin.device)).map_or(0, |device| device.bytes)
+        table
+            .bins
+            .get(shard)
+            .and_then(|bin| table.devices.get(&bin.device))
+            .map_or(0, |device| device.room.bytes)
     }
 
     /// Tells the trash that a file of this size could not be created for lack of space.
@@ -239,7 +243,9 @@ async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, from: &Dir
             table.expect(shard, note.clone());
             note
         });
-        if !table.fits(shard, bytes) {
+        if table.keep_of(&owner_of(shard, &note)) == Nanos(0) {
+            return table.drop_file(shard, version);
+        } else if !table.fits(shard, &note, now) {
             return table.lose(shard, version, Loss::Limit, now);
         }
         note

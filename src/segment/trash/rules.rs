@@ -10,7 +10,7 @@ use crate::ids::ShardId;
 pub struct TrashRules {
     /// Time for which a file stays. The default is a day. With zero, the node empties its trash and keeps nothing.
     pub keep: Duration,
-    /// Largest share of each file system, in percent. The default is 10.
+    /// Largest share of the bytes and of the inodes of each file system, in percent. The default is 10.
     pub max_percent: u8,
     /// Share of each file system that is to stay free, in percent. The trash shrinks while less is. The default is 10.
     pub free_percent: u8,

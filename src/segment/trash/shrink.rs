@@ -5,14 +5,15 @@ use futures_util::stream::{self, StreamExt};
 use crate::ids::ShardId;
 use crate::limits::{CHUNK_BYTES, STORE_OPERATIONS_MAX};
 use crate::problems::{Problem, ProblemKind};
-use crate::uring::{Core, Dir, Errno, Space, yield_now};
+use crate::uring::{Core, Dir, Errno, Room, Space, yield_now};
 
 use super::folder::Trash;
 use super::index::{Loss, charge};
 use super::rules::TrashStatus;
+use super::surplus::Lack;
 use crate::segment::private_names::SegmentVersion;
 
-/// Part of the trash that goes if a write lacks space although the disk has some. A quota or the inodes are used up.
+/// Part of the trash that goes if a write lacks space although the disk has some. A quota may be used up.
 const UNEXPLAINED_PART: u64 = 8;
 
 impl Trash {
@@ -26,22 +27,23 @@ impl Trash {
                 .lock()
                 .devices
                 .get_mut(&number)
-                .map(|device| (device.path.clone(), device.bytes, device.refused.take()))
+                .map(|device| (device.path.clone(), device.room.bytes, device.refused.take()))
             else {
                 continue;
             };
-            let mut lack = 0;
+            let mut lack = Lack::default();
             if (bytes > 0 || lacks_space)
                 && let Ok(dir) = Dir::open_root(&path).await
                 && let Ok(space) = dir.space().await
             {
-                self.index().lock().resize(number, space.total);
+                self.index().lock().resize(number, Some(space));
                 let needed = refused.map(|file| file + space.reserve().bytes);
-                let for_inodes = if space.lack().inodes > 0 { bytes.div_ceil(2) } else { 0 };
                 lack = lack_of(space, self.index().lock().rules.free_percent, bytes, needed);
-                lack = lack.max(space.lack().bytes).max(for_inodes);
             }
-            is_short |= lack > 0 || refused.is_some();
+            // A protected bucket may keep the free share in use for days, and that explains no failed write.
+            let gives_way = self.index().lock().unprotected(number, Core::current().wall()).inodes > 0;
+            let lacks_share = lack.for_share != Room::default() && (gives_way || bytes == 0);
+            is_short |= lacks_share || lack.for_writes != Room::default() || refused.is_some();
             self.shrink_device(number, lack).await;
         }
         is_short
@@ -50,6 +52,7 @@ impl Trash {
     /// Returns a problem for each file system of a shard on which even an empty trash would leave too little free.
     pub async fn without_room(&self) -> Vec<Problem> {
         let mut problems = Vec::new();
+        let now = Core::current().wall();
         for number in self.devices().into_iter().filter(|_| self.index().keeps_files()) {
             let (percent, used) = {
                 let table = self.index().lock();
@@ -57,15 +60,20 @@ impl Trash {
                     .devices
                     .get(&number)
                     .filter(|_| table.bins.values().any(|bin| bin.device == number));
-                (table.rules.free_percent, device.map(|device| (device.path.clone(), device.bytes)))
+                (
+                    table.rules.free_percent,
+                    device.map(|device| (device.path.clone(), table.unprotected(number, now))),
+                )
             };
-            if let Some((path, bytes)) = used
+            if let Some((path, yielding)) = used
                 && let Ok(dir) = Dir::open_root(&path).await
                 && let Ok(space) = dir.space().await
-                && lack_of(space, percent, bytes, None) > bytes
+                && let lacking = space.share(percent).less(space.free().plus(yielding))
+                && lacking != Room::default()
             {
+                let what = if lacking.bytes > 0 { "space is" } else { "inodes are" };
                 let message =
-                    format!("the trash keeps nothing here: less than {percent}% of the disk's space is free");
+                    format!("the trash keeps nothing here: less than {percent}% of the disk's {what} free");
                 let remedy =
                     "free some space, or lower trash.free_percent; until then no deletion can be undone here";
                 problems.push(Problem::new(ProblemKind::TrashFailing, message, remedy).at_path(&path));
@@ -77,8 +85,9 @@ impl Trash {
     /// Drops a part of the trash on every file system, because writes fail for lack of space that no figure shows.
     pub async fn shrink_blindly(&self) {
         for number in self.devices() {
-            let bytes = self.index().lock().devices.get(&number).map_or(0, |device| device.bytes);
-            self.shrink_device(number, bytes.div_ceil(UNEXPLAINED_PART)).await;
+            let bytes = self.index().lock().devices.get(&number).map_or(0, |device| device.room.bytes);
+            let for_writes = Room::of_bytes(bytes.div_ceil(UNEXPLAINED_PART));
+            self.shrink_device(number, Lack { for_writes, ..Lack::default() }).await;
         }
     }
 
@@ -107,8 +116,8 @@ impl Trash {
         self.index().lock().devices.keys().copied().collect()
     }
 
-    async fn shrink_device(&self, number: u64, mut lack: u64) {
-        let is_needed = lack > 0;
+    async fn shrink_device(&self, number: u64, mut lack: Lack) {
+        let is_needed = lack.is_some();
         loop {
             let now = Core::current().wall();
             let Some(mut files) = self.index().lock().take_surplus(number, &mut lack, now) else { return };
@@ -153,9 +162,9 @@ impl Trash {
     }
 }
 
-/// Returns the bytes that a trash of this size has to give up. `refused` is the size of a file that a store could not
+/// Returns the room that a trash of this size has to give up. `refused` is the size of a file that a store could not
 /// create.
-pub(super) fn lack_of(space: Space, free_percent: u8, trash_bytes: u64, refused: Option<u64>) -> u64 {
+pub(super) fn lack_of(space: Space, free_percent: u8, trash_bytes: u64, refused: Option<u64>) -> Lack {
     let for_file = match refused {
         // The file would not fit even without a trash.
         Some(bytes) if bytes > space.available.saturating_add(trash_bytes) => 0,
@@ -163,5 +172,9 @@ pub(super) fn lack_of(space: Space, free_percent: u8, trash_bytes: u64, refused:
         Some(_) => trash_bytes.div_ceil(UNEXPLAINED_PART),
         None => 0,
     };
-    (space.total / 100 * u64::from(free_percent.min(100))).saturating_sub(space.available).max(for_file)
+    let for_reserve = space.lack();
+    Lack {
+        for_share: space.share(free_percent).less(space.free()),
+        for_writes: Room { bytes: for_reserve.bytes.max(for_file), ..for_reserve },
+    }
 }

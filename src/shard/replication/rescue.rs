@@ -1,5 +1,5 @@
-//! Keeps an object that is deleted or replaced before it lands. The version gets a pin from its draft or from the log.
-//! From there it serves its readers and enters the trash, as any replaced version does.
+//! Keeps an object that is deleted or replaced before it lands. The version gets a pin from its draft, from the log, or
+//! from the source of a copy. From there it serves its readers and enters the trash, as any replaced version does.
 
 use std::rc::Rc;
 
@@ -7,13 +7,15 @@ use futures_util::future::join_all;
 
 use super::inline::root_of;
 use super::state::Replication;
+use super::trash_notes::note_of;
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{Nanos, SegmentId};
+use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::manifest::Entry;
 use crate::replica::segment_want;
-use crate::segment::{DiskError, SegmentVersion, TrashCause};
+use crate::segment::{DiskError, Past, SegmentVersion, TrashCause};
 use crate::uring::{Priority, sleep};
 
 /// Versions that get their pins at a time. They share their flushes.
@@ -26,13 +28,14 @@ const PAUSE: Nanos = Nanos::from_millis(5);
 pub(super) struct Rescue {
     pub(super) entry: Rc<Entry>,
     cause: TrashCause,
+    past: Past,
     /// Whether the removal is new. A start applies removals again whose files have left the trash long ago.
     is_new: bool,
 }
 
 impl Replication {
     /// Has a removed object kept, if it has no file and its content is here.
-    pub(super) fn rescue(&self, entry: &Rc<Entry>, cause: TrashCause) {
+    pub(super) fn rescue(&self, entry: &Rc<Entry>, cause: TrashCause, past: Past) {
         let store = &self.replica.store;
         if !entry.is_object()
             || store.root_of(entry.id).is_some()
@@ -40,12 +43,19 @@ impl Replication {
         {
             return;
         }
-        let is_new = self.replica.level() >= Level::STREAMS && self.work_of_applied() == Work::Live;
+        let is_live = self.replica.level() >= Level::STREAMS && self.work_of_applied() == Work::Live;
+        // The note of a bucket's version tells whether a start or a catch-up has met its removal before.
+        let is_for_bucket = past.life().is_some() && store.trash_wants(&note_of(entry, cause, past));
         let is_read = self.is_pinned(entry.id);
-        let is_logged =
-            is_new && (is_read || store.has_trash()) && (entry.bytes == 0 || self.is_inline(entry));
+        let is_logged = if is_for_bucket {
+            // A start applies entries before the shard has its group, which knows the log.
+            entry.bytes <= INLINE_FILE_BYTES_MAX
+        } else {
+            is_live && (is_read || store.has_trash()) && (entry.bytes == 0 || self.is_inline(entry))
+        };
+        let is_copy = is_for_bucket && store.may_have_content(entry.root);
         let is_wanted = is_read || !(entry.is_interim() || store.skips_trash(entry.id));
-        if !is_wanted || !(is_logged || store.may_have_draft(entry.root, entry.bytes)) {
+        if !is_wanted || !(is_logged || is_copy || store.may_have_draft(entry.root, entry.bytes)) {
             return;
         }
         if entry.is_interim() {
@@ -55,7 +65,10 @@ impl Replication {
         if let Some(this) = self.this.upgrade().filter(|_| rescues.is_empty() && !self.replica.is_stopped()) {
             self.replica.spawn(Priority::Bulk, async move { this.rescue_all().await });
         }
-        rescues.insert(entry.id, Rescue { entry: Rc::clone(entry), cause, is_new });
+        rescues.insert(
+            entry.id,
+            Rescue { entry: Rc::clone(entry), cause, past, is_new: is_live || is_for_bucket },
+        );
     }
 
     /// Gives all such versions their pins.
@@ -69,12 +82,12 @@ impl Replication {
                 continue;
             }
             let pinned = join_all(due.iter().map(|one| Box::pin(self.pin_unlanded(one)))).await;
-            for (Rescue { entry, cause, .. }, pinned) in due.into_iter().zip(pinned) {
+            for (Rescue { entry, cause, past, .. }, pinned) in due.into_iter().zip(pinned) {
                 self.rescues.borrow_mut().remove(&entry.id);
                 if let Err(error) = pinned {
                     self.replica.store.report_untrashed(&error);
                 }
-                self.expect_in_trash(&entry, cause);
+                self.expect_in_trash(&entry, cause, past);
                 if !self.replica.is_stopped() && self.has_file_of(&entry) {
                     self.remove(entry.id);
                 }
@@ -108,6 +121,8 @@ impl Replication {
         let content = logged.as_ref().map_or(&[][..], |content| content.filled());
         if root_of(store.kernel(), content) == want.root {
             store.pin_content(SegmentVersion { id: want.id, root: want.root }, content).await?;
+        } else if rescue.past.life().is_some() {
+            store.pin_from_content(&want).await?;
         }
         Ok(())
     }

@@ -3,39 +3,53 @@
 use std::rc::Rc;
 
 use super::state::Replication;
+use crate::buckets::is_bucket_state;
 use crate::ids::LogIndex;
 use crate::manifest::{Change, Entry, State};
-use crate::segment::{ATTRIBUTES_LABEL, CUT_OUTDATED, SegmentVersion, TrashCause, TrashNote, is_cut_file};
+use crate::segment::{
+    ATTRIBUTES_LABEL, CUT_OUTDATED, Past, SegmentVersion, TrashCause, TrashNote, is_cut_file,
+};
 use crate::uring::{Core, yield_now};
 
 /// Beginning of the reason with which a compaction deletes its sources. Its output has their data.
 const COMPACTION: &str = "compaction";
 
+/// Function that returns the place of a removed segment in the past of a bucket.
+pub(crate) type PastOf<'a> = &'a dyn Fn(&Entry) -> Past;
+
 impl Replication {
     /// Notes the segment that a change of the entry at this index has removed.
-    pub(crate) fn note_change_for_trash(&self, change: &Change, index: LogIndex) {
-        match change {
+    pub(crate) fn note_change_for_trash(&self, change: &Change, index: LogIndex, past_of: PastOf<'_>) {
+        let (entry, cause) = match change {
             // No version of the manifest has a segment that its own entry removes.
             Change::Updated { previous: entry, .. } | Change::Deleted { entry, .. }
-                if entry.is_object() && entry.id.index == index => {}
-            Change::Updated { previous, .. } => self.note_for_trash(previous, TrashCause::Replaced),
-            Change::Deleted { entry, reason }
-                if is_cut_file(entry.path().as_str()) && **reason == *CUT_OUTDATED => {}
-            Change::Deleted { entry, reason } if reason.starts_with(COMPACTION) => {
-                self.note_for_trash(entry, TrashCause::Replaced);
+                if entry.is_object() && entry.id.index == index =>
+            {
+                return;
             }
-            Change::Deleted { entry, .. } => self.note_for_trash(entry, TrashCause::Deleted),
-            Change::Registered(_) | Change::Unchanged { .. } => {}
-        }
+            Change::Updated { previous, .. } => (previous, TrashCause::Replaced),
+            Change::Deleted { entry, reason }
+                if is_cut_file(entry.path().as_str()) && **reason == *CUT_OUTDATED =>
+            {
+                return;
+            }
+            Change::Deleted { entry, reason } if reason.starts_with(COMPACTION) => {
+                (entry, TrashCause::Replaced)
+            }
+            Change::Deleted { entry, .. } => (entry, TrashCause::Deleted),
+            Change::Registered(_) | Change::Unchanged { .. } => return,
+        };
+        self.note_for_trash(entry, cause, past_of(entry));
     }
 
     /// Notes the segments that a snapshot has removed.
-    pub(crate) fn note_snapshot_for_trash(&self, previous: &State, state: &State) {
+    pub(crate) fn note_snapshot_for_trash(&self, previous: &State, state: &State, past_of: PastOf<'_>) {
         let store = &self.replica.store;
         let entries = previous.entries(None).take_while(|_| store.has_trash() || store.draft_count() > 0);
         for entry in entries.filter(|entry| state.entry(&entry.id).is_none()) {
             let is_replaced = state.by_path(entry.path().as_str()).is_some();
-            self.note_for_trash(entry, if is_replaced { TrashCause::Replaced } else { TrashCause::Deleted });
+            let cause = if is_replaced { TrashCause::Replaced } else { TrashCause::Deleted };
+            self.note_for_trash(entry, cause, past_of(entry));
         }
     }
 
@@ -45,7 +59,7 @@ impl Replication {
         while self.replica.store.has_trash() {
             let page: Vec<_> =
                 self.replica.manifest().entries(after).take(self.deriving.page).cloned().collect();
-            page.iter().for_each(|entry| self.note_for_trash(entry, TrashCause::GivenUp));
+            page.iter().for_each(|entry| self.note_for_trash(entry, TrashCause::GivenUp, Past::None));
             let Some(last) = page.last() else { break };
             after = Some(last.id);
             yield_now().await;
@@ -54,31 +68,43 @@ impl Replication {
         self.replica.store.expect_all_in_trash().await;
     }
 
-    fn note_for_trash(&self, entry: &Rc<Entry>, cause: TrashCause) {
-        self.rescue(entry, cause);
-        self.expect_in_trash(entry, cause);
+    fn note_for_trash(&self, entry: &Rc<Entry>, cause: TrashCause, past: Past) {
+        if cause != TrashCause::GivenUp && is_bucket_state(entry.path().as_str()) {
+            return self.replica.store.skip_trash(entry.id, true);
+        }
+        self.rescue(entry, cause, past);
+        self.expect_in_trash(entry, cause, past);
     }
 
     /// Notes a segment if its file is here or on its way. A node that catches up applies many removals of files that it
-    /// never had.
-    pub(super) fn expect_in_trash(&self, entry: &Entry, cause: TrashCause) {
-        let version = SegmentVersion { id: entry.id, root: entry.root };
+    /// never had. Of these it notes those of buckets, whose restores need every note.
+    pub(super) fn expect_in_trash(&self, entry: &Entry, cause: TrashCause, past: Past) {
+        let store = &self.replica.store;
         // Of the segments of a cut, only whole files have attributes. A copy that is given up may be needed as a whole.
         let is_useless = cause != TrashCause::GivenUp
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
-        if self.replica.store.has_trash() && !is_useless && !entry.is_interim() && self.has_file_of(entry) {
-            let note = TrashNote {
-                tier: entry.tier.0,
-                path: entry.path().as_str().into(),
-                labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-                ..TrashNote::unnamed(version, cause, Core::current().wall(), entry.bytes)
-            };
-            self.replica.store.expect_in_trash(if entry.is_object() {
-                note.of_object(entry.sealed_at)
-            } else {
-                note
-            });
+        if !store.has_trash() || is_useless || entry.is_interim() {
+            return;
+        }
+        let is_dated = past.life().is_some();
+        let is_coming = self.has_file_of(entry) || (is_dated && self.is_being_rescued(entry.id));
+        if is_coming && !store.skips_trash(entry.id) {
+            store.expect_in_trash(note_of(entry, cause, past));
+        } else if is_dated {
+            store.note_without_file(note_of(entry, cause, past));
         }
     }
+}
+
+pub(super) fn note_of(entry: &Entry, cause: TrashCause, past: Past) -> TrashNote {
+    let version = SegmentVersion { id: entry.id, root: entry.root };
+    let note = TrashNote {
+        tier: entry.tier.0,
+        path: entry.path().as_str().into(),
+        labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        past,
+        ..TrashNote::unnamed(version, cause, Core::current().wall(), entry.bytes)
+    };
+    if entry.is_object() { note.of_object(entry.sealed_at) } else { note }
 }

@@ -80,6 +80,11 @@ impl Uploads {
         is_open.then(|| parts.map(|(number, entry)| (number, Rc::clone(entry))).collect())
     }
 
+    /// Returns the number of an owner's open uploads.
+    pub(crate) fn count_of(&self, owner: SegmentId) -> u64 {
+        self.table.borrow().of_owner(owner, String::new(), String::new()).count() as u64
+    }
+
     /// Returns the number of open uploads.
     pub(crate) fn count(&self) -> u64 {
         self.table.borrow().open.len() as u64
