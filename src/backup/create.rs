@@ -141,6 +141,7 @@ fn create(
     source: &dyn BackupSource,
     options: &BackupOptions,
 ) -> Result<BackupReport, BackupError> {
+    super::directory::refuse_url(dir)?;
     let cluster = source.describe()?;
     if let Some(shard) = options.shards.iter().find(|shard| !cluster.shards.contains(shard)) {
         return Err(BackupError::Request { why: format!("the cluster has no shard {}", shard.0) });

@@ -63,6 +63,7 @@ impl Backups {
     /// The directory cannot be read, or is not one of backups.
     pub fn open(dir: impl AsRef<Path>) -> Result<Self, BackupError> {
         let dir = dir.as_ref();
+        refuse_url(dir)?;
         match fs::metadata(dir.join(DOCUMENTS)) {
             Ok(facts) if facts.is_dir() => Ok(Self { dir: dir.to_owned() }),
             Err(error) if !is_absent(&error) => Err(BackupError::disk(dir)(error)),
@@ -249,4 +250,19 @@ fn sort(backups: &mut [Backup]) {
         let number = backup.document.number;
         (number.unwrap_or_else(unnumbered), number.is_some(), !backup.is_renamed(), backup.name.clone())
     });
+}
+
+/// Refuses a URL, which would become a local folder such as `s3:`. A folder of that name is reached as `./s3:`.
+pub(super) fn refuse_url(dir: &Path) -> Result<(), BackupError> {
+    let text = dir.to_string_lossy();
+    let is_scheme = |scheme: &str| {
+        scheme.starts_with(|one: char| one.is_ascii_alphabetic())
+            && scheme.chars().all(|one| one.is_ascii_alphanumeric() || "+-.".contains(one))
+    };
+    match text.trim_start().split_once("://") {
+        Some((scheme, _)) if is_scheme(scheme) => Err(BackupError::Request {
+            why: format!("{text} is a URL; give a directory, and copy that with a tool such as rclone"),
+        }),
+        Some(_) | None => Ok(()),
+    }
 }

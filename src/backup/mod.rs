@@ -5,12 +5,14 @@
 //! - [`growing`] reads the growing files of such a version.
 //! - [`rules`] decides which backups go, and is pure. [`prune`] removes them.
 //! - [`restore`] fills a plain directory, or the shards of a [`target`]. There [`reopen`] lets files grow again.
+//! - [`bucket`] finds one bucket in the backups, for `ringway bucket restore`.
 //! - [`placing`] writes the files of a restore in groups.
 //! - [`settings`] are the cluster's leases and pins, which a backup records and a restore compares.
 //! - [`claims`] replaces file locks where a file system has none.
 //!
 //! All calls block, and need no ring: a directory of backups is often on a network file system.
 
+mod bucket;
 mod claims;
 mod copier;
 mod create;
@@ -32,6 +34,7 @@ mod target;
 mod unfold;
 mod writer;
 
+pub use bucket::{SavedBucket, saved_bucket};
 pub use create::BackupOptions;
 pub use directory::Backups;
 pub use error::{BackupError, NodeError};

@@ -7,7 +7,7 @@ use std::io::Write;
 use std::path::Path;
 
 use super::claims::Claim;
-use super::directory::{Backups, Catalog};
+use super::directory::{Backups, Catalog, refuse_url};
 use super::document::{Backup, Document, Entry, ShardPart};
 use super::error::{BackupError, NodeError};
 use super::placing::{Destination, groups};
@@ -16,6 +16,7 @@ use super::settings::Settings;
 use super::target::RestoreTarget;
 use super::writer::flush_path;
 use crate::backup::claims;
+use crate::buckets::{bucket_of, describes_bucket};
 use crate::cuts::saved::is_head;
 use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::host::digests::open_regular;
@@ -75,7 +76,15 @@ impl RestoreOptions {
     }
 
     fn files<'a>(&self, part: &'a ShardPart) -> Vec<&'a Entry> {
-        part.segments.iter().filter(|entry| self.has(part.shard, &entry.path)).collect()
+        let is_chosen = |entry: &&Entry| self.has(part.shard, &entry.path);
+        // A key comes with its bucket, and an empty bucket by its name.
+        let keys = part.segments.iter().filter(is_chosen).filter_map(|entry| bucket_of(&entry.path));
+        let buckets = BTreeSet::from_iter(keys.chain(self.paths.iter().map(String::as_str)));
+        let is_needed = |entry: &&Entry| {
+            self.has_shard(part.shard)
+                && describes_bucket(&entry.path).is_some_and(|name| buckets.contains(name))
+        };
+        part.segments.iter().filter(|entry| is_chosen(entry) || is_needed(entry)).collect()
     }
 
     /// Returns a shard or a path that was asked for, and that a backup does not know.
@@ -94,7 +103,7 @@ impl RestoreOptions {
             .filter(|gap| self.has_shard(gap.shard))
             .filter_map(|gap| gap.path.as_deref());
         let mut unknown: BTreeSet<&str> = self.paths.iter().map(String::as_str).collect();
-        for path in files.chain(gaps).flat_map(with_folders) {
+        for path in files.chain(gaps).flat_map(|path| with_folders(path).chain(describes_bucket(path))) {
             unknown.remove(path);
         }
         unknown.first().map(|path| format!("file or folder {path:?}"))
@@ -162,9 +171,31 @@ impl Backups {
         dir: impl AsRef<Path>,
         options: &RestoreOptions,
     ) -> Result<RestoreReport, BackupError> {
+        refuse_url(dir.as_ref())?;
         let (mut restore, document) = Restore::begin(self, options, true)?;
         restore.plain(dir.as_ref(), &document, options)?;
         restore.end()
+    }
+}
+
+impl Backups {
+    /// Keeps every run from removing a backup, for as long as the results exist.
+    pub(super) fn hold(&self, name: &str) -> Result<(File, Option<Claim>), BackupError> {
+        let path = self.document_path(name);
+        let lock = open_regular(&path).map_err(BackupError::disk(&path))?;
+        let (is_going, claim) = match lock.try_lock_shared() {
+            Ok(()) => (false, None),
+            Err(TryLockError::WouldBlock) => (true, None),
+            // A directory that is only readable is restored without a claim.
+            Err(TryLockError::Error(_)) => (false, Claim::new(&self.dir, claims::RESTORE).ok()),
+        };
+        if is_going || !path.exists() {
+            return Err(BackupError::unusable(
+                &path,
+                "a newer backup replaces this one; run the restore again",
+            ));
+        }
+        Ok((lock, claim))
     }
 }
 
@@ -176,20 +207,7 @@ impl<'a> Restore<'a> {
         unfolds: bool,
     ) -> Result<(Self, Document), BackupError> {
         let (Backup { name, mut document }, mut report) = choose(backups, options)?;
-        let path = backups.document_path(&name);
-        let lock = open_regular(&path).map_err(BackupError::disk(&path))?;
-        let (is_going, claim) = match lock.try_lock_shared() {
-            Ok(()) => (false, None),
-            Err(TryLockError::WouldBlock) => (true, None),
-            // A directory that is only readable is restored without a claim.
-            Err(TryLockError::Error(_)) => (false, Claim::new(&backups.dir, claims::RESTORE).ok()),
-        };
-        if is_going || !path.exists() {
-            return Err(BackupError::unusable(
-                &path,
-                "a newer backup replaces this one; run the restore again",
-            ));
-        }
+        let (lock, claim) = backups.hold(&name)?;
         if unfolds && options.paths.is_empty() {
             backups.unfold(&mut document);
         }

@@ -20,7 +20,7 @@ use super::process::stop::{
 };
 use super::process::{limit, log, open_files};
 use super::run::runner;
-use super::{backup, help, up};
+use super::{backup, bucket, help, up};
 
 /// Version of the program, and the highest level of a cluster that it supports.
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (level ", env!("CARGO_PKG_VERSION_PATCH"), ")");
@@ -86,6 +86,9 @@ pub(crate) enum Command {
     ///
     /// Any node shows the level, the members with their duties, leaders, lag, disks and versions, and the verdict.
     Cluster(cluster::Cluster),
+    /// List, make and restore the buckets of S3.
+    #[command(subcommand)]
+    Bucket(bucket::BucketCommand),
     /// List the segments and the growing files of a shard.
     Segments(segments::Segments),
     /// Write the verified content of a segment.
@@ -293,6 +296,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Drain(args) => drain::run(&args, output),
         Command::Support(args) => support::run(&args, output),
         Command::Backup(args) => backup::run(args, output, quiet),
+        Command::Bucket(args) => bucket::run(args, output, quiet),
         Command::Trash(args) => trash::run(args, output),
         Command::Adopt(args) => adopt::run(&args, output),
         Command::Recover(args) => recover::run(&args, output),

@@ -5,6 +5,7 @@
 
 mod access;
 mod backup;
+mod bucket;
 mod client;
 mod cluster;
 mod command;

@@ -5,10 +5,12 @@
 //! - `overview` gathers and judges the whole cluster, and `page` shows that in a browser.
 //! - `watch` registers the files of a directory, and `cuts` replicates an engine's directory.
 //! - `s3` serves the objects to clients of S3, and `serving` tells load balancers whether they should come.
+//! - `buckets` lists, makes and restores buckets for an operator.
 //! - `names` follows members whose address changes.
 
 mod address;
 mod admin;
+pub(crate) mod buckets;
 pub(crate) mod clock;
 mod config;
 pub(crate) mod cuts;
@@ -20,6 +22,7 @@ mod metrics;
 pub(crate) mod names;
 pub(crate) mod overview;
 mod page;
+mod passing;
 pub(crate) mod recent;
 #[cfg(test)]
 mod reference_tests;

@@ -166,6 +166,8 @@ fn the_page_has_every_parameter_and_field_of_requests() {
     let parameters = arms(include_str!("admin/elsewhere.rs"), "fn read(query")
         .map(|words| format!("GET /v1/segments | {} | parameter", words[0]));
     let asked = under("POST /v1/change", fields_of::<ChangeBody>())
+        .chain(under("POST /v1/buckets", fields_of::<buckets::BucketChange>()))
+        .chain(under("POST /v1/buckets/restore", fields_of::<buckets::RestoreStep>()))
         .chain(under("POST /v1/chunks", fields_of::<ChunksBody>()))
         .chain(under("POST /v1/content", fields_of::<ContentBody>()))
         .chain(under("POST /v1/compact", fields_of::<CompactBody>()))
@@ -201,6 +203,9 @@ fn the_page_has_every_parameter_and_field_of_requests() {
 #[test]
 fn the_page_has_every_field_of_answers() {
     let told = under("POST /v1/change", fields_of::<ChangeReport>())
+        .chain(under("GET /v1/buckets", fields_of::<buckets::BucketList>()))
+        .chain(under("POST /v1/buckets", fields_of::<buckets::BucketChanged>()))
+        .chain(under("POST /v1/buckets/restore", fields_of::<buckets::RestoreProgress>()))
         .chain(under("POST /v1/chunks", fields_of::<ChunksReport>()))
         .chain(under("POST /v1/compact", fields_of::<ChangeReport>()))
         .chain(under("POST /v1/copies", fields_of::<RemovalReport>()))
@@ -296,7 +301,8 @@ fn the_page_has_every_metric_with_its_labels() {
     let (status, level) = (sample::<NodeStatus>(true), sample::<ClusterLevel>(true));
     let (health, access) = ([sample::<ShardHealth>(true)], sample::<AccessStatus>(true));
     let (disk, heard) = (Some(sample::<Disk>(true)), vec![sample::<HeardStatus>(true)]);
-    let host = HostFacts { disk, clock: 1, heard, trash: sample(true), s3: Some(sample(true)) };
+    let buckets = vec![buckets::BucketRow { is_deleted: false, ..sample(true) }];
+    let host = HostFacts { disk, clock: 1, heard, trash: sample(true), s3: Some(sample(true)), buckets };
     let text = metrics::text(&Sources {
         status: &status,
         level: &level,

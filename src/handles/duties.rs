@@ -148,7 +148,8 @@ impl EngineAdmin<'_> {
     }
 
     /// Sends a request to the program that runs another member, which gets it from [`next_read`](Self::next_read). The
-    /// request may only read. `ringway node` reads the shards of other nodes this way. Needs level 6 of the cluster.
+    /// request is sent once, and needs no lease. `ringway node` reaches the shards of other nodes this way. Needs level
+    /// 6 of the cluster.
     pub fn read_at(
         self,
         member: NodeId,

@@ -9,6 +9,7 @@
 
 mod access;
 pub(crate) mod admin;
+pub(crate) mod buckets;
 pub(crate) mod checked_file;
 pub(crate) mod duties;
 pub(crate) mod engine;

@@ -1,9 +1,11 @@
 //! Last step of every restore into a shard, from a backup or from the trash: makes objects of the files that were
 //! objects, and waits until a majority has all files.
 
+use std::collections::BTreeSet;
 use std::{fs, io};
 
 use super::shard::Shard;
+use crate::buckets::{BUCKET_RECORDS, DELETED_BUCKET, bucket_of, describes_bucket};
 use crate::host::placer::is_staged_name;
 use crate::ids::{Nanos, SegmentId, UnixNanos};
 use crate::manifest::RESERVED_COMPONENT;
@@ -15,10 +17,6 @@ use crate::types::error::LocateError;
 
 /// Time-out of each wait in which no bytes move.
 const WITHIN: Nanos = Nanos::from_secs(30);
-/// Folder with the records of S3's buckets, and label of the file that a deleted one leaves
-/// (docs/internals/formats.md).
-const BUCKET_RECORDS: &str = ".ringway-buckets/";
-const DELETED_BUCKET: &str = "s3.deleted-bucket";
 
 /// Files that a restore has brought to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -80,8 +78,8 @@ impl Shard {
         self.ask(async move |shard| shard.objects.wait_for_majority(&paths, WITHIN).await).wait()
     }
 
-    /// Returns the objects to put. A bucket of S3 must not meet the file that its deletion has left, which refuses all
-    /// keys. So that file goes when the bucket returns, and does not return while the bucket exists.
+    /// Returns the objects to put. A key must not meet the file that the deletion of its bucket has left, so that file
+    /// goes, and the bucket exists again. A bucket that exists keeps its record and its settings.
     fn make_way_for_buckets<'a>(
         &self,
         objects: &'a [RestoredObject],
@@ -92,16 +90,26 @@ impl Shard {
             Err(LocateError::NotFound) => Ok(None),
             Err(_) => Err(ChangeError::NoMajority { path: path.to_owned() }),
         };
+        let has_record =
+            |bucket: &str| objects.iter().any(|one| one.path.strip_prefix(BUCKET_RECORDS) == Some(bucket));
+        for bucket in BTreeSet::from_iter(objects.iter().filter_map(|object| bucket_of(&object.path))) {
+            if let Some(left) = find(bucket)?.filter(|left| is_left(&left.labels)) {
+                let batch = Batch::new().require(Condition::segment(bucket, left.id)).delete(bucket);
+                let batch = if has_record(bucket) {
+                    batch
+                } else {
+                    batch.put(format!("{BUCKET_RECORDS}{bucket}"), "")
+                };
+                self.commit(batch).wait()?;
+            }
+        }
         let mut wanted = Vec::new();
         for object in objects {
-            let left = object.path.strip_prefix(BUCKET_RECORDS).map(find).transpose()?.flatten();
-            if let Some(left) = left.filter(|left| is_left(&left.labels)) {
-                self.commit(Batch::new().require(Condition::segment(&left.path, left.id)).delete(left.path))
-                    .wait()?;
-            }
-            let record = || format!("{BUCKET_RECORDS}{}", object.path);
-            let is_needless = is_left(&object.labels)
-                && (objects.iter().any(|one| one.path == record()) || find(&record())?.is_some());
+            let is_needless = if is_left(&object.labels) {
+                has_record(&object.path) || find(&format!("{BUCKET_RECORDS}{}", object.path))?.is_some()
+            } else {
+                describes_bucket(&object.path).is_some() && find(&object.path)?.is_some()
+            };
             wanted.extend((!is_needless).then_some(object));
         }
         Ok(wanted)

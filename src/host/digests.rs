@@ -17,6 +17,28 @@ use crate::types::error::OpenError;
 /// Smallest buffer of a read, because a file may be longer than it was expected to be.
 const BUFFER_BYTES_MIN: usize = 4096;
 
+/// Hasher of a content that arrives in pieces.
+pub struct RootHasher(TreeHasher);
+
+impl Default for RootHasher {
+    fn default() -> Self {
+        Self(TreeHasher::new(kernel()))
+    }
+}
+
+impl RootHasher {
+    /// Adds the next bytes.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// Returns the root of the content's digest tree.
+    #[must_use]
+    pub fn finish(self) -> Digest {
+        self.0.finish().root
+    }
+}
+
 /// Returns the fastest digest kernel on this machine. The first call of a process measures all of them, in about 2 ms.
 pub(crate) fn kernel() -> Kernel {
     static FASTEST: OnceLock<Kernel> = OnceLock::new();

@@ -46,3 +46,18 @@ pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 pub mod cuts {
     pub use crate::cuts::*;
 }
+
+/// Buckets and their past.
+pub mod buckets {
+    #[cfg(feature = "backup")]
+    pub use crate::backup::{SavedBucket, saved_bucket};
+    pub use crate::buckets::{
+        BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, DELETED_BUCKET, Doubt, KEEP_LABEL, Life, LogClock,
+        Moment, NotedRange, Setback, Stamp, bucket_of, reach,
+    };
+    pub use crate::handles::buckets::{LocalBuckets, live_versions};
+    pub use crate::host::digests::RootHasher;
+    pub use crate::types::buckets::{
+        BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
+    };
+}

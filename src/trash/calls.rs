@@ -92,15 +92,23 @@ fn merge(shard: ShardId, pages: Vec<(u64, Page)>) -> TrashListing {
 /// compaction for a deletion, and learns of both late.
 fn file_of(shard: ShardId, told: &[(u64, TrashNote, TrashState)]) -> Option<TrashedFile> {
     let notes = || told.iter().map(|(_, note, _)| note);
-    let doubt =
-        |note: &&TrashNote| (note.path.is_empty(), note.cause == TrashCause::GivenUp, note.cause, note.at);
+    let doubt = |note: &&TrashNote| {
+        (
+            note.path.is_empty(),
+            note.past.life().is_none(),
+            note.cause == TrashCause::GivenUp,
+            note.cause,
+            note.at,
+        )
+    };
     let (best, fullest) =
         (notes().min_by_key(doubt)?, notes().max_by_key(|note| (note.labels.len(), note.tier))?);
     let in_state =
         |wanted: TrashState| told.iter().filter(move |(.., state)| *state == wanted).map(|(node, ..)| *node);
     let (nodes, pending): (Vec<u64>, _) =
         (in_state(TrashState::Kept).collect(), in_state(TrashState::Expected).count() > 0);
-    (best.cause == TrashCause::Deleted || pending || !nodes.is_empty()).then(|| TrashedFile {
+    let is_of_bucket = notes().any(|note| note.bucket().is_some());
+    (best.cause == TrashCause::Deleted || is_of_bucket || pending || !nodes.is_empty()).then(|| TrashedFile {
         shard: shard.0,
         // A copy that was given up returns to the manifest, under its hidden name.
         path: real_path(&best.path)
@@ -110,7 +118,7 @@ fn file_of(shard: ShardId, told: &[(u64, TrashNote, TrashState)]) -> Option<Tras
         root: best.version.root.to_string(),
         bytes: best.bytes,
         cause: best.cause,
-        removed_at: best.at.0 / Nanos::SECOND.0,
+        removed_at: best.past.life().map_or(best.at.0, |life| life.ended.time) / Nanos::SECOND.0,
         tier: fullest.tier,
         labels: fullest.labels_and_put().0.to_vec(),
         put_at: fullest.labels_and_put().1,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
 use super::shapes::{MODE_LOST, deleted_shapes, missing_folders, place_shapes};
-use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage};
+use super::source::{OCCUPIED, OVERWRITTEN, Pieces, UNMATCHED, chosen, place, stage};
 use crate::cuts::has_cuts;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
@@ -74,7 +74,8 @@ impl EngineAdmin<'_> {
         let shard = self.engine.shard(id).map_err(TrashError::failed)?;
         // Deletions that were acknowledged before the call are in the listing after this.
         let is_writable = shard.are_registered(Vec::new(), WITHIN).wait();
-        let TrashListing { files, unasked, mut watched_by, .. } = chosen(self.engine, id, selection)?;
+        let (TrashListing { files, unasked, mut watched_by, .. }, overwritten) =
+            chosen(self.engine, id, selection)?;
         if watched_by.contains(&self.engine.config().node.0) || shard.writer().is_some() {
             watched_by.clear();
         }
@@ -87,6 +88,7 @@ impl EngineAdmin<'_> {
         let (shapes, has_lost) = shapes.transpose()?.unwrap_or_default();
         let unmatched = selection.unmatched(&names, &shapes);
         let mut done = TrashRestored { unasked, watched_by, ..TrashRestored::default() };
+        overwritten.into_iter().for_each(|path| done.fail(path, OVERWRITTEN));
         let is_wanted = |file: &TrashedFile| file.cause != TrashCause::GivenUp || selection.names(file);
         let has_work = files.iter().any(is_wanted) || !shapes.0.is_empty();
         if !has_work && unmatched.is_empty() && (files.is_empty() || is_writable.is_err()) {

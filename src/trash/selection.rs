@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::buckets::BUCKET_RECORDS;
 use crate::host::outline::Outline;
 use crate::host::paths::with_folders;
 use crate::segment::TrashCause;
@@ -58,8 +59,27 @@ impl TrashSelection {
             }
         }
         let mut chosen: Vec<TrashedFile> = by_path.into_values().collect();
-        chosen.sort_by_cached_key(|file| (file.cause, file.removed_at, file.version()));
+        chosen.sort_by_cached_key(|file| {
+            // A bucket's record comes before its keys, which would make a new one.
+            (!file.path.starts_with(BUCKET_RECORDS), file.cause, file.removed_at, file.version())
+        });
         chosen
+    }
+
+    /// Returns the paths of overwritten objects whose earlier versions a restore with these `chosen` ones leaves out,
+    /// although they were asked for: by a time, or by the wish to overwrite.
+    pub(super) fn overwritten(&self, all: &[TrashedFile], chosen: &[TrashedFile]) -> BTreeSet<String> {
+        if self.segment.is_some() || (self.since.is_none() && !self.overwrite) {
+            return BTreeSet::new();
+        }
+        let chosen = BTreeMap::from_iter(chosen.iter().map(|file| (&*file.path, file)));
+        let is_left_out = |file: &&TrashedFile| match chosen.get(&*file.path) {
+            // The version that is brought back has replaced this one since that time.
+            Some(last) => self.since.is_some() && last.cause == TrashCause::Deleted && last.root != file.root,
+            None => true,
+        };
+        let replaced = all.iter().filter(|file| file.cause == TrashCause::Replaced && file.put_at.is_some());
+        replaced.filter(is_left_out).map(TrashedFile::name).collect()
     }
 
     /// Returns the paths of the selection that have none of these files, folders and links.

@@ -1,5 +1,6 @@
 //! Lists the trashes of a cluster and copies their files to a directory, through a node or through a client of one.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 use std::thread;
@@ -19,6 +20,10 @@ pub(super) const PENDING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Reason why a path was not restored although it was asked for.
 pub(super) const UNMATCHED: &str = "no trash that answered has this path";
+
+/// Reason why the earlier version of an object was not restored.
+pub(super) const OVERWRITTEN: &str = "it was overwritten, and the earlier version is not brought back; name that with \
+     `--segment`, or give a bucket its time with `ringway bucket restore`";
 
 /// Access to the trashes of all members of a cluster. [`Engine`](crate::engine::Engine) has it. All calls block.
 pub trait TrashSource {
@@ -76,14 +81,16 @@ pub trait TrashSource {
         selection: &TrashSelection,
         directory: &Path,
     ) -> Result<TrashRestored, TrashError> {
-        let TrashListing { files, unasked, .. } = chosen(self, shard, selection)?;
+        let (TrashListing { files, unasked, .. }, overwritten) = chosen(self, shard, selection)?;
         let (names, silent) = (
             Vec::from_iter(files.iter().map(TrashedFile::name)),
             Vec::from_iter(unasked.iter().map(|one| one.node)),
         );
         let (shapes, _) = deleted_shapes(self, shard, &silent, selection, &names)?;
         let mut done = TrashRestored { unasked, ..TrashRestored::default() };
-        selection.unmatched(&names, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
+        let matched = [names, Vec::from_iter(overwritten.iter().cloned())].concat();
+        selection.unmatched(&matched, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
+        overwritten.into_iter().for_each(|path| done.fail(path, OVERWRITTEN));
         if files.is_empty() && shapes.0.is_empty() {
             return Ok(done);
         }
@@ -105,18 +112,20 @@ pub trait TrashSource {
     }
 }
 
-/// Returns the versions that a restore brings back. Waits a moment for those that are on their way to a trash.
+/// Returns the versions that a restore brings back, and the overwritten objects that it leaves out. Waits a moment for
+/// versions that are on their way to a trash.
 pub(super) fn chosen<S: TrashSource + ?Sized>(
     source: &S,
     shard: ShardId,
     selection: &TrashSelection,
-) -> Result<TrashListing, TrashError> {
+) -> Result<(TrashListing, BTreeSet<String>), TrashError> {
     let began = Instant::now();
     loop {
         let listing = source.trashed(shard, selection)?;
-        let files = selection.choose(listing.files);
+        let files = selection.choose(listing.files.clone());
         if began.elapsed() >= PENDING_TIME || !files.iter().any(|file| file.pending) {
-            return Ok(TrashListing { files, ..listing });
+            let overwritten = selection.overwritten(&listing.files, &files);
+            return Ok((TrashListing { files, ..listing }, overwritten));
         }
         thread::sleep(PENDING_PAUSE);
     }

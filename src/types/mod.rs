@@ -3,6 +3,7 @@
 pub(crate) mod absence;
 pub(crate) mod access;
 pub(crate) mod batch;
+pub(crate) mod buckets;
 pub(crate) mod caller;
 pub(crate) mod change;
 pub(crate) mod checkpoint;

@@ -27,7 +27,7 @@ pub struct TrashedFile {
     pub bytes: u64,
     /// Reason of the removal.
     pub cause: TrashCause,
-    /// Time at which the first node learnt of the removal, in seconds since 1970.
+    /// Time at which the first node learnt of the removal, in seconds since 1970. In a bucket it is the leader's time.
     pub removed_at: u64,
     /// Storage tier that the segment had.
     pub tier: u8,

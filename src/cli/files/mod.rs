@@ -6,7 +6,6 @@ pub(super) mod deletions;
 pub(super) mod fetch;
 pub(super) mod follow;
 mod kept_cut;
-mod moment;
 pub(super) mod repair;
 pub(super) mod segments;
 pub(super) mod sync;

@@ -1,6 +1,7 @@
 //! `ringway trash`: lists, restores and empties the trash, through a running node.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -8,18 +9,21 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use ringway::engine::{
-    TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashStatus, TrashedFile,
-    UnaskedNode,
+    ClusterReport, TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashStatus,
+    TrashedFile, UnaskedNode,
 };
 use ringway::ids::{Digest, SegmentId, ShardId};
+use ringway::internal::buckets::bucket_of;
+use ringway::internal::with_folders;
 use serde::Serialize;
 
-use super::moment;
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, again, cluster_client, write_client_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
-use crate::cli::process::output::{Output, bytes, count, print};
+use crate::cli::process::moment;
+use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
+use crate::daemon::s3::place_of;
 use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 
 /// Time to wait for a node that restores or empties. It answers when it has done all.
@@ -31,6 +35,8 @@ pub(crate) enum TrashCommand {
     /// List the files in the trashes of all nodes.
     List(Selected),
     /// Bring deleted files back into their shard, or copy them to a directory.
+    ///
+    /// A key comes back with its bucket. To undo overwrites too, use `ringway bucket restore`.
     ///
     /// The content comes from any node that has it, and is verified. Files that are missing in a watched directory come
     /// back too, if the command asks the node that watches it. The command goes on after a file that fails, and can be
@@ -45,17 +51,17 @@ pub(crate) enum TrashCommand {
 pub(crate) struct Selected {
     #[command(flatten)]
     node: WriteArgs,
-    /// Shard of the files. Without it, all shards; with paths or a segment, shard 0.
+    /// Shard of the files. Without it, all shards; with paths or a segment, shard 0 or that of their bucket.
     #[arg(long)]
     shard: Option<u32>,
-    /// Only files removed since then: an age such as 15m or 1d, or a time such as "2026-12-24 18:00" or
+    /// Only files removed since then: an age such as 15m or 1d, or a time such as 14:05, "2026-12-24 18:00" or
     /// 2026-12-24T18:00:00Z. A time without a zone is local.
     #[arg(long, value_name = "TIME", value_parser = moment::parse)]
     since: Option<u64>,
     /// Only the version with this id, as `list` shows it.
     #[arg(long, value_name = "ID")]
     segment: Option<SegmentId>,
-    /// Only these files or folders, relative to the shard's directory.
+    /// Only these files, folders or buckets, relative to the shard's directory.
     paths: Vec<String>,
 }
 
@@ -139,11 +145,13 @@ impl Remote {
         Failure::new(self.exit.get().copied().unwrap_or(Exit::Failed), error)
     }
 
-    /// Returns the shards of a command, and the selection of its files.
-    fn select(&self, args: &Selected) -> Result<(Vec<u32>, TrashSelection), Failure> {
+    /// Returns the shards of a command, each with the selection of its files.
+    fn select(&self, args: &Selected) -> Result<BTreeMap<u32, TrashSelection>, Failure> {
         let mut selection = TrashSelection::default();
         // `find .` and shell completion write paths with this prefix, and folders with a last slash.
-        let plain = |path: &String| path.trim_start_matches("./").trim_end_matches('/').to_owned();
+        let plain = |path: &String| {
+            path.trim_start_matches("s3://").trim_start_matches("./").trim_end_matches('/').to_owned()
+        };
         selection.paths = args.paths.iter().map(plain).collect();
         if let Some(path) =
             args.paths.iter().find(|path| path.starts_with('/') || matches!(&*plain(path), "" | "."))
@@ -152,12 +160,56 @@ impl Remote {
             return Err(Failure::new(Exit::Usage, why));
         }
         (selection.since, selection.segment) = (args.since, args.segment.map(|id| id.to_string()));
-        let is_named = !args.paths.is_empty() || args.segment.is_some();
-        let only = args.shard.or(is_named.then_some(0));
-        let body = TrashListBody { shard: only.unwrap_or(0), after: None, skipped: Vec::new() };
+        let body = TrashListBody { shard: args.shard.unwrap_or(0), after: None, skipped: Vec::new() };
         let first: TrashListing = self.endpoint.post("/v1/trash/list", &body)?;
-        let shards = only.map_or_else(|| (0..first.shards).collect(), |shard| vec![shard]);
-        Ok((shards, selection))
+        let shards = match args.shard {
+            Some(shard) => vec![shard],
+            None if args.paths.is_empty() && args.segment.is_none() => (0..first.shards).collect(),
+            None if first.shards > 1 => return self.among_buckets(selection),
+            None => vec![0],
+        };
+        Ok(shards.into_iter().map(|shard| (shard, selection.clone())).collect())
+    }
+
+    /// Finds the shards of paths or of a segment. A path is in shard 0, unless the trash of its bucket's shard has it.
+    fn among_buckets(&self, selection: TrashSelection) -> Result<BTreeMap<u32, TrashSelection>, Failure> {
+        let for_buckets = again(|| self.endpoint.get::<ClusterReport>("/v1/cluster"))?.bucket_shards;
+        let trashed =
+            |shard, selection| self.trashed(ShardId(shard), selection).map_err(|error| self.failure(&error));
+        let mut by_shard: BTreeMap<u32, TrashSelection> = BTreeMap::new();
+        let mut empty = selection.clone();
+        empty.paths.clear();
+        let mut known: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
+        for path in selection.paths.iter().filter(|_| !for_buckets.is_empty()) {
+            let shard = for_buckets[place_of(bucket_of(path).unwrap_or(path), for_buckets.len())];
+            if let Entry::Vacant(vacant) = known.entry(shard) {
+                let files = trashed(shard, &selection)?.files;
+                vacant.insert(
+                    files.iter().flat_map(|file| with_folders(&file.path)).map(str::to_owned).collect(),
+                );
+            }
+            let shard = if known[&shard].contains(path) { shard } else { 0 };
+            by_shard.entry(shard).or_insert_with(|| empty.clone()).paths.insert(path.clone());
+        }
+        // Each shard counts its own segments.
+        for shard in
+            for_buckets.iter().chain([&0]).filter(|_| selection.paths.is_empty() && !for_buckets.is_empty())
+        {
+            if !trashed(*shard, &selection)?.files.is_empty() {
+                by_shard.insert(*shard, selection.clone());
+            }
+        }
+        match by_shard.len() {
+            0 => Ok(BTreeMap::from([(0, selection)])),
+            2.. if selection.segment.is_some() => {
+                let shards = numbers(&Vec::from_iter(by_shard.into_keys().map(u64::from)));
+                Err(Failure::new(
+                    Exit::Usage,
+                    format!("the shards {shards} have such a segment; choose one with --shard"),
+                ))
+            }
+            _ => Ok(by_shard),
+        }
     }
 
     /// Returns whether a trash that was not read may have more files of a selection: one by time, or of a folder.
@@ -210,9 +262,8 @@ impl TrashSource for Remote {
 
 fn list(args: &Selected, output: Output) -> Result<(), Failure> {
     let remote = Remote::new(&args.node)?;
-    let (shards, selection) = remote.select(args)?;
     let mut listed = Listed { files: Vec::new(), unasked: Vec::new() };
-    for shard in shards {
+    for (shard, selection) in remote.select(args)? {
         let listing = remote.trashed(ShardId(shard), &selection).map_err(|error| remote.failure(&error))?;
         listed.files.extend(listing.files);
         listed.unasked.extend(listing.unasked);
@@ -255,16 +306,16 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
 
 fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
     let remote = Remote::new(&args.files.node)?;
-    let (shards, mut selection) = remote.select(&args.files)?;
-    selection.overwrite = args.overwrite;
+    let mut shards = remote.select(&args.files)?;
+    shards.values_mut().for_each(|selection| selection.overwrite = args.overwrite);
     let patient = remote.endpoint.within(WORK_TIMEOUT);
     let (mut all, mut exit) = (Restored { restored: 0, present: 0, failed: 0, shards: Vec::new() }, None);
-    for shard in shards {
+    for (&shard, selection) in &shards {
         let done = match &args.to {
             Some(dir) => {
                 let dir = dir.join(format!("shard-{shard:04}"));
                 remote
-                    .restore_trashed_to(ShardId(shard), &selection, &dir)
+                    .restore_trashed_to(ShardId(shard), selection, &dir)
                     .map_err(|error| remote.failure(&error))
             }
             None => {
@@ -286,7 +337,9 @@ fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
         return Err(Failure::new(Exit::DiskFull, shown(why)));
     }
     match (all.restored + all.present > 0, exit) {
-        (true, None) if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &selection)) => {
+        (true, None)
+            if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &shards[&one.shard])) =>
+        {
             Err(Failure::new(Exit::Incomplete, "the trashes that were not read may have more files"))
         }
         (true, None) if all.failed == 0 => Ok(()),
@@ -341,11 +394,4 @@ pub(crate) fn write_trash(out: &mut dyn Write, trash: &TrashStatus) -> io::Resul
         return Ok(());
     }
     writeln!(out, "trash: {} of {}", count(trash.files, "file"), bytes(trash.bytes))
-}
-
-/// Returns a text with its control characters escaped.
-fn shown(text: &str) -> String {
-    let escaped =
-        |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
-    text.chars().map(escaped).collect()
 }

@@ -28,7 +28,7 @@ pub(crate) enum Exit {
     Damaged = 7,
     /// `status --check`: the node is not ready. `cluster --check`: the cluster is not healthy.
     NotReady = 8,
-    /// A backup or a restore from the trash lacks shards or files, which the command names.
+    /// A backup, a restore or a list lacks shards or files, which the command names.
     Incomplete = 9,
     /// Ctrl-C or SIGTERM stopped the command before its work was done.
     Interrupted = 130,

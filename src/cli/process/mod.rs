@@ -6,6 +6,7 @@ pub(super) mod limit;
 pub(super) mod log;
 mod log_levels;
 mod log_queue;
+pub(super) mod moment;
 pub(super) mod open_files;
 pub(super) mod output;
 pub(super) mod progress_bar;

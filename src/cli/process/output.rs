@@ -129,6 +129,13 @@ pub(crate) fn shell_word(path: &Path) -> String {
     }
 }
 
+/// Returns a text with its control characters escaped.
+pub(crate) fn shown(text: &str) -> String {
+    let escaped =
+        |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
+    text.chars().map(escaped).collect()
+}
+
 /// Returns numbers with commas between them.
 pub(crate) fn list(nodes: &[u64]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")

@@ -1,7 +1,8 @@
 //! Requests that only read a shard. If other nodes hold the shard, the node passes the request on to one of them.
 //!
 //! A request that was passed on is never passed on again, so requests do not loop. The overview asks the members
-//! for their status in the same way, and the members tell each other the runs of their engines.
+//! for their status in the same way, and the members tell each other the runs of their engines. The requests about
+//! buckets and the restores from the trash arrive here too.
 
 use std::io;
 use std::sync::Arc;
@@ -11,14 +12,16 @@ use std::time::Duration;
 
 use ringway::engine::{ClusterReport, Engine, EngineRequest, NoAnswer, Problem, ProblemKind, RouteError};
 use ringway::ids::{Nanos, NodeId, ShardId};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::views::{ViewBody, Views};
-use super::{content, health, placement, tails};
+use super::{content, health, placement, tails, trash};
+use crate::daemon::buckets;
 use crate::daemon::cuts::run_keeper::{self, Exchange};
 use crate::daemon::embedded::NOT_SERVED;
-use crate::daemon::http::{Answer, ErrorBody, Refusal, json, not_found, parse, unavailable, unescape};
+use crate::daemon::http::{Answer, Refusal, json, not_found, parse, unavailable, unescape};
 use crate::daemon::overview::{Figures, PendingFigures};
+use crate::daemon::passing::{PassedOn, answer_of, encoded, passed_on};
 
 /// Time for another node to answer.
 const PASS_TIME: Nanos = Nanos::from_secs(50);
@@ -34,18 +37,6 @@ const LACKING: [ProblemKind; 5] = [
     ProblemKind::FileBlocked,
     ProblemKind::FileDamaged,
 ];
-
-/// Request that one node passes on to another.
-#[derive(Serialize, Deserialize, Debug)]
-struct PassedOn {
-    /// Path and query.
-    target: String,
-    body: String,
-}
-
-fn passed_on(target: &str, body: String) -> Vec<u8> {
-    serde_json::to_vec(&PassedOn { target: target.to_owned(), body }).expect("texts serialise")
-}
 
 /// Shard of a request.
 #[derive(Deserialize)]
@@ -196,30 +187,6 @@ fn segments(engine: &Engine, query: &str) -> Result<String, Refusal> {
     health::segments(&shard, after, limit).map(json).map_err(unavailable)
 }
 
-/// Returns the bytes of an answer for another node: the status, and the content.
-fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
-    let answer =
-        answer.and_then(|answer| answer.in_memory().map_err(unavailable)).unwrap_or_else(Answer::refusal);
-    [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
-}
-
-/// Returns the answer of another node.
-fn answer_of(target: &str, mut bytes: Vec<u8>) -> Result<Answer, Refusal> {
-    let code = match bytes.first_chunk() {
-        Some(code) => u16::from_be_bytes(*code),
-        None => return Err((503, "another node's answer was cut off".to_owned())),
-    };
-    bytes.drain(..2);
-    if code != 200 {
-        let problem: Result<ErrorBody, _> = serde_json::from_slice(&bytes);
-        return Err((code, problem.map_or_else(|error| error.to_string(), |problem| problem.error)));
-    }
-    Ok(match target {
-        "/v1/content" | "/v1/tail" => Answer::content(bytes),
-        _ => Answer { bytes, ..Answer::json(200, String::new()) },
-    })
-}
-
 /// Answers the requests that other nodes pass on, until the node stops.
 pub(crate) fn serve(engine: Engine) -> io::Result<()> {
     let (views, served) = (Views::default(), Arc::new(AtomicUsize::new(0)));
@@ -253,7 +220,12 @@ pub(crate) fn serve(engine: Engine) -> io::Result<()> {
 fn answer(engine: &Engine, views: &Views, request: EngineRequest) {
     let args: Result<PassedOn, _> = serde_json::from_slice(&request.bytes);
     let answer = match args {
-        Ok(PassedOn { target, body }) => read_here(engine, views, &target, &body),
+        // The node that was asked has checked the right to change.
+        Ok(PassedOn { target, body }) => match target.as_str() {
+            buckets::BETWEEN_MEMBERS => buckets::answer_member(engine, &body),
+            "/v1/trash/restore" => trash::restore_here(engine, &body),
+            _ => read_here(engine, views, &target, &body),
+        },
         Err(error) => Err((400, error.to_string())),
     };
     request.answer(encoded(answer));

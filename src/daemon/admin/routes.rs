@@ -14,11 +14,11 @@ use super::views::Views;
 use super::{change, duties, elsewhere, placement, recovery, tails, trash};
 use crate::daemon::cuts::{requests as cuts, runners};
 use crate::daemon::http::{Answer, Empty, Refusal, Request, Server, json, parse};
-use crate::daemon::metrics;
 use crate::daemon::overview::{Figures, Gatherer};
 use crate::daemon::page::{PAGE, PAGE_TYPE};
 use crate::daemon::recent::LogReport;
 use crate::daemon::watch;
+use crate::daemon::{buckets, metrics};
 
 /// Running endpoint. Dropping it stops the server.
 pub(crate) struct Admin(Server);
@@ -70,8 +70,9 @@ fn methods(path: &str) -> Option<&'static str> {
     match path {
         "/" | "/metrics" | "/livez" | "/readyz" | "/-/ready" | "/v1/cluster" | "/v1/log" | "/v1/status"
         | "/v1/overview" | "/v1/segments" => Some("GET, HEAD"),
-        "/v1/members" | "/v1/placement" => Some("GET, HEAD, POST"),
-        "/v1/change"
+        "/v1/buckets" | "/v1/members" | "/v1/placement" => Some("GET, HEAD, POST"),
+        "/v1/buckets/restore"
+        | "/v1/change"
         | "/v1/chunks"
         | "/v1/compact"
         | "/v1/cuts/wait"
@@ -121,6 +122,7 @@ fn route(
         ("GET", "/livez") => Ok(json(Empty {})),
         ("GET", "/readyz") => ready(engine),
         ("GET", "/-/ready") => status::ready_for_clients(engine),
+        ("GET", "/v1/buckets") => buckets::list(engine).map(json),
         ("GET", "/v1/cluster") => duties::cluster(engine).map(json),
         ("GET", "/v1/log") => Ok(json(LogReport::now())),
         ("GET", "/v1/overview") => gatherer.document(engine, elsewhere::figures),
@@ -128,6 +130,10 @@ fn route(
         ("GET", "/v1/members") => status::members(engine),
         ("GET", "/v1/placement") => placement::show(engine).map(json),
         ("GET", "/v1/segments") => return elsewhere::read(engine, views, &url, String::new()),
+        ("POST", "/v1/buckets") => buckets::change(engine, parse(&access.permitted(request)?)?).map(json),
+        ("POST", "/v1/buckets/restore") => {
+            buckets::step(engine, parse(&access.permitted(request)?)?).map(json)
+        }
         ("POST", "/v1/change") => change::change(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/chunks" | "/v1/content" | "/v1/view" | "/v1/tail") => {
             let body = access.readable(request)?;

@@ -12,7 +12,7 @@ use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
 use crate::daemon::http::{Empty, Refusal, json, unavailable};
 use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
 use crate::daemon::s3::figures::{self, S3Status, S3Work};
-use crate::daemon::serving;
+use crate::daemon::{buckets, serving};
 
 /// Status of a node.
 #[derive(Serialize, Deserialize)]
@@ -123,6 +123,7 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
         heard,
         trash,
         s3: figures::status(&health),
+        buckets: buckets::of_this_node(engine)?,
     };
     Ok(metrics::text(&Sources {
         status: &status,

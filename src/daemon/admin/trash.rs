@@ -2,12 +2,19 @@
 //! segments does. Restoring and emptying need the right to change.
 
 use ringway::engine::{ChangeError, Engine, TrashError, TrashRestored, TrashSelection, TrashSource};
-use ringway::ids::ShardId;
+use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::access::AdminAccess;
-use crate::daemon::http::{Answer, Refusal, Request, declined, json, not_found, parse};
-use crate::daemon::watch;
+use crate::daemon::http::{Answer, Refusal, Request, declined, json, not_found, parse, unavailable};
+use crate::daemon::passing::{answer_of, passed_on};
+use crate::daemon::{buckets, watch};
+
+/// Time for another node to restore. It answers when it has done all.
+const RESTORE_TIME: Nanos = Nanos::from_secs(24 * 3600);
+/// Reason why a key is named although a version of it is back.
+const MAYBE_NOT_LAST: &str =
+    "it may have had a later version: no node has the notes of some of the time after this one";
 
 /// Request for a page of the files in all members' trashes.
 #[derive(Serialize, Deserialize, Debug)]
@@ -69,11 +76,7 @@ pub(super) fn route(
             return read.map(Answer::content).map_err(refused);
         }
         "/v1/trash/restore" => {
-            let TrashRestoreBody { shard, selection } = parse(&access.permitted(request)?)?;
-            if selection.paths.is_empty() && selection.since.is_none() && selection.segment.is_none() {
-                return Err((400, "name paths, since or segment".to_owned()));
-            }
-            Ok(json(restore(engine, known(shard)?, &selection)?))
+            return restore_anywhere(engine, access.permitted(request)?);
         }
         "/v1/trash/empty" => {
             let TrashEmptyBody { shard } = parse(&access.permitted(request)?)?;
@@ -82,6 +85,35 @@ pub(super) fn route(
         _ => return Err((404, format!("{path} does not exist"))),
     };
     text.map(|text| Answer::json(200, text)).map_err(refused)
+}
+
+/// Restores into a shard. One with buckets has no engine, so any node that may write it will do.
+fn restore_anywhere(engine: &Engine, body: String) -> Result<Answer, Refusal> {
+    let TrashRestoreBody { shard, .. } = parse(&body)?;
+    let has_buckets = engine.cluster().wait().is_ok_and(|cluster| cluster.bucket_shards.contains(&shard));
+    let writer = has_buckets.then(|| buckets::writer_of(engine, ShardId(shard)).ok()).flatten();
+    let Some(node) = writer.filter(|node| *node != engine.config().node) else {
+        return restore_here(engine, &body);
+    };
+    let answer = engine.read_at(node, passed_on("/v1/trash/restore", body), RESTORE_TIME).wait();
+    let answer = answer.map_err(|error| unavailable(format!("node {node} does not answer: {error}")))?;
+    answer_of("", answer).map_err(|(code, why)| match code {
+        404 => (409, format!("node {node} writes the shard; ask that node")),
+        _ => (code, why),
+    })
+}
+
+/// Restores into a shard that this node holds.
+pub(super) fn restore_here(engine: &Engine, body: &str) -> Result<Answer, Refusal> {
+    let TrashRestoreBody { shard, selection } = parse(body)?;
+    if selection.paths.is_empty() && selection.since.is_none() && selection.segment.is_none() {
+        return Err((400, "name paths, since or segment".to_owned()));
+    }
+    let shard = engine.shard(ShardId(shard)).map_err(not_found)?.id();
+    let doubtful = buckets::maybe_not_last(engine, shard, &selection)?;
+    let mut done = restore(engine, shard, &selection)?;
+    doubtful.into_iter().for_each(|path| done.fail(path, MAYBE_NOT_LAST));
+    Ok(Answer::json(200, json(done)))
 }
 
 /// Brings back the files that are missing in a watched directory, and then those that are in a trash. In the other

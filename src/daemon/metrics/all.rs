@@ -1,7 +1,7 @@
 //! Text of `/metrics`, from the tables of all topics.
 
 use super::family::{Family, Sources};
-use super::{cuts, host, node, s3, shards, tails};
+use super::{buckets, cuts, host, node, s3, shards, tails};
 
 /// Content type of the HTTP answer.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -9,7 +9,12 @@ pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 /// Returns all metrics, in the order of the output.
 fn all() -> impl Iterator<Item = &'static Family> {
     let first = node::FAMILIES.iter().chain(host::FAMILIES);
-    first.chain(shards::FAMILIES).chain(tails::FAMILIES).chain(cuts::FAMILIES).chain(s3::FAMILIES)
+    first
+        .chain(shards::FAMILIES)
+        .chain(tails::FAMILIES)
+        .chain(cuts::FAMILIES)
+        .chain(s3::FAMILIES)
+        .chain(buckets::FAMILIES)
 }
 
 /// Returns the text of all metrics.

@@ -1,7 +1,7 @@
 //! Writes the status of a node in the text format 0.0.4 of Prometheus.
 //!
 //! The status has whole numbers in its own units. They are written in the base unit without rounding. Labels have few
-//! values: cores, groups, shards, members, and words of closed lists. Paths and segments are never labels.
+//! values: cores, groups, shards, members, buckets, and words of closed lists. Keys and segments are never labels.
 
 use std::fmt::{self, Display, Write};
 use std::path::Path;
@@ -12,6 +12,7 @@ use ringway::engine::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::daemon::buckets::BucketRow;
 use crate::daemon::cuts::requests::ShardCuts;
 use crate::daemon::s3::figures::S3Status;
 
@@ -37,6 +38,7 @@ pub(crate) struct HostFacts {
     pub(crate) heard: Vec<HeardStatus>,
     pub(crate) trash: TrashStatus,
     pub(crate) s3: Option<S3Status>,
+    pub(crate) buckets: Vec<BucketRow>,
 }
 
 /// Metric with its name, its description and the source of its values.
@@ -77,6 +79,8 @@ pub(super) enum Read {
     Health(fn(&ShardHealth) -> Option<u64>),
     /// One sample per shard that has cuts, with the label `shard`. `None` gives no sample.
     Cuts(fn(&ShardCuts) -> Option<u64>),
+    /// One sample per bucket, with the label `bucket`. `None` gives no sample.
+    Bucket(fn(&BucketRow) -> Option<u64>),
     /// Samples about the level of the cluster.
     Level(fn(&ClusterLevel, &mut Samples<'_>)),
     /// Samples about the node's problems.
@@ -142,6 +146,11 @@ impl Family {
             }
             Read::Shard(read) => {
                 status.shards.iter().for_each(|shard| out.put(&[("shard", &shard.shard)], read(shard)));
+            }
+            Read::Bucket(read) => {
+                for row in &host.buckets {
+                    read(row).into_iter().for_each(|value| out.put(&[("bucket", &row.name)], value));
+                }
             }
             Read::Counts(label, read) => {
                 for shard in &status.shards {

@@ -3,6 +3,7 @@
 //! The meaning of a name never changes. A different count gets a new name.
 
 mod all;
+mod buckets;
 mod cuts;
 mod family;
 mod host;

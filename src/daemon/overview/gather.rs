@@ -14,6 +14,7 @@ use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
 use super::verdict::Verdict;
+use crate::daemon::buckets::{self, BucketRow};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, json, unavailable};
 use crate::daemon::s3::figures::S3Status;
@@ -35,6 +36,8 @@ pub(crate) struct Overview {
     pub(crate) shards: Vec<ShardRow>,
     #[serde(default)]
     pub(crate) engines: Vec<EngineRow>,
+    #[serde(default)]
+    buckets: Vec<BucketRow>,
     events: Vec<Event>,
 }
 
@@ -88,7 +91,7 @@ impl Gatherer {
 impl Overview {
     /// Returns the overview from the documents that a node of an older version has.
     pub(crate) fn without_figures(cluster: ClusterReport, placement: &PlacementReport) -> Self {
-        Self::new(cluster, placement, &BTreeMap::new(), &BTreeMap::new())
+        Self::new(cluster, placement, &BTreeMap::new(), &BTreeMap::new(), Vec::new())
     }
 
     fn gather(engine: &Engine, request: RequestFigures) -> Result<Self, NoAnswer> {
@@ -106,7 +109,10 @@ impl Overview {
                 Err(why) => drop(failures.insert(node, why)),
             }
         }
-        Ok(Self::new(cluster, &placement, &figures, &failures))
+        let answering =
+            figures.keys().filter(|_| !cluster.bucket_shards.is_empty()).map(|node| NodeId(*node));
+        let buckets = buckets::of_members(engine, &Vec::from_iter(answering));
+        Ok(Self::new(cluster, &placement, &figures, &failures, buckets))
     }
 
     fn new(
@@ -114,14 +120,15 @@ impl Overview {
         placement: &PlacementReport,
         figures: &BTreeMap<u64, Figures>,
         failures: &BTreeMap<u64, String>,
+        buckets: Vec<BucketRow>,
     ) -> Self {
         let now = since_epoch().as_secs();
         let known = Known { cluster: &cluster, placement, figures, failures, now };
         let shards = known.shards();
-        let verdict = Verdict::of(&known, &shards);
+        let verdict = Verdict::of(&known, &shards, &buckets);
         let nodes = cluster.members.iter().map(|member| NodeRow::of(&known, member)).collect();
         let engines = engines(&known, &shards);
-        Self { cluster, verdict, nodes, shards, engines, events: Vec::new() }
+        Self { cluster, verdict, nodes, shards, engines, buckets, events: Vec::new() }
     }
 }
 

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fmt;
 
+use indicatif::HumanBytes;
 use ringway::engine::{ClusterMember, Problem, ProblemKind};
 use ringway::ids::{GroupId, NodeId, ShardId};
 use ringway::status::Severity;
@@ -16,7 +17,8 @@ use super::causes::{Cause, causes};
 use super::engines::runs_well;
 use super::findings::{Finding, Located, merged};
 use super::gather::is_judged_down;
-use super::grid::{CopyState, Known, ShardRow};
+use super::grid::{CopyState, FULL, Known, ShardRow};
+use crate::daemon::buckets::BucketRow;
 
 /// Difference from which on a clock is named. The members read their clocks within some seconds of each other.
 const CLOCK_DIFFERENCE_SECONDS: u64 = 60;
@@ -30,6 +32,9 @@ const REMINDERS: [ProblemKind; 2] = [ProblemKind::CertificateEnds, ProblemKind::
 
 /// Time after its start from which on a node that lacks files has the problem `shard_behind`.
 const STARTING_SECONDS: u64 = 70;
+
+/// Number of buckets that are named beside a full disk.
+const LARGEST_BUCKETS: usize = 3;
 
 /// Verdict with its reasons.
 #[derive(Serialize, Deserialize)]
@@ -72,7 +77,7 @@ struct Judge<'a> {
 }
 
 impl Verdict {
-    pub(super) fn of(known: &Known<'_>, shards: &[ShardRow]) -> Self {
+    pub(super) fn of(known: &Known<'_>, shards: &[ShardRow], buckets: &[BucketRow]) -> Self {
         let mut judge = Judge {
             known,
             reported: known.problems().map(|(_, one)| (one.kind, one.shard, one.node)).collect(),
@@ -86,6 +91,7 @@ impl Verdict {
         known.cluster.members.iter().for_each(|member| judge.member(member));
         shards.iter().for_each(|shard| judge.shard(shard));
         judge.votes(shards);
+        judge.largest_buckets(buckets);
         let mut problems = merged(&judge.problems, known);
         problems.sort_by_key(|one| (one.kind != ProblemKind::MemberLost, Reverse(one.severity)));
         let state = match problems.iter().filter_map(|one| one.severity).max() {
@@ -287,6 +293,29 @@ impl Judge<'_> {
                 };
                 self.problems.push((Some(*node), problem));
             }
+        }
+    }
+
+    /// Names the buckets that take most of the full disks.
+    fn largest_buckets(&mut self, buckets: &[BucketRow]) {
+        let full = self.known.problems().filter(|(_, problem)| FULL.contains(&problem.kind));
+        let full = BTreeSet::from_iter(full.map(|(node, _)| node));
+        let mut there =
+            Vec::from_iter(buckets.iter().filter(|row| row.holders.iter().any(|node| full.contains(node))));
+        there.sort_by_key(|row| Reverse(row.bytes + row.trash_bytes));
+        let named =
+            there.iter().take(LARGEST_BUCKETS).filter(|row| row.bytes + row.trash_bytes > 0).map(|row| {
+                let trash = Some(row.trash_bytes).filter(|bytes| *bytes > 0);
+                let trash = trash
+                    .map(|bytes| format!(", and {} in the trash", HumanBytes(bytes)))
+                    .unwrap_or_default();
+                format!("{} ({}{trash})", row.name, HumanBytes(row.bytes))
+            });
+        let named = Vec::from_iter(named).join(", ");
+        if !named.is_empty() {
+            let what = format!("the largest buckets on the full disks: {named}");
+            self.notes
+                .push((None, Problem::new(ProblemKind::Other, what, "`ringway bucket list` shows all")));
         }
     }
 

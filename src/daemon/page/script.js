@@ -180,12 +180,32 @@ function showEngines() {
   ], overview.engines);
 }
 
+function showBuckets() {
+  const all = [...overview.buckets ?? []].sort((one, other) => other.bytes + other.trash_bytes - one.bytes - one.trash_bytes);
+  const state = (row) => (row.is_deleted ? "deleted" : row.is_restoring ? "restore unfinished" : null);
+  const keep = (seconds) => (seconds == null ? "default" : seconds ? time(seconds) : "off");
+  at("with-buckets").hidden = !all.length;
+  at("all-buckets").hidden = all.length <= ROWS_MAX;
+  at("all-buckets").textContent = unfolded.has("buckets") ? "Show fewer" : `Show all ${all.length}`;
+  fillTable("buckets", [
+    ["bucket", (row) => make("span", "", row.name, make("span", "faint", state(row) ? ` (${state(row)})` : ""))],
+    ["objects", (row) => row.objects, "number"],
+    ["size", (row) => size(row.bytes), "number"],
+    ["trash", (row) => size(row.trash_bytes), "number"],
+    ["keep", (row) => keep(row.keep_seconds)],
+    ["goes back to", (row) => (row.restorable_since ? new Date(1000 * row.restorable_since).toLocaleString() : null)],
+    ["open uploads", (row) => row.uploads, "number"],
+    ["shard", (row) => row.shard, "number"],
+    ["on nodes", (row) => row.holders.join(", ")],
+  ], unfolded.has("buckets") ? all : all.slice(0, ROWS_MAX));
+}
+
 function showS3() {
   const rows = overview.nodes.filter((row) => row.s3);
   const total = (row, of) => sum(row.s3.operations, of);
   const mean = (row, name) => {
     const found = row.s3.operations.find((one) => one.operation === name);
-    return found ? `${(found.times.sum_micros / found.requests / 1000).toFixed(1)} ms` : null;
+    return found?.requests ? `${(found.times.sum_micros / found.requests / 1000).toFixed(1)} ms` : null;
   };
   at("with-s3").hidden = !rows.length;
   fillTable("s3", [
@@ -265,7 +285,8 @@ function show() {
   at("main").hidden = false;
   const { cluster, node } = overview.cluster;
   fill(at("cluster"), [`cluster ${cluster || "not founded"}, as node ${node} sees it`]);
-  for (const part of [showFindings, showShards, showEngines, showS3, showNodes, showRates, showEvents]) part();
+  const parts = [showFindings, showShards, showEngines, showBuckets, showS3, showNodes, showRates, showEvents];
+  for (const part of parts) part();
 }
 
 async function fetchOverview() {
@@ -312,7 +333,9 @@ function on(id, type, change) {
   });
 }
 
-for (const id of ["findings", "events"]) on(`all-${id}`, "click", () => unfolded.delete(id) || unfolded.add(id));
+for (const id of ["findings", "buckets", "events"]) {
+  on(`all-${id}`, "click", () => unfolded.delete(id) || unfolded.add(id));
+}
 on("previous", "click", () => { firstRow -= ROWS_MAX; });
 on("next", "click", () => { firstRow += ROWS_MAX; });
 on("find", "input", () => { firstRow = 0; });

@@ -3,12 +3,14 @@
 
 use std::future::ready;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::{try_join, try_join_all};
 use futures_util::{FutureExt, TryStreamExt};
 use hyper::StatusCode;
 use ringway::ids::SegmentId;
+use ringway::internal::buckets::DELETED_BUCKET;
 use ringway::{Batch, ChangeError, Condition, NodeId, Shard, ShardId};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_text};
@@ -23,8 +25,6 @@ use super::wire::error::{Code, Error, Result};
 use super::wire::names::{RECORDS, record_of};
 use super::wire::xml::{Element, Xml};
 
-/// Label of the file that a deleted bucket leaves.
-const DELETED: &str = "s3.deleted-bucket";
 const LISTED_MAX: usize = 10_000;
 /// Most files that one batch adopts. With the longest paths and labels, that fits into an entry of the log.
 const ADOPTED_MAX: usize = 32;
@@ -72,7 +72,8 @@ async fn explained<T>(shard: &Shard, bucket: &str, done: Result<T>) -> Result<T>
 }
 
 pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
-    let (bucket, asked) = (&call.head.bucket, Payload::of_request(call, body, None)?.document().await?);
+    let bucket = &call.head.bucket;
+    let asked = Payload::of_request(call, body, None)?.document().await?;
     if !asked.is_empty() {
         let wishes = Element::parse(&asked, "CreateBucketConfiguration")?.children;
         let is_plain = |wish: &Element| wish.name == "LocationConstraint" || wish.children.is_empty();
@@ -81,51 +82,72 @@ pub(super) async fn create(call: &Call, shard: &Shard, body: Body) -> Result<Ans
             "CreateBucket takes only a region: a bucket has no tags, zone or type",
         )?;
     }
+    let adoption = call.rules.settings.adopts_folders.then(|| Attempt::plain(call));
+    if !make(shard, bucket, &attempt(call), adoption.as_ref()).await? {
+        attempt(call).end_earlier(shard).await?;
+    }
+    Ok(created(bucket))
+}
+
+/// Makes a bucket as CreateBucket does, for an operator. Returns false if it exists.
+///
+/// # Errors
+/// The status of HTTP that S3 would answer with, and the reason.
+pub(crate) async fn make_bucket(
+    shard: &Shard,
+    bucket: &str,
+    adopts: bool,
+) -> std::result::Result<bool, (u16, String)> {
+    let attempt = Attempt { token: None, turn: None, has_left: Arc::new(|| false) };
+    let made = make(shard, bucket, &attempt, adopts.then_some(&attempt)).await;
+    made.map_err(|error| (error.code.status().as_u16(), error.message))
+}
+
+/// Makes a bucket, and returns false if it exists. With an `adoption`, the bucket takes the files in its folder over.
+async fn make(shard: &Shard, bucket: &str, attempt: &Attempt, adoption: Option<&Attempt>) -> Result<bool> {
     let (record, folder) =
         (record_of(bucket), format!("the shard has other files under the name {bucket:?}"));
     for _ in 0..RACES_MAX {
         if find(shard, &record).await?.is_some() {
-            attempt(call).end_earlier(shard).await?;
-            return Ok(created(bucket));
+            return Ok(false);
         }
         let left = find(shard, bucket).await?;
-        let is_ours = left.as_ref().is_none_or(|file| file.labels.iter().any(|(name, _)| name == DELETED));
+        let is_ours =
+            left.as_ref().is_none_or(|file| file.labels.iter().any(|(name, _)| name == DELETED_BUCKET));
         Code::BucketAlreadyExists.unless(is_ours, &folder)?;
-        if call.rules.settings.adopts_folders {
-            adopt(call, shard, bucket).await?;
+        if let Some(adoption) = adoption {
+            adopt(adoption, shard, bucket).await?;
         }
         let batch = || async {
             let batch = Batch::new().require(Condition::not_registered(&record));
             let batch = match &left {
                 Some(file) => batch.require(Condition::segment(bucket, file.id)).delete(bucket),
-                None if call.rules.settings.adopts_folders => {
-                    batch.require(Condition::not_registered(bucket))
-                }
+                None if adoption.is_some() => batch.require(Condition::not_registered(bucket)),
                 // The manifest refuses this file if the folder has any.
                 None => batch.require(Condition::not_registered(bucket)).put(bucket, "").delete(bucket),
             };
             Ok(batch.put(&record, ""))
         };
-        match attempt(call).commit(shard, batch).await {
+        match attempt.commit(shard, batch).await {
             Err(ChangeError::ConditionFailed { .. }) => {}
             Err(error @ ChangeError::Refused { .. }) if !error.is_superseded() => {
                 return Err(Code::BucketAlreadyExists
                     .because(folder + "; `s3.adopt_folders` lets a bucket take them over"));
             }
-            done => return Ok(done.map(|()| created(bucket))?),
+            done => return Ok(done.map(|()| true)?),
         }
     }
     Err(conflict())
 }
 
 /// Makes objects of the registered files in a bucket's folder. Their origin would keep them after a deletion.
-async fn adopt(call: &Call, shard: &Shard, bucket: &str) -> Result<()> {
+async fn adopt(attempt: &Attempt, shard: &Shard, bucket: &str) -> Result<()> {
     let registered = shard.list(format!("{bucket}/")).try_filter(|info| ready(info.origin != NodeId(0)));
     let mut batches = pin!(registered.try_chunks(ADOPTED_MAX));
     while let Some(some) = batches.try_next().await.map_err(|failed| failed.1)? {
         let batch =
             || ready(Ok(some.iter().fold(Batch::new(), |batch, one| batch.rename(&one.path, &one.path))));
-        Attempt::plain(call).commit(shard, batch).await?;
+        attempt.commit(shard, batch).await?;
     }
     Ok(())
 }
@@ -143,7 +165,7 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
     let id = id(shard, bucket).await?;
     let batch = || async {
         let batch = Batch::new().require(Condition::registered(&record)).delete(&record);
-        Ok(batch.put(bucket, "").label(DELETED, ""))
+        Ok(batch.put(bucket, "").label(DELETED_BUCKET, ""))
     };
     match attempt(call).commit(shard, batch).await {
         Err(ChangeError::ConditionFailed { .. }) => {

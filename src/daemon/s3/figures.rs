@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::call::Service;
 use super::in_progress::oldest_moving;
+use super::rules::Settings;
 use super::wire::error::Code;
 use super::wire::operation::Operation;
 
@@ -106,6 +107,12 @@ pub(crate) fn status(shards: &[ShardHealth]) -> Option<S3Status> {
         uploads_moving: uploads.iter().filter(|upload| upload.is_moving()).count() as u64,
         operations: operations.collect(),
     })
+}
+
+/// Returns the settings of the endpoint, if the node has one.
+pub(crate) fn settings() -> Option<Settings> {
+    let service = lock().service.upgrade()?;
+    Some(service.rules().settings.clone())
 }
 
 /// Returns the work of the endpoint. A node without one has none.

@@ -51,7 +51,9 @@ mod upload_lists;
 mod uploads;
 mod wire;
 
+pub(crate) use buckets::make_bucket;
 pub(crate) use offer::Offer;
 pub(crate) use record::REQUEST_LOG;
 pub(crate) use rules::{CertificateFiles, Key, Keys, Rules, Settings, Tls};
 pub(crate) use server::Server;
+pub(crate) use wire::names::{check_bucket, key_of, place_of, record_of};

@@ -4,10 +4,10 @@ use std::net::Ipv4Addr;
 
 use ring::digest::{SHA256, digest};
 
+pub(crate) use ringway::internal::buckets::BUCKET_RECORDS as RECORDS;
+
 use super::error::{Code, Result};
 
-/// Folder with the record of each bucket.
-pub(crate) const RECORDS: &str = ".ringway-buckets/";
 /// Name of the file that stands for a key which ends with `/`.
 pub(crate) const FOLDER_MARKER: &str = ".ringway-folder";
 /// Beginnings of the names that Ringway keeps for itself.

@@ -1,0 +1,164 @@
+//! Messages between `ringway bucket restore` and the node that restores (docs/reference/http.md).
+
+use ringway::internal::buckets::BucketVersion;
+use serde::{Deserialize, Serialize};
+
+/// Most keys that the progress names.
+const NAMED_MAX: usize = 1000;
+
+/// Request of the command. Each may be repeated.
+#[derive(Serialize, Deserialize, Clone, Default)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct RestoreStep {
+    /// Name that the command has drawn for this run.
+    pub(crate) job: String,
+    /// Node that has the job, from the first answer on.
+    pub(crate) node: Option<u64>,
+    /// Order, in the first request.
+    pub(crate) order: Option<Order>,
+    /// Further keys of a backup, and whether still more follow.
+    pub(crate) keys: Vec<BucketVersion>,
+    pub(crate) has_more: bool,
+    /// Whether the plan is to be carried out. `None` leaves that open.
+    pub(crate) confirmed: Option<bool>,
+    /// Pieces that the node has wanted in this round.
+    pub(crate) round: u64,
+    pub(crate) pieces: Vec<FedPiece>,
+}
+
+/// What to restore.
+#[derive(Serialize, Deserialize, Clone, Default)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Order {
+    pub(crate) bucket: String,
+    /// Bucket that gets the keys, if that is another one.
+    pub(crate) target: Option<String>,
+    pub(crate) prefix: String,
+    /// Time in seconds since 1970, and the words that a person gave for it.
+    pub(crate) at: u64,
+    pub(crate) words: String,
+    /// Name of the backup whose keys and contents the command sends.
+    pub(crate) backup: Option<String>,
+    /// Whether that backup lacks keys.
+    pub(crate) is_incomplete: bool,
+    /// Whether the restore goes on without the versions that are lacking.
+    pub(crate) partial: bool,
+}
+
+/// Piece of a backup's content in Base64, or the reason why the command cannot read it.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct FedPiece {
+    pub(crate) content: Option<String>,
+    pub(crate) error: Option<String>,
+}
+
+/// Piece of a backup's content that the node waits for.
+#[derive(Serialize, Deserialize, Clone)]
+pub(crate) struct WantedPiece {
+    pub(crate) root: String,
+    pub(crate) offset: u64,
+    pub(crate) bytes: u64,
+}
+
+/// Phase of a restore.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Phase {
+    #[default]
+    Planning,
+    /// The plan waits for its confirmation.
+    Planned,
+    Restoring,
+    /// The plan is carried out, but for the named keys.
+    Done,
+    /// The nodes lack a note or a content, and nothing was changed.
+    Lacking,
+    /// The disks lack room.
+    Full,
+    /// A node or a leader did not answer.
+    Unavailable,
+    /// The restore has ended for another reason.
+    Failed,
+}
+
+/// Plan of a restore, and how far it has come.
+#[derive(Serialize, Deserialize, Clone, Default)]
+pub(crate) struct RestoreProgress {
+    /// Node that restores.
+    pub(crate) node: u64,
+    pub(crate) phase: Phase,
+    /// Time of the state, and the last entry of the log in it that has changed these keys.
+    pub(crate) at: u64,
+    pub(crate) index: Option<u64>,
+    /// Whether an earlier run has begun this restore.
+    pub(crate) is_resumed: bool,
+    pub(crate) creates_bucket: bool,
+    /// Whether the trash keeps the versions that the restore replaces.
+    pub(crate) can_be_undone: bool,
+    /// Keys of the plan.
+    pub(crate) added: u64,
+    pub(crate) replaced: u64,
+    pub(crate) deleted: u64,
+    pub(crate) unchanged: u64,
+    /// Size of the added and the replaced keys.
+    pub(crate) bytes: u64,
+    /// Changes and bytes that are committed.
+    pub(crate) done: u64,
+    pub(crate) done_bytes: u64,
+    /// Bytes of a large key that are on their way.
+    pub(crate) moving_bytes: u64,
+    /// Number of keys that are not restored, and the first of them.
+    pub(crate) failed: u64,
+    pub(crate) failures: Vec<Failure>,
+    /// Reason why the restore has ended early.
+    pub(crate) error: Option<String>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) round: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) wanted: Vec<WantedPiece>,
+}
+
+/// Key that is not restored. An empty key stands for keys that nobody knows.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Failure {
+    pub(crate) key: String,
+    pub(crate) why: String,
+}
+
+/// Early end of a restore.
+#[derive(Debug)]
+pub(super) struct Stop(pub(super) Phase, pub(super) String);
+
+impl Order {
+    pub(crate) fn target(&self) -> &str {
+        self.target.as_ref().unwrap_or(&self.bucket)
+    }
+}
+
+impl RestoreProgress {
+    pub(crate) fn fail(&mut self, key: &str, why: impl Into<String>) {
+        self.failed += 1;
+        if self.failures.len() < NAMED_MAX {
+            self.failures.push(Failure { key: key.to_owned(), why: why.into() });
+        }
+    }
+
+    pub(crate) fn changes(&self) -> u64 {
+        self.added + self.replaced + self.deleted
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
+        !matches!(self.phase, Phase::Planning | Phase::Planned | Phase::Restoring)
+    }
+}
+
+impl From<(u16, String)> for Stop {
+    fn from(refusal: (u16, String)) -> Self {
+        Self(if refusal.0 == 503 { Phase::Unavailable } else { Phase::Failed }, refusal.1)
+    }
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn is_zero(number: &u64) -> bool {
+    *number == 0
+}

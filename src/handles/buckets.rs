@@ -1,0 +1,208 @@
+//! Questions about buckets to this node's manifests and to its trash. All calls block.
+
+use super::engine::Engine;
+use super::shard::Shard;
+use crate::buckets::{BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL};
+use crate::ids::{Nanos, SegmentId, ShardId, UnixNanos};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::manifest::Entry;
+use crate::node::calls::read::enter;
+use crate::node::state::request::ask_core;
+use crate::segment::{SegmentVersion, TrashIndex, TrashNote, TrashState};
+use crate::shard;
+use crate::types::buckets::{
+    BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
+};
+use crate::types::error::LocateError;
+use crate::types::reply::NoAnswer;
+use crate::uring::{Core, Room};
+
+/// Bytes of paths and labels after which a page ends.
+const PAGE_BYTES: usize = 256 << 10;
+/// Notes that one page looks at. The cores wait for the table meanwhile.
+const LOOKS_MAX: usize = 8192;
+
+/// Buckets as one node knows them.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalBuckets<'a>(pub &'a Engine);
+
+#[expect(clippy::missing_errors_doc, reason = "each call fails only if the node does not answer")]
+impl LocalBuckets<'_> {
+    /// Returns the buckets of each shard that has any, in its manifest or in the trash. No key is read.
+    pub fn figures(self) -> Result<Vec<ShardBuckets>, NoAnswer> {
+        let shards = (0..self.0.config().shards).filter_map(|id| self.0.shard(ShardId(id)).ok());
+        let ask =
+            |shard: Shard| (shard.id(), shard.ask(async |shard| Ok::<_, LocateError>(live_buckets(shard))));
+        let asked = Vec::from_iter(shards.map(ask));
+        let trash = self.trash()?;
+        let mut all = Vec::new();
+        for (id, reply) in asked {
+            let mut figures = reply.wait().unwrap_or(ShardBuckets { shard: id.0, ..ShardBuckets::default() });
+            if let Some(trash) = &trash {
+                (figures.noted_era, figures.noted) = trash.ranges_of(id, "");
+                figures.trashed = Vec::from_iter(trash.buckets(id).into_iter().map(|one| TrashedBucket {
+                    name: one.bucket,
+                    files: one.room.inodes,
+                    bytes: one.room.bytes,
+                    existed_at: one.existed_at,
+                    whole: one.whole,
+                }));
+            }
+            if figures.applied.is_some() || figures.noted_era > 0 {
+                all.push(figures);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the notes of a bucket's record and of its keys with a prefix, after the position `next` of a page.
+    pub fn notes(
+        self,
+        shard: ShardId,
+        bucket: &str,
+        prefix: &str,
+        after: Option<&str>,
+    ) -> Result<NotePage, NoAnswer> {
+        let Some(trash) = self.trash()? else { return Ok(NotePage::default()) };
+        let record = format!("{BUCKET_RECORDS}{bucket}");
+        let keys = format!("{bucket}/{prefix}");
+        let (era, before) = trash.ranges_of(shard, bucket);
+        let mut notes = Vec::new();
+        let mut last = None;
+        let mut looks = 0;
+        let mut bytes = 0;
+        let has_more = trash.look_after(shard, after.and_then(SegmentVersion::parse), &mut |note, state| {
+            if note.path.starts_with(&keys) || *note.path == record {
+                let note = bucket_note(note, state);
+                bytes += text_bytes(&note.version);
+                notes.push(note);
+            }
+            last = Some(note.version);
+            looks += 1;
+            looks < LOOKS_MAX && bytes < PAGE_BYTES && notes.len() < PAGE_ENTRIES_MAX
+        });
+        let (era_after, after) = trash.ranges_of(shard, bucket);
+        let ranges = [before, if era_after == era { after } else { Vec::new() }];
+        Ok(NotePage { notes, next: last.filter(|_| has_more).map(|last| last.to_string()), era, ranges })
+    }
+
+    /// Lets the trash keep all versions of a bucket for some time from now on. A time of 0 ends that.
+    pub fn hold(self, shard: ShardId, bucket: &str, time: Nanos) -> Result<(), NoAnswer> {
+        let bucket = bucket.to_owned();
+        let held = ask_core(self.0.first_core(), async move |node| {
+            let until = UnixNanos(Core::current().wall().0.saturating_add(time.0));
+            node.trash.iter().for_each(|trash| trash.index().hold(shard, &bucket, until));
+            Ok(())
+        });
+        held.wait()
+    }
+
+    /// Returns the room for a restore into a bucket, if the node knows it.
+    pub fn room(self, shard: ShardId, bucket: &str) -> Result<Option<BucketRoom>, NoAnswer> {
+        let bucket = bucket.to_owned();
+        let pair = |room: Room| [room.bytes, room.inodes];
+        let told = ask_core(self.0.first_core(), async move |node| {
+            let Some(trash) = &node.trash else { return Ok(None) };
+            Ok(trash.room_for_restore(shard, &bucket).await.map(|room| BucketRoom {
+                free: pair(room.free),
+                for_undoing: room.for_undoing.map(pair),
+                beside_undoing: pair(room.beside_undoing),
+            }))
+        });
+        told.wait()
+    }
+
+    fn trash(self) -> Result<Option<TrashIndex>, NoAnswer> {
+        let index = ask_core(self.0.first_core(), async |node| {
+            Ok(node.trash.as_ref().map(|one| one.index().clone()))
+        });
+        index.wait()
+    }
+}
+
+/// Returns the versions whose paths begin with a text, from a path on. The page is as current as a `get`.
+///
+/// # Errors
+/// Those of a `get`.
+pub fn live_versions(shard: &Shard, prefix: String, from: String) -> Result<LivePage, LocateError> {
+    let scope = shard.scope();
+    let page = shard.ask(async move |shard| {
+        let index = enter(shard, &scope).await?;
+        let state = shard.replica.manifest();
+        let entries = state.by_path(&from).into_iter().chain(state.after_path(Some(&from)));
+        let mut entries = entries.take_while(|entry| entry.path().as_str().starts_with(&prefix));
+        let mut versions = Vec::new();
+        let mut bytes = 0;
+        while bytes < PAGE_BYTES && versions.len() < PAGE_ENTRIES_MAX {
+            let Some(entry) = entries.next() else { break };
+            let version = live_version(entry);
+            bytes += text_bytes(&version);
+            versions.push((version, entry.dated_at.0));
+        }
+        Ok(LivePage {
+            versions,
+            has_more: entries.next().is_some(),
+            index: index.0,
+            clock: state.clock().cloned(),
+        })
+    });
+    page.wait()
+}
+
+fn live_buckets(shard: &shard::Shard) -> ShardBuckets {
+    let state = shard.replica.manifest();
+    let live = shard.buckets.sizes().into_iter().filter_map(|(name, size)| {
+        let of = |folder: &str| state.by_path(&format!("{folder}{name}"));
+        let record = of(BUCKET_RECORDS)?;
+        Some(LiveBucket {
+            objects: size.objects,
+            bytes: size.bytes,
+            uploads: shard.uploads.count_of(record.id),
+            created: record.dated_at.0,
+            keep_seconds: of(BUCKET_SETTINGS).and_then(|settings| settings.label(KEEP_LABEL)?.parse().ok()),
+            is_restoring: of(BUCKET_RESTORES).is_some(),
+            name,
+        })
+    });
+    ShardBuckets {
+        shard: shard.id().0,
+        applied: Some(state.applied().0),
+        era: state.clock().map(|clock| clock.era.time),
+        live: live.collect(),
+        ..ShardBuckets::default()
+    }
+}
+
+fn live_version(entry: &Entry) -> BucketVersion {
+    BucketVersion {
+        path: entry.path().as_str().to_owned(),
+        id: pair_of(entry.id),
+        root: entry.root.to_string(),
+        bytes: entry.bytes,
+        labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+    }
+}
+
+fn bucket_note(note: &TrashNote, state: TrashState) -> BucketNote {
+    let version = BucketVersion {
+        path: note.path.to_string(),
+        id: pair_of(note.version.id),
+        root: note.version.root.to_string(),
+        bytes: note.bytes,
+        labels: note.labels_and_put().0.to_vec(),
+    };
+    BucketNote {
+        version,
+        life: note.past.life(),
+        is_kept: state == TrashState::Kept,
+        is_pending: state == TrashState::Expected,
+    }
+}
+
+fn pair_of(id: SegmentId) -> (u64, u32) {
+    (id.index.0, id.ordinal)
+}
+
+fn text_bytes(version: &BucketVersion) -> usize {
+    version.path.len() + version.labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>()
+}
