@@ -36,6 +36,8 @@ pub enum Broken {
     FloorIgnored,
     /// A snapshot is stored before the notes of the trash that no start makes again.
     NotesOutrun,
+    /// A node notes the removal of a bucket's version only if it has the file.
+    NotesNeedFiles,
     /// A change of the voters does not raise the floor.
     FloorIgnoresVoters,
     /// An object keeps its proposer's time, also if it replaces a newer one.

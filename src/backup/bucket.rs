@@ -87,16 +87,14 @@ pub fn saved_bucket(
             }
         }
     }
-    let gaps = backup.document.missing.iter().filter(|gap| gap.shard == part.shard);
-    let gaps = gaps.filter(|gap| gap.path.as_ref().is_none_or(|path| path.starts_with(&keys)));
-    saved.lacking.extend(
-        gaps.map(|gap| (gap.path.clone().unwrap_or_default(), format!("it was not backed up: {}", gap.why))),
-    );
-    if part.stale {
-        saved
-            .lacking
-            .push((String::new(), "the backup of the shard may lack acknowledged changes".to_owned()));
-    }
+    saved.lacking.extend(gaps_of(backup, part, &keys));
+    let lacks_shard = |newer: &&Backup| {
+        newer.document.missing.iter().any(|gap| gap.shard == part.shard && gap.path.is_none())
+    };
+    let newer = all.iter().rev().take_while(|newer| newer.name != backup.name).filter(is_early);
+    saved.lacking.extend(newer.filter(lacks_shard).map(|newer| {
+        (String::new(), format!("the newer backup {} lacks the shard of the bucket", newer.name))
+    }));
     let is_meant = |name: &str| {
         name > &*backup.name && at.is_none_or(|at| time_of(name).is_none_or(|time| time.unsigned_abs() <= at))
     };
@@ -116,6 +114,15 @@ impl SavedBucket {
         file.read_exact_at(&mut part, offset)?;
         Ok(part)
     }
+}
+
+/// Returns what a backup says that it lacks of the keys with this beginning.
+fn gaps_of(backup: &Backup, part: &ShardPart, keys: &str) -> impl Iterator<Item = (String, String)> {
+    let gaps = backup.document.missing.iter().filter(|gap| gap.shard == part.shard);
+    let gaps = gaps.filter(move |gap| gap.path.as_ref().is_none_or(|path| path.starts_with(keys)));
+    let stale = (String::new(), "the backup of the shard may lack acknowledged changes".to_owned());
+    gaps.map(|gap| (gap.path.clone().unwrap_or_default(), format!("it was not backed up: {}", gap.why)))
+        .chain(part.stale.then_some(stale))
 }
 
 fn seconds_of(backup: &Backup) -> Option<u64> {

@@ -10,6 +10,9 @@ const ABSORBED: u64 = Nanos::SECOND.0;
 /// Lead over the present from which a reading is known to be wrong.
 const LEAD_MAX: u64 = 15 * 60 * Nanos::SECOND.0;
 
+/// Most time on each side of a setback that counts as doubtful.
+const MARGIN_MAX: u64 = 86_400 * Nanos::SECOND.0;
+
 /// Entry of a log, with the log's time there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -56,7 +59,7 @@ pub struct LogClock {
     pub doubted_until: u64,
 }
 
-/// Times that the log has passed more than once, so that they name no single entry.
+/// Times that name no single entry for certain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Doubt {
     /// First such time.
@@ -96,27 +99,37 @@ impl LogClock {
         if self.setbacks.len() > Self::SETBACKS_MAX {
             let lowest = (0..self.setbacks.len()).min_by_key(|at| self.setbacks[*at].from);
             let lost = self.setbacks.remove(lowest.expect("the list is not empty"));
-            self.doubted_until = self.doubted_until.max(lost.from);
+            self.doubted_until = self.doubted_until.max(lost.doubt().until);
         }
     }
 
     /// Returns the place of the log at a time. `present` is the time of the caller's clock.
     ///
     /// # Errors
-    /// The log has passed that time twice, and neither clock is known to be wrong.
+    /// The time is near a setback, and neither clock is known to be wrong.
     pub fn moment(&self, time: u64, present: u64) -> Result<Moment, Doubt> {
         if time < self.doubted_until {
             return Err(Doubt { from: 0, until: self.doubted_until });
         }
         let mut floor = if time >= self.era.time { self.era.index } else { 0 };
-        for Setback { to, from } in self.setbacks.iter().filter(|one| (one.to.time..one.from).contains(&time))
-        {
-            if *from <= present.saturating_add(LEAD_MAX) {
-                return Err(Doubt { from: to.time, until: *from });
+        for setback in &self.setbacks {
+            let doubt = setback.doubt();
+            if setback.from > present.saturating_add(LEAD_MAX) {
+                floor = if time >= setback.to.time { setback.to.index } else { floor };
+            } else if (doubt.from..doubt.until).contains(&time) {
+                return Err(doubt);
             }
-            floor = to.index;
         }
         Ok(Moment { time, floor, ceiling: u64::MAX })
+    }
+}
+
+impl Setback {
+    /// Returns the times that the log has passed twice, and as many on each side. The wrong clock was either ahead
+    /// before the setback, or behind after it, and has misdated the entries of those times.
+    fn doubt(self) -> Doubt {
+        let margin = self.from.saturating_sub(self.to.time).min(MARGIN_MAX);
+        Doubt { from: self.to.time.saturating_sub(margin), until: self.from.saturating_add(margin) }
     }
 }
 

@@ -88,3 +88,14 @@ fn a_key_and_a_record_name_their_bucket_and_a_plain_file_names_none() {
     let paths = ["lake/t/1", ".ringway-buckets/lake", "lake"];
     assert_eq!(paths.map(bucket_of), [Some("lake"), Some("lake"), None]);
 }
+
+#[test]
+fn the_times_that_a_slow_or_a_fast_leader_has_misdated_are_doubted() {
+    let minutes = |count: u64| START + count * 60 * SECOND;
+    // From minute 120 to minute 150, the leader's clock is an hour behind, or an hour ahead.
+    for readings in [[0, 119, 60, 80, 150], [0, 119, 180, 209, 150]] {
+        let (clock, _) = log_of(&readings.map(minutes));
+        assert!(clock.moment(minutes(130), minutes(300)).is_err(), "{readings:?}");
+        assert!(clock.moment(minutes(290), minutes(300)).is_ok(), "{readings:?}");
+    }
+}

@@ -86,12 +86,14 @@ impl LocalBuckets<'_> {
         Ok(NotePage { notes, next: last.filter(|_| has_more).map(|last| last.to_string()), era, ranges })
     }
 
-    /// Lets the trash keep all versions of a bucket for some time from now on. A time of 0 ends that.
-    pub fn hold(self, shard: ShardId, bucket: &str, time: Nanos) -> Result<(), NoAnswer> {
+    /// Lets the trash keep all versions of a bucket for a restore into a target, from now on. A time of 0 ends that.
+    pub fn hold(self, shard: ShardId, bucket: &str, target: &str, time: Nanos) -> Result<(), NoAnswer> {
         let bucket = bucket.to_owned();
+        let target = target.to_owned();
         let held = ask_core(self.0.first_core(), async move |node| {
-            let until = UnixNanos(Core::current().wall().0.saturating_add(time.0));
-            node.trash.iter().for_each(|trash| trash.index().hold(shard, &bucket, until));
+            let until =
+                UnixNanos(if time.0 == 0 { 0 } else { Core::current().wall().0.saturating_add(time.0) });
+            node.trash.iter().for_each(|trash| trash.index().hold(shard, &bucket, &target, until));
             Ok(())
         });
         held.wait()
@@ -160,7 +162,8 @@ fn live_buckets(shard: &shard::Shard) -> ShardBuckets {
             uploads: shard.uploads.count_of(record.id),
             created: record.dated_at.0,
             keep_seconds: of(BUCKET_SETTINGS).and_then(|settings| settings.label(KEEP_LABEL)?.parse().ok()),
-            is_restoring: of(BUCKET_RESTORES).is_some(),
+            // The object of a restore outlasts a deletion of its bucket.
+            is_restoring: of(BUCKET_RESTORES).is_some_and(|begun| begun.id > record.id),
             name,
         })
     });

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::{fs, io};
 
 use super::shard::Shard;
-use crate::buckets::{BUCKET_RECORDS, DELETED_BUCKET, bucket_of, describes_bucket};
+use crate::buckets::{BUCKET_RECORDS, BUCKET_RESTORES, DELETED_BUCKET, bucket_of, describes_bucket};
 use crate::host::placer::is_staged_name;
 use crate::ids::{Nanos, SegmentId, UnixNanos};
 use crate::manifest::RESERVED_COMPONENT;
@@ -108,7 +108,9 @@ impl Shard {
             let is_needless = if is_left(&object.labels) {
                 has_record(&object.path) || find(&format!("{BUCKET_RECORDS}{}", object.path))?.is_some()
             } else {
-                describes_bucket(&object.path).is_some() && find(&object.path)?.is_some()
+                // No restore of a bucket goes on from a backup.
+                object.path.starts_with(BUCKET_RESTORES)
+                    || (describes_bucket(&object.path).is_some() && find(&object.path)?.is_some())
             };
             wanted.extend((!is_needless).then_some(object));
         }

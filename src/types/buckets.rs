@@ -1,4 +1,4 @@
-//! What one node knows of buckets and their past, as plain values. The program joins those of all members.
+//! Plain values about the buckets of one node, and their past. The program joins those of all members.
 
 use crate::buckets::{Life, LogClock, NotedRange};
 

@@ -35,8 +35,9 @@ pub(crate) enum BucketCommand {
     /// Give a bucket the keys that it had at a time, or in a backup.
     ///
     /// The command shows its plan first. If the nodes lack a version, it names that and changes nothing. Keys that came
-    /// later go to the trash, so another restore undoes this one. Clients see each key change by itself; a key that one
-    /// of them changes meanwhile stays, and is named. An interrupted restore goes on when the command is repeated.
+    /// later go to the trash, so another restore undoes this one. Clients see each key change by itself; what one
+    /// of them writes meanwhile stays, and is named if the plan changes that key. An interrupted restore goes on when
+    /// the command is repeated with the same time.
     Restore(RestoreBucket),
 }
 

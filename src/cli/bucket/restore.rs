@@ -46,7 +46,8 @@ pub(crate) struct RestoreBucket {
     /// Put the keys into this bucket, and leave the other one as it is. It is made if it does not exist.
     #[arg(long = "as", value_name = "NEW", value_parser = bucket_name)]
     target: Option<String>,
-    /// Take the keys from this directory of backups: from the newest backup that has the bucket, up to `--at`.
+    /// Take the keys from this directory of backups: from the newest backup that has the bucket, and had ended by
+    /// `--at`.
     #[arg(long, value_name = "BACKUPS")]
     from: Option<PathBuf>,
     /// Restore what is there, also if the nodes or the backup lack some versions. The exit code is then 9.
@@ -134,7 +135,7 @@ pub(super) fn run(args: &RestoreBucket, output: Output, quiet: bool) -> Result<(
         progress: &progress,
     };
     print(output, &restored, |out| write_result(out, &order, &progress))?;
-    verdict(&progress)
+    verdict(&order, &progress)
 }
 
 impl Run<'_> {
@@ -157,8 +158,7 @@ impl Run<'_> {
             confirm("Restore?", args.yes || (progress.changes() == 0 && !progress.creates_bucket));
         let answer = self.send(RestoreStep { confirmed: Some(confirmed.is_ok()), ..self.step.clone() });
         confirmed?;
-        let interrupted =
-            |failure: Failure| failure.at("the restore is unfinished, and the same command resumes it");
+        let interrupted = |failure: Failure| failure.at(&unfinished(self.order));
         self.follow(answer.map_err(interrupted)?, quiet).map_err(interrupted)
     }
 
@@ -296,7 +296,17 @@ fn write_result(out: &mut dyn Write, order: &Order, progress: &RestoreProgress) 
     Ok(())
 }
 
-fn verdict(progress: &RestoreProgress) -> Result<(), Failure> {
+/// Returns the words for a restore that has begun. An age would mean another time in the next command.
+fn unfinished(order: &Order) -> String {
+    let time = if order.backup.is_some() {
+        String::new()
+    } else {
+        format!(" with `--at {}`", moment::text(order.at))
+    };
+    format!("the restore is unfinished, and the same command{time} resumes it")
+}
+
+fn verdict(order: &Order, progress: &RestoreProgress) -> Result<(), Failure> {
     let exit = match progress.phase {
         Phase::Done if progress.failed == 0 => return Ok(()),
         Phase::Done => return Err(Failure::new(Exit::Incomplete, "some keys were not restored")),
@@ -306,9 +316,9 @@ fn verdict(progress: &RestoreProgress) -> Result<(), Failure> {
         Phase::Planning | Phase::Planned | Phase::Restoring | Phase::Failed => Exit::Failed,
     };
     let rest = match (progress.done, progress.phase) {
-        (0, Phase::Unavailable) => "the same command tries again",
-        (0, _) => "no key was changed",
-        _ => "the restore is unfinished, and the same command resumes it",
+        (0, Phase::Unavailable) => "the same command tries again".to_owned(),
+        (0, _) => "no key was changed".to_owned(),
+        _ => unfinished(order),
     };
     Err(Failure::new(exit, format!("{}; {rest}", shown(progress.error.as_deref().unwrap_or_default()))))
 }

@@ -152,15 +152,7 @@ fn route(
         }
         // The request has a proof of its own, because the new node does not have the secret yet.
         ("POST", "/v1/invite") => duties::invite(engine, access, &request.body()?).map(json),
-        ("POST", "/v1/sync" | "/v1/scrub" | "/v1/restore") => {
-            let body = access.permitted(request)?;
-            let done = match path {
-                "/v1/sync" => sync(engine, &body),
-                "/v1/scrub" => parse(&body).and_then(|args| health::scrub(engine, args)).map(json),
-                _ => parse(&body).and_then(|args| health::restore(engine, args)).map(json),
-            };
-            done.map_err(|refused| elsewhere::named(engine, &body, refused))
-        }
+        ("POST", "/v1/sync" | "/v1/scrub" | "/v1/restore") => mend(engine, path, &access.permitted(request)?),
         ("POST", "/v1/tail-loss" | "/v1/tail-remove") => {
             give_tail_up(engine, path, &access.permitted(request)?)
         }
@@ -178,6 +170,16 @@ fn route(
         _ => Err((404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))),
     };
     text.map(|text| Answer::json(200, text))
+}
+
+/// Mends this node's copy of a shard. A refusal names the nodes that have one.
+fn mend(engine: &Engine, path: &str, body: &str) -> Result<String, Refusal> {
+    let done = match path {
+        "/v1/sync" => sync(engine, body),
+        "/v1/scrub" => parse(body).and_then(|args| health::scrub(engine, args)).map(json),
+        _ => parse(body).and_then(|args| health::restore(engine, args)).map(json),
+    };
+    done.map_err(|refused| elsewhere::named(engine, body, refused))
 }
 
 fn typed(content_type: &'static str, text: String) -> Answer {

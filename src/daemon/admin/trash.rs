@@ -95,12 +95,13 @@ fn restore_anywhere(engine: &Engine, body: String) -> Result<Answer, Refusal> {
     let Some(node) = writer.filter(|node| *node != engine.config().node) else {
         return restore_here(engine, &body);
     };
-    let answer = engine.read_at(node, passed_on("/v1/trash/restore", body), RESTORE_TIME).wait();
+    let answer = engine.read_at(node, passed_on("/v1/trash/restore", body.clone()), RESTORE_TIME).wait();
     let answer = answer.map_err(|error| unavailable(format!("node {node} does not answer: {error}")))?;
-    answer_of("", answer).map_err(|(code, why)| match code {
-        404 => (409, format!("node {node} writes the shard; ask that node")),
-        _ => (code, why),
-    })
+    match answer_of("", answer) {
+        // An older version takes no such request from a member.
+        Err((404, _)) => restore_here(engine, &body),
+        answer => answer,
+    }
 }
 
 /// Restores into a shard that this node holds.

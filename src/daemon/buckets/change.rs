@@ -63,7 +63,8 @@ pub(super) fn check_level(engine: &Engine) -> Result<(), Refusal> {
         level => Err((
             409,
             format!(
-                "this needs level {LEVEL}, and the cluster has {level}; upgrade all nodes, then run `ringway members raise-level`"
+                "this needs level {LEVEL}, and the cluster has {level}; upgrade all nodes, then run \
+                 `ringway members raise-level`"
             ),
         )),
     }

@@ -1,6 +1,7 @@
 //! Reads the contents of a restore from the trashes, from live keys or from the command, and verifies them.
 
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,17 +20,25 @@ use super::past::Place;
 /// that has not landed yet.
 const PENDING_TIME: Duration = Duration::from_secs(30);
 const PENDING_PAUSE: Duration = Duration::from_millis(200);
+/// Time after which a failed read tells of its node, and not of its content.
+const SILENT_TIME: Duration = Duration::from_secs(1);
 /// Most pieces that the command is asked for at a time.
 const PIECES_MAX: usize = 512;
 const DAMAGED: &str = "the content is damaged";
 
 /// Source of the contents of one restore.
 pub(super) struct Contents<'a> {
-    pub(super) engine: &'a Engine,
+    engine: &'a Engine,
     pub(super) job: &'a Job,
     /// Shard of the source, and the places of each root there. `None` if the command has a backup.
-    pub(super) places: Option<(ShardId, BTreeMap<String, Vec<Place>>)>,
+    places: Option<Places>,
+    /// Nodes that have not answered. They are asked last.
+    silent: RefCell<BTreeSet<NodeId>>,
+    /// Whether some content has not come in its time. A partial restore then waits for no further one.
+    has_waited: Cell<bool>,
 }
+
+type Places = (ShardId, BTreeMap<String, Vec<Place>>);
 
 /// Content, or the reason why it cannot be had. The outer error ends the restore.
 pub(super) type Read<T> = Result<Result<T, String>, Stop>;
@@ -42,7 +51,11 @@ enum Way {
     Trash(NodeId, ShardId, (u64, u32)),
 }
 
-impl Contents<'_> {
+impl<'a> Contents<'a> {
+    pub(super) fn new(engine: &'a Engine, job: &'a Job, places: Option<Places>) -> Self {
+        Self { engine, job, places, silent: RefCell::default(), has_waited: Cell::default() }
+    }
+
     /// Returns contents of at most one piece each.
     pub(super) fn read_small(
         &self,
@@ -91,6 +104,10 @@ impl Contents<'_> {
             let mut reasons = Vec::new();
             let mut may_come = false;
             for way in self.ways(version)? {
+                if self.has_waited.get() && self.is_silent(way) {
+                    reasons.push(way.explain("it does not answer"));
+                    continue;
+                }
                 let mut sink = begin()?;
                 match self.copy(version, way, &mut |piece| write(&mut sink, piece))? {
                     Ok(()) => return Ok(Ok(sink)),
@@ -100,10 +117,10 @@ impl Contents<'_> {
                     }
                 }
             }
-            if !may_come {
+            if !may_come || self.has_waited.get() {
                 return Ok(Err(reasons.join("; ")));
             } else if began.elapsed() > PENDING_TIME {
-                // Each further key would wait as long.
+                self.has_waited.set(true);
                 let why = format!("the content of {:?} cannot be read: {}", version.path, reasons.join("; "));
                 return if self.job.order.partial {
                     Ok(Err(why))
@@ -129,7 +146,12 @@ impl Contents<'_> {
             ways.extend(holders.iter().map(|node| Way::Live(*node, *shard, id)));
             ways.extend(holders.iter().map(|node| Way::Trash(*node, *shard, id)));
         }
+        ways.sort_by_key(|way| self.is_silent(*way));
         Ok(ways)
+    }
+
+    fn is_silent(&self, way: Way) -> bool {
+        way.node().is_some_and(|node| self.silent.borrow().contains(&node))
     }
 
     fn copy(
@@ -142,10 +164,14 @@ impl Contents<'_> {
         let mut offset = 0;
         while offset < version.bytes {
             self.job.proceed()?;
+            let asked_at = Instant::now();
             let piece = match self.piece(version, way, offset)? {
                 Ok(piece) if piece.is_empty() => break,
                 Ok(piece) => piece,
-                Err(why) => return Ok(Err(why)),
+                Err(why) => {
+                    self.silent.borrow_mut().extend(way.node().filter(|_| asked_at.elapsed() > SILENT_TIME));
+                    return Ok(Err(why));
+                }
             };
             offset += piece.len() as u64;
             hasher.update(&piece);
@@ -179,6 +205,13 @@ impl Contents<'_> {
 }
 
 impl Way {
+    fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Command => None,
+            Self::Live(node, ..) | Self::Trash(node, ..) => Some(node),
+        }
+    }
+
     fn explain(self, why: &str) -> String {
         match self {
             Self::Command => format!("the backup: {why}"),

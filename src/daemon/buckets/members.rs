@@ -35,8 +35,8 @@ pub(super) enum Question {
     Read { shard: u32, id: (u64, u32), offset: u64 },
     /// Asks for a `NotePage`.
     Notes { shard: u32, bucket: String, prefix: String, after: Option<String> },
-    /// Lets the trash keep the versions of a bucket.
-    Hold { shard: u32, bucket: String, seconds: u64 },
+    /// Lets the trash keep the versions of a bucket, for a restore into a target.
+    Hold { shard: u32, bucket: String, target: String, seconds: u64 },
     /// Asks for a `BucketRoom`, which may be null.
     Room { shard: u32, bucket: String },
     /// Lets the writer of a shard make or set a bucket.
@@ -180,8 +180,8 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
         Question::Notes { shard, bucket, prefix, after } => {
             encode(local.notes(ShardId(*shard), bucket, prefix, after.as_deref()).map_err(unavailable)?)
         }
-        Question::Hold { shard, bucket, seconds } => local
-            .hold(ShardId(*shard), bucket, Nanos::from_secs(*seconds))
+        Question::Hold { shard, bucket, target, seconds } => local
+            .hold(ShardId(*shard), bucket, target, Nanos::from_secs(*seconds))
             .map_err(unavailable)
             .and_then(encode),
         Question::Room { shard, bucket } => encode(local.room(ShardId(*shard), bucket).map_err(unavailable)?),

@@ -26,7 +26,7 @@ pub(crate) struct RestoreStep {
     pub(crate) pieces: Vec<FedPiece>,
 }
 
-/// What to restore.
+/// Keys to restore, and their time.
 #[derive(Serialize, Deserialize, Clone, Default)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Order {

@@ -14,10 +14,13 @@ use ringway::{Nanos, NodeId};
 /// Most places that are tried for one content. Many keys may share it.
 const PLACES_MAX: usize = 16;
 
+/// Lead over this node's clock from which the time of an entry is known to be wrong.
+const LEAD_MAX: u64 = 60 * Nanos::SECOND.0;
+
 /// Log index and ordinal of a segment.
 pub(super) type Id = (u64, u32);
 
-/// What the members know of a bucket's keys.
+/// Versions and notes of a bucket's keys, as the members have told them.
 pub(super) struct Evidence {
     pub(super) live: LivePage,
     removed: BTreeMap<(Id, String), Removed>,
@@ -156,6 +159,16 @@ impl Evidence {
         Some(self.removed.get(&(version.id, version.root.clone()))?.life.filter(counts)?.ended)
     }
 
+    fn first_change_after(&self, moment: Moment) -> Option<Stamp> {
+        let live =
+            self.live.versions.iter().map(|(version, time)| Stamp { index: version.id.0, time: *time });
+        let removed = self.removed.values().filter_map(|one| {
+            let life = one.life.filter(|life| Some(life.era) == self.era())?;
+            Some([Stamp { index: one.version.id.0, time: life.began }, life.ended])
+        });
+        live.chain(removed.flatten()).filter(|stamp| !moment.follows(*stamp)).min()
+    }
+
     /// Returns the place of a time, and the entry after which the notes have no gap. The error says what is lacking.
     fn whole_since(&self, time: u64, present: u64) -> Result<(Moment, Stamp), String> {
         let Some(clock) = &self.live.clock else {
@@ -171,6 +184,12 @@ impl Evidence {
                 text_of(until)
             )
         })?;
+        if let Some(next) = self.first_change_after(moment).filter(|next| next.time > present + LEAD_MAX) {
+            return Err(format!(
+                "the next change after that time is dated {}, by a clock that was ahead, so it may have come earlier",
+                text_of(next.time)
+            ));
+        }
         let ranges = self
             .noted
             .iter()
@@ -194,7 +213,7 @@ impl Evidence {
 }
 
 /// Returns the first whole second from a time on, as `--at` takes it.
-fn text_of(time: u64) -> String {
+pub(super) fn text_of(time: u64) -> String {
     let seconds = std::time::Duration::from_secs(time.div_ceil(Nanos::SECOND.0));
     format_rfc3339_seconds(std::time::UNIX_EPOCH + seconds).to_string()
 }

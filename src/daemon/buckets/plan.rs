@@ -36,7 +36,7 @@ pub(super) struct Plan {
     displaced: [u64; 2],
 }
 
-/// What is known of the content of a wanted version.
+/// Source of a wanted version's content.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Supply {
     Lacking,
@@ -114,7 +114,7 @@ impl Plan {
         if spoils(&dropping) {
             return Err(format!(
                 "the restore could not be undone: it replaces {}, and the trash of node {} has no room for that; give \
-                 the bucket a time with `ringway bucket set --keep`, raise the limits under [trash], or use `--as`",
+                 the bucket a time with `--keep` of `ringway bucket set`, raise the limits under [trash], or use `--as`",
                 size(self.displaced),
                 names(&dropping)
             ));

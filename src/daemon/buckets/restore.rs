@@ -14,13 +14,13 @@ use super::gather;
 use super::job::Job;
 use super::members::{self, Question, ask_each};
 use super::messages::{Order, Phase, Stop};
-use super::past::{PastState, Place};
+use super::past::{PastState, Place, text_of};
 use super::plan::{Plan, Supply};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::s3::{key_of, record_of};
 
 /// Time for which the trashes keep the sources after the last sign of a restore, and the interval of these signs.
-const HOLD_SECONDS: u64 = 3600;
+const HOLD_SECONDS: u64 = 86_400;
 const HOLD_AGAIN: Duration = Duration::from_secs(60);
 /// Time-out of each wait of a commit in which no bytes move.
 const COMMIT_TIME: Nanos = Nanos::from_secs(20);
@@ -69,7 +69,7 @@ pub(super) fn run(engine: &Engine, job: &Job) -> Result<(), Stop> {
     restore.hold(HOLD_SECONDS);
     let result = restore.run();
     // An interrupted restore keeps its sources, so that it can be resumed.
-    let is_open = find(&restore.target.stale(), &restore.path()).map_or(true, |begun| begun.is_some());
+    let is_open = find(&restore.target, &restore.path()).map_or(true, |begun| begun.is_some());
     if !is_open {
         restore.hold(0);
     }
@@ -114,13 +114,14 @@ impl Restore<'_> {
         });
         self.show(&plan, gap)?;
         self.job.confirm()?;
-        if plan.steps.is_empty() && !creates_bucket && !is_resumed {
+        // A restore without changes still ends an unfinished one.
+        if plan.steps.is_empty() && !creates_bucket && find(&self.target, &self.path())?.is_none() {
             return Ok(());
         }
         self.carry_out(&plan, places, begun)
     }
 
-    /// Returns the restore that this one continues: one of the same keys, whose time was given in the same way.
+    /// Returns the restore that this one continues: one of the same keys and the same time.
     fn earlier(&self) -> Result<Option<Begun>, Stop> {
         let path = self.path();
         let read =
@@ -132,11 +133,24 @@ impl Restore<'_> {
         };
         let record = find(&self.target, &record_of(self.order.target()))?.map(|record| record.id.to_string());
         let Order { bucket, prefix, backup, words, at, .. } = self.order;
-        Ok(begun.filter(|begun| {
+        let begun = begun.filter(|begun| {
             (&begun.bucket, &begun.prefix, &begun.backup) == (bucket, prefix, backup)
-                && (begun.at == *at || (begun.words == *words && !words.is_empty()))
                 && Some(&begun.record) == record.as_ref()
-        }))
+        });
+        match begun {
+            Some(begun) if begun.at == *at => Ok(Some(begun)),
+            // Words such as `2h` mean another time now. Only the operator knows which of the two is wanted.
+            Some(begun) if begun.words == *words && !words.is_empty() => {
+                let [earlier, present] =
+                    [begun.at, *at].map(|at| text_of(at.saturating_mul(Nanos::SECOND.0)));
+                let why = format!(
+                    "a restore to {words:?} is unfinished; `--at {earlier}` resumes it, and `--at {present}` \
+                     begins another"
+                );
+                Err(Stop(Phase::Failed, why))
+            }
+            Some(_) | None => Ok(None),
+        }
     }
 
     fn wanted(&self, earlier: Option<Begun>) -> Result<Wanted, Stop> {
@@ -255,11 +269,7 @@ impl Restore<'_> {
             "a restore begins"
         );
         let places = begun.backup.is_none().then_some((self.source, places));
-        let writer = Writer {
-            shard: &shard,
-            contents: Contents { engine: self.engine, job: self.job, places },
-            record,
-        };
+        let writer = Writer { shard: &shard, contents: Contents::new(self.engine, self.job, places), record };
         let mut held_at = Instant::now();
         let mut rest = &plan.steps[..];
         while !rest.is_empty() {
@@ -271,8 +281,8 @@ impl Restore<'_> {
         }
         let failed = self.job.note(|progress| progress.failed);
         tracing::info!(bucket, failed, "a restore has ended");
-        // A repetition may bring the keys that have failed.
-        if failed == 0 || self.order.partial {
+        // A repetition may bring the keys that have failed, but would take no new name that has keys.
+        if failed == 0 || self.order.partial || bucket == self.order.bucket {
             commit(&shard, || Batch::new().delete(self.path())).map_err(stop_for)?;
         }
         Ok(())
@@ -280,7 +290,9 @@ impl Restore<'_> {
 
     /// Lets every trash keep the versions of the source for some seconds from now on.
     fn hold(&mut self, seconds: u64) {
-        let question = Question::Hold { shard: self.source.0, bucket: self.order.bucket.clone(), seconds };
+        let bucket = self.order.bucket.clone();
+        let target = self.order.target().to_owned();
+        let question = Question::Hold { shard: self.source.0, bucket, target, seconds };
         for (node, answer) in ask_each::<()>(self.engine, &self.nodes.clone(), &question) {
             if let Err((_, why)) = answer {
                 self.nodes.retain(|one| *one != node);

@@ -192,3 +192,14 @@ fn the_pages_of_a_member_have_each_bucket_once_and_the_furthest_manifest_counts(
     let rows = rows(&BTreeMap::from([(0, BTreeMap::from([(1, all), (2, lagging)]))]));
     assert_eq!((rows.len(), &rows[0].holders), (5000, &vec![1, 2]));
 }
+
+#[test]
+fn a_time_before_a_change_that_is_dated_in_the_future_is_a_gap() {
+    let log = Log::drawn(&mut Chance(1));
+    let mut evidence = log.evidence(&[NotedRange { from: stamp(0), to: LAST }]);
+    let ahead =
+        BucketVersion { path: "lake/ahead".to_owned(), id: (LAST + 1, 0), ..BucketVersion::default() };
+    evidence.live.versions.push((ahead, 1 << 50));
+    assert_eq!(evidence.state_at(15, 1000, LAST).gap, None);
+    assert!(evidence.state_at(500, 1000, LAST).gap.is_some_and(|gap| gap.contains("a clock that was ahead")));
+}

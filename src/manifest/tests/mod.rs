@@ -12,7 +12,10 @@ mod snapshots;
 mod streams;
 
 use super::attempts::AttemptRecord;
-use super::format::{HeadWithChange, HeadWithFence, HeadWithFloor, HeadWithGrowing, HeadWithReceipts, Part};
+use super::format::{
+    DatedEntries, HeadWithChange, HeadWithClock, HeadWithFence, HeadWithFloor, HeadWithGrowing,
+    HeadWithReceipts, Part,
+};
 use super::receipt::Receipt;
 use super::{
     Command, CommandV3, CommandV5, CommandV9, CommandV10, CommandV13, CommandV16, GrowingFile, Outcome,
@@ -39,6 +42,8 @@ fn the_archived_types_keep_their_sizes() {
         size_of::<rkyv::Archived<CommandV16>>(),
         size_of::<rkyv::Archived<HeadWithFloor>>(),
         size_of::<rkyv::Archived<AttemptRecord>>(),
+        size_of::<rkyv::Archived<HeadWithClock>>(),
+        size_of::<rkyv::Archived<DatedEntries>>(),
     ];
-    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72, 104, 136, 152, 32]);
+    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72, 104, 136, 152, 32, 200, 24]);
 }

@@ -46,6 +46,27 @@ fn an_empty_state_has_a_snapshot_too() {
 }
 
 #[test]
+fn the_time_of_the_log_and_of_each_entry_outlasts_a_snapshot() {
+    for seed in 0..20 {
+        let mut chance = Chance(seed);
+        let mut state = State::new();
+        for round in 1..200 {
+            let command = some_command(&mut chance, round).encode();
+            // The first entries are from below level 17, and the leaders' clocks differ by up to three seconds.
+            let reading = (round > 100).then(|| UnixNanos((round + chance.below(4)) * 1_000_000_000));
+            state.dated(LogIndex(round), reading, |state| state.apply(LogIndex(round), &command));
+        }
+        let installed = install(&parts(&mut state, 500)).expect("our own");
+        assert!(state.clock().is_some_and(|clock| !clock.setbacks.is_empty()), "seed {seed}");
+        assert_eq!(installed.clock(), state.clock(), "seed {seed}");
+        let times =
+            |state: &State| Vec::from_iter(state.entries(None).map(|entry| (entry.id, entry.dated_at)));
+        assert_eq!(times(&installed), times(&state), "seed {seed}");
+        assert!(times(&state).iter().all(|(id, time)| (id.index.0 > 100) == (time.0 > 0)), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_replaced_state_is_freed_in_small_pieces() {
     let mut state = install(&some_parts()).expect("our own");
     let count = state.len();

@@ -69,6 +69,17 @@ impl Store {
         }
     }
 
+    /// Returns the era and the ranges of a bucket's notes, and those notes, for a checker.
+    #[cfg(feature = "sim")]
+    #[must_use]
+    pub fn notes_of_bucket(&self, bucket: &str) -> Option<(u64, Vec<NotedRange>, Vec<TrashNote>)> {
+        self.change_trash(|table, shard| {
+            let bin = table.bins.get(&shard)?;
+            let notes = bin.items.values().map(|(note, _)| note).filter(|note| note.bucket() == Some(bucket));
+            Some((bin.history.noted.era, bin.history.ranges_of(bucket).collect(), notes.cloned().collect()))
+        })
+    }
+
     fn change_trash<T>(&self, change: impl FnOnce(&mut Table, ShardId) -> Option<T>) -> Option<T> {
         let (trash, shard) = self.0.trash.as_ref()?;
         change(&mut trash.index().lock(), *shard)
@@ -86,24 +97,20 @@ impl Trash {
         let owner = Some((shard, bucket.into()));
         let yielding = table.unprotected(number, now);
         let free = space.room(Reach::ToReserve).plus(yielding);
-        let files_max = table.rules.max_files as u64;
-        let (for_undoing, beside_undoing) = match table.bins.get(&shard)?.history.rules(bucket).keep {
-            Some(_) => (Room { bytes: u64::MAX, inodes: files_max }, free),
-            None => {
-                let limit = table.devices.get(&number)?.limit;
-                let unused = space.free().plus(yielding).less(space.share(table.rules.free_percent));
-                (Room { inodes: limit.inodes.min(files_max), ..limit }, unused)
-            }
+        let beside_undoing = match table.bins.get(&shard)?.history.rules(bucket).keep {
+            Some(_) => free,
+            None => space.free().plus(yielding).less(space.share(table.rules.free_percent)),
         };
-        let for_undoing = (table.keep_of(&owner) > Nanos(0)).then_some(for_undoing);
+        let lasting = table.lasting_room(number, &owner, now)?;
+        let for_undoing = (table.keep_of(&owner) > Nanos(0)).then_some(lasting);
         Some(RestoreRoom { free, for_undoing, beside_undoing })
     }
 }
 
 impl TrashIndex {
-    /// Keeps all versions of a bucket until a time, as if it had a time of its own.
-    pub(crate) fn hold(&self, shard: ShardId, bucket: &str, until: UnixNanos) {
-        self.lock().bins.entry(shard).and_modify(|bin| bin.history.hold(bucket, until.0));
+    /// Keeps all versions of a bucket until a time, for a restore into a target.
+    pub(crate) fn hold(&self, shard: ShardId, bucket: &str, target: &str, until: UnixNanos) {
+        self.lock().bins.entry(shard).and_modify(|bin| bin.history.hold(bucket, target, until.0));
     }
 
     /// Returns the era of a shard's notes, and the ranges in which a bucket lacks none.

@@ -1,4 +1,4 @@
-//! What the trash of a shard knows of the past of its buckets: the ranges of the log for which its notes are complete,
+//! Past of a shard's buckets, as its trash knows it: the ranges of the log for which its notes are complete,
 //! and the rules of each bucket (decision D46). Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,8 @@ pub(super) const RANGES_MAX: usize = 64;
 pub(super) struct History {
     pub(super) noted: Noted,
     pub(super) buckets: BTreeMap<Box<str>, BucketRules>,
+    /// End of each hold of a bucket, by the target of its restore.
+    holds: BTreeMap<Box<str>, BTreeMap<Box<str>, u64>>,
     /// Buckets whose rules are not durable yet.
     pub(super) unwritten: BTreeSet<Box<str>>,
     /// Whether the ranges have grown since they were written.
@@ -82,9 +84,15 @@ impl History {
         }
     }
 
-    /// Keeps all versions of a bucket until a time. An earlier time ends that.
-    pub(super) fn hold(&mut self, bucket: &str, until: u64) {
-        self.change(bucket).held_until = until;
+    /// Keeps all versions of a bucket until a time, for a restore into a target. The time 0 ends that.
+    pub(super) fn hold(&mut self, bucket: &str, target: &str, until: u64) {
+        // A hold from before the start has no known target, so it lasts for its whole time.
+        let stored = (Box::default(), self.rules(bucket).held_until);
+        let holds = self.holds.entry(bucket.into()).or_insert_with(|| BTreeMap::from([stored]));
+        holds.insert(target.into(), until);
+        holds.retain(|_, until| *until > 0);
+        let latest = holds.values().copied().max().unwrap_or(0);
+        self.change(bucket).held_until = latest;
         self.is_urgent = true;
     }
 
@@ -100,6 +108,7 @@ impl History {
         if self.buckets.values().any(|rules| rules.held_until > now) {
             return;
         }
+        self.holds.clear();
         let mut latest = Stamp::default();
         self.buckets.retain(|name, rules| {
             let stays =

@@ -8,7 +8,7 @@ use super::index::{Table, TrashIndex, TrashState};
 use super::index_tests::{note, numbers};
 use super::note::{Past, TrashCause, TrashNote};
 use super::rules::TrashRules;
-use super::surplus::Lack;
+use super::surplus::{Lack, fair_share};
 use crate::buckets::{Life, NotedRange, Stamp};
 use crate::ids::{Nanos, ShardId, UnixNanos};
 use crate::uring::{Room, Space};
@@ -89,7 +89,7 @@ fn the_ranges_have_exactly_the_entries_that_were_applied_through_restarts_and_sn
 fn no_damage_to_the_file_leaves_a_range_that_lacks_a_note() {
     let mut history = History::default();
     let mut bytes = Vec::new();
-    history.hold("few", 9);
+    history.hold("few", "few", 9);
     history.rules("few").encode("few", &mut bytes);
     for index in 1..=4 {
         version("few", index).encode(&mut bytes);
@@ -159,7 +159,9 @@ fn a_bucket_with_its_own_time_gives_way_only_to_writes_and_to_the_limit_of_files
 #[test]
 fn a_restore_holds_versions_past_their_time_and_a_replay_brings_no_earlier_setting_back() {
     let index = filled(TrashRules::default(), None, &[("many", 7 * 86_400)]);
-    index.hold(SHARD, "few", UnixNanos(30 * HOUR));
+    index.hold(SHARD, "few", "few", UnixNanos(30 * HOUR));
+    // The end of another restore from the bucket leaves this hold.
+    [90 * HOUR, 0].into_iter().for_each(|until| index.hold(SHARD, "few", "other", UnixNanos(until)));
     index.lock().bins.get_mut(&SHARD).expect("added").history.set_keeps(
         ERA,
         3,
@@ -175,4 +177,30 @@ fn a_snapshot_after_a_start_takes_no_time_from_a_note_that_a_range_rests_on() {
     let mut table = index.lock();
     table.expect(SHARD, TrashNote { past: Past::Undated, ..version("few", 1) });
     assert_eq!(table.item(SHARD, version("few", 1).version), Some(&(version("few", 1), TrashState::Kept)));
+}
+
+#[test]
+fn the_limit_of_files_spares_the_sources_of_a_restore_and_the_notes_of_a_quiet_bucket() {
+    let rules = TrashRules { max_files: 100, ..TrashRules::default() };
+    let index = filled(rules.clone(), None, &[]);
+    index.hold(SHARD, "many", "many", UnixNanos(30 * HOUR));
+    assert_eq!(shrunk(&index, Lack::default(), HOUR), [0, 100]);
+
+    let index = filled(rules, None, &[]);
+    index.lock().put(SHARD, version("few", 1), TrashState::Dropped);
+    for at in 106..200 {
+        index.lock().put(SHARD, version("many", at), TrashState::Kept);
+        assert_eq!(shrunk(&index, Lack::default(), HOUR), [4, 96]);
+    }
+    assert_eq!(index.ranges_of(SHARD, "few").1[0].from, stamp(0));
+    assert!(index.lock().bins[&SHARD].items.len() <= 100 + 100 / 8);
+}
+
+#[test]
+fn the_share_of_a_bucket_is_what_it_keeps_beside_the_others() {
+    let share = |others: &[u64]| fair_share(100, others.to_vec());
+    assert_eq!(
+        [share(&[]), share(&[10]), share(&[500]), share(&[500, 10]), share(&[70, 80, 90])],
+        [100, 90, 50, 45, 25]
+    );
 }

@@ -96,6 +96,8 @@ pub(super) type Owner = Option<(ShardId, Box<str>)>;
 pub(super) struct Group {
     pub(super) room: Room,
     pub(super) order: BTreeSet<Key>,
+    /// Number of notes whose files are gone.
+    pub(super) dropped: usize,
     /// Era, removal and id of each version of a bucket whose file is gone.
     lost: BTreeSet<(u64, Stamp, SegmentId)>,
 }
@@ -191,7 +193,7 @@ impl TrashIndex {
                         "the trash has not kept {count} versions for the whole time of the bucket {bucket:?}: it has \
                          reached the reserve of its disk, or its limit of files"
                     );
-                    let remedy = "add space, raise trash.max_files, or lower `ringway bucket set --keep`";
+                    let remedy = "add space, raise trash.max_files, or shorten the bucket's `--keep`";
                     return Some(Problem::new(ProblemKind::TrashFailing, message, remedy).in_shard(*shard));
                 }
                 Loss::Failure(why) => (why.as_str(), "check the disk and the folder .ringway/trash"),
@@ -291,6 +293,7 @@ impl Table {
         let group = device.groups.entry(owner_of(shard, &note)).or_default();
         group.order.insert(key(shard, &note, state));
         group.lost.extend(lost_key(&note, state));
+        group.dropped += usize::from(state == TrashState::Dropped);
         if state == TrashState::Kept {
             let room = Room { bytes: charge(note.bytes), inodes: 1 };
             group.room = group.room.plus(room);
@@ -379,6 +382,7 @@ impl Table {
         let group = device.groups.get_mut(&owner).expect("a note is in its group");
         group.order.remove(&key(shard, &note, state));
         lost_key(&note, state).inspect(|lost| _ = group.lost.remove(lost));
+        group.dropped -= usize::from(state == TrashState::Dropped);
         if state == TrashState::Kept {
             let room = Room { bytes: charge(note.bytes), inodes: 1 };
             group.room = group.room.less(room);

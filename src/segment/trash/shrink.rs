@@ -74,8 +74,8 @@ impl Trash {
                 let what = if lacking.bytes > 0 { "space is" } else { "inodes are" };
                 let message =
                     format!("the trash keeps nothing here: less than {percent}% of the disk's {what} free");
-                let remedy =
-                    "free some space, or lower trash.free_percent; until then no deletion can be undone here";
+                let remedy = "free some space, or lower trash.free_percent; until then no deletion can be undone here, \
+                     except in buckets with `--keep`";
                 problems.push(Problem::new(ProblemKind::TrashFailing, message, remedy).at_path(&path));
             }
         }

@@ -11,6 +11,10 @@ use crate::ids::{Nanos, ShardId, UnixNanos};
 use crate::segment::private_names::SegmentVersion;
 use crate::uring::Room;
 
+/// Notes without a file may exceed the limit of files by this part of it. Otherwise a full trash would forget them at
+/// once, and a quiet bucket its past.
+const DROPPED_PART: usize = 8;
+
 /// Room that a trash has to give up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Lack {
@@ -26,8 +30,17 @@ struct Pressure {
     amount: u64,
     /// Whether the amount is one of files, and not of bytes.
     counts_files: bool,
-    spares_protected: bool,
+    spares: Spared,
     is_limit: bool,
+}
+
+/// Groups that a pressure leaves alone.
+#[derive(Clone, Copy)]
+enum Spared {
+    Protected,
+    /// Those that a restore holds.
+    Held,
+    None,
 }
 
 /// Files whose names the caller has to unlink.
@@ -40,7 +53,7 @@ impl Table {
         let mut taken = Vec::new();
         let mut steps = self.take_old(number, now, lack, &mut taken)?;
         if steps == 0 {
-            steps = self.forget_dropped(number)?;
+            steps = self.forget_dropped(number, now)?;
         }
         if steps == 0 {
             let pressure = self.pressure(number, *lack, now)?;
@@ -63,9 +76,42 @@ impl Table {
 
     /// Returns the room of the groups that are not protected.
     pub(super) fn unprotected(&self, number: u64, now: UnixNanos) -> Room {
+        self.room_but(Spared::Protected, number, now)
+    }
+
+    /// Returns the room of the newest versions that a bucket can keep beside the other groups, and beside the sources
+    /// of its restore.
+    pub(super) fn lasting_room(&self, number: u64, owner: &Owner, now: UnixNanos) -> Option<Room> {
+        let device = self.devices.get(&number)?;
+        let others = || device.groups.iter().filter(|(other, _)| *other != owner);
+        let files_max = self.rules.max_files as u64;
+        let own_files = device.groups.get(owner).map_or(0, |group| group.room.inodes);
+        let files = fair_share(files_max, others().map(|(_, group)| group.room.inodes).collect());
+        let files = files.min(files_max.saturating_sub(own_files));
+        let (shard, name) = owner.as_ref()?;
+        if self.bins.get(shard)?.history.rules(name).keep.is_some() {
+            return Some(Room { bytes: u64::MAX, inodes: files });
+        }
+        let rivals =
+            || others().filter(|(other, _)| !self.is_protected(other, now)).map(|(_, group)| group.room);
+        Some(Room {
+            bytes: fair_share(device.limit.bytes, rivals().map(|room| room.bytes).collect()),
+            inodes: fair_share(device.limit.inodes, rivals().map(|room| room.inodes).collect()).min(files),
+        })
+    }
+
+    fn room_but(&self, spared: Spared, number: u64, now: UnixNanos) -> Room {
         let groups = self.devices.get(&number).into_iter().flat_map(|device| &device.groups);
-        let unprotected = groups.filter(|(owner, _)| !self.is_protected(owner, now));
-        unprotected.fold(Room::default(), |sum, (_, group)| sum.plus(group.room))
+        let exposed = groups.filter(|(owner, _)| !self.spares(spared, owner, now));
+        exposed.fold(Room::default(), |sum, (_, group)| sum.plus(group.room))
+    }
+
+    fn spares(&self, spared: Spared, owner: &Owner, now: UnixNanos) -> bool {
+        match spared {
+            Spared::Protected => self.is_protected(owner, now),
+            Spared::Held => self.is_held(owner, now),
+            Spared::None => false,
+        }
     }
 
     fn is_held(&self, owner: &Owner, now: UnixNanos) -> bool {
@@ -97,14 +143,21 @@ impl Table {
     }
 
     /// Takes notes without a file out while there are too many notes. Returns their number.
-    fn forget_dropped(&mut self, number: u64) -> Option<usize> {
+    fn forget_dropped(&mut self, number: u64, now: UnixNanos) -> Option<usize> {
         let groups = &self.devices.get(&number)?.groups;
         let notes: usize = groups.values().map(|group| group.order.len()).sum();
-        let surplus = notes.saturating_sub(self.rules.max_files).min(TAKEN_MAX);
-        let with_dropped = groups.values().filter(|group| group.of_class(Class::Dropped).next().is_some());
-        let largest = with_dropped.take_while(|_| surplus > 0).max_by_key(|group| group.order.len());
-        let keys = largest.into_iter().flat_map(|group| group.of_class(Class::Dropped));
-        let keys = Vec::from_iter(keys.take(surplus));
+        let dropped: usize = groups.values().map(|group| group.dropped).sum();
+        let limit = self.rules.max_files;
+        let surplus = notes.saturating_sub(limit).min(dropped.saturating_sub(limit / DROPPED_PART));
+        let Some((owner, most)) = groups.iter().max_by_key(|(_, group)| group.dropped) else {
+            return Some(0);
+        };
+        let keys = Vec::from_iter(most.of_class(Class::Dropped).take(surplus.min(TAKEN_MAX)));
+        if let Some((shard, bucket)) =
+            owner.clone().filter(|_| !keys.is_empty() && self.is_protected(owner, now))
+        {
+            self.report(shard, Loss::Protected(bucket), now);
+        }
         keys.iter().for_each(|(.., shard, version)| drop(self.forget(*shard, *version)));
         Some(keys.len())
     }
@@ -117,22 +170,18 @@ impl Table {
         let beyond_count =
             Room { bytes: 0, inodes: device.room.inodes.saturating_sub(self.rules.max_files as u64) };
         let reasons = [
-            (beyond_share, true, true),
-            (beyond_count, false, true),
-            (lack.for_share, true, false),
-            (lack.for_writes, true, false),
-            (lack.for_writes, false, false),
+            (beyond_share, Spared::Protected, true),
+            (beyond_count, Spared::Held, true),
+            (beyond_count, Spared::None, true),
+            (lack.for_share, Spared::Protected, false),
+            (lack.for_writes, Spared::Protected, false),
+            (lack.for_writes, Spared::None, false),
         ];
-        reasons.into_iter().find_map(|(room, spares_protected, is_limit)| {
-            let there = if spares_protected { unprotected } else { device.room };
+        reasons.into_iter().find_map(|(room, spares, is_limit)| {
             let counts_files = room.bytes == 0;
             let amount = if counts_files { room.inodes } else { room.bytes };
-            (amount > 0 && there.inodes > 0).then_some(Pressure {
-                amount,
-                counts_files,
-                spares_protected,
-                is_limit,
-            })
+            let can_be_met = amount > 0 && self.room_but(spares, number, now).inodes > 0;
+            can_be_met.then_some(Pressure { amount, counts_files, spares, is_limit })
         })
     }
 
@@ -145,10 +194,10 @@ impl Table {
         lack: &mut Lack,
         taken: &mut Taken,
     ) -> Option<usize> {
-        let Pressure { mut amount, counts_files, spares_protected, is_limit } = pressure;
+        let Pressure { mut amount, counts_files, spares, is_limit } = pressure;
         let size = |group: &Group| if counts_files { group.room.inodes } else { group.room.bytes };
         let groups = self.devices.get(&number)?.groups.iter();
-        let groups = groups.filter(|(owner, _)| !(spares_protected && self.is_protected(owner, now)));
+        let groups = groups.filter(|(owner, _)| !self.spares(spares, owner, now));
         let mut largest = BinaryHeap::from_iter(groups.map(|(owner, group)| (size(group), owner.clone())));
         while amount > 0 && taken.len() < TAKEN_MAX {
             let Some((before, owner)) = largest.pop() else { break };
@@ -165,6 +214,20 @@ impl Table {
         }
         Some(taken.len())
     }
+}
+
+/// Returns the most that one group keeps of a limit beside groups of these sizes, if the largest gives way first.
+pub(super) fn fair_share(limit: u64, mut others: Vec<u64>) -> u64 {
+    others.sort_unstable();
+    let mut rest = limit;
+    for (at, size) in others.iter().enumerate() {
+        let equal = rest / (others.len() - at + 1) as u64;
+        if *size >= equal {
+            return equal;
+        }
+        rest -= size;
+    }
+    rest
 }
 
 impl Lack {

@@ -1,4 +1,4 @@
-//! State of a shard's buckets, and what the trash needs to know of it.
+//! State of a shard's buckets, and the part of it that the trash needs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -24,6 +24,8 @@ pub struct Buckets {
     proposals: Rc<Proposals>,
     table: RefCell<Table>,
     is_following: Cell<bool>,
+    /// Entry after which a start has applied only entries without a command, before the manifest was first read.
+    passed_after: Cell<Option<LogIndex>>,
     /// Whether the shard has had a bucket. Only then does the trash keep ranges.
     is_used: Cell<bool>,
     /// Era and time of the log after the last entry, if it has a time.
@@ -38,6 +40,7 @@ impl Buckets {
             proposals: Rc::clone(proposals),
             table: RefCell::default(),
             is_following: Cell::default(),
+            passed_after: Cell::default(),
             is_used: Cell::default(),
             time: Cell::default(),
             is_dating: Cell::default(),
@@ -47,7 +50,9 @@ impl Buckets {
     /// Begins with the manifest of a start, unless the start has applied entries.
     pub(crate) fn start(self: &Rc<Self>, state: &State) {
         if !self.is_following.get() {
+            let from = self.passed_after.get().unwrap_or(state.applied());
             self.follow(state);
+            self.cover(from, state.applied());
         }
         let store = self.replica.store.clone();
         self.replica.group().before_snapshot(Rc::new(move || {
@@ -62,6 +67,7 @@ impl Buckets {
 
     /// Reads the manifest of a snapshot. The entries before it stay a gap in the notes.
     pub(crate) fn follow(self: &Rc<Self>, state: &State) {
+        self.passed_after.set(None);
         self.count_anew(state);
         self.note_time(state, true);
         self.cover(state.applied(), state.applied());
@@ -81,7 +87,12 @@ impl Buckets {
 
     /// Notes that the trash has got all removals of an entry.
     pub(crate) fn note_applied(&self, index: LogIndex) {
-        self.cover(LogIndex(index.0 - 1), index);
+        let from = self.passed_after.take().unwrap_or(LogIndex(index.0.saturating_sub(1)));
+        if self.is_following.get() {
+            self.cover(from, index);
+        } else {
+            self.passed_after.set(Some(from));
+        }
     }
 
     /// Lets the log get a time, if it has buckets and may have one. Otherwise the first write after an upgrade or a

@@ -59,6 +59,7 @@ impl Replication {
     /// Notes that a snapshot has replaced the manifest. The missing segments are unknown until `derive`.
     pub(crate) fn note_snapshot(&self, state: &State) {
         self.installed_snapshot.set(Some(state.applied()));
+        tracing::info!(shard = %self.replica.id, index = %state.applied(), "installed a snapshot from the leader");
         self.deriving.replaced();
         self.installed.borrow_mut().unknown();
         // The walk would not see a removed segment that lands or fails behind its present page.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::state::Replication;
+use crate::broken::{self, Broken};
 use crate::buckets::is_bucket_state;
 use crate::ids::LogIndex;
 use crate::manifest::{Change, Entry, State};
@@ -91,7 +92,7 @@ impl Replication {
         let is_coming = self.has_file_of(entry) || (is_dated && self.is_being_rescued(entry.id));
         if is_coming && !store.skips_trash(entry.id) {
             store.expect_in_trash(note_of(entry, cause, past));
-        } else if is_dated {
+        } else if is_dated && !broken::is(Broken::NotesNeedFiles) {
             store.note_without_file(note_of(entry, cause, past));
         }
     }
