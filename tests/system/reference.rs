@@ -17,7 +17,7 @@ use crate::processes::{ROOMY_TRASH, reconfigure};
 /// Compares a document with the rows of a table whose first cell is `name`. An empty list does not show the fields of
 /// its items, so it matches all of their rows.
 #[track_caller]
-fn as_told(heading: &str, name: &str, mut document: Value) {
+pub fn as_told(heading: &str, name: &str, mut document: Value) {
     let object = document.as_object_mut().expect("a document");
     assert_eq!(object.remove("version"), Some(1.into()), "{name}");
     let rows = table(heading).into_iter().filter(|row| row[0] == name);

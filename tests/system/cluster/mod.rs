@@ -28,7 +28,7 @@ mod overwritten;
 mod page;
 mod partitions;
 mod pinned;
-mod placed;
+pub mod placed;
 mod problems;
 mod recovered_shards;
 mod recoveries;

@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod access;
+mod buckets;
 mod certificates;
 mod completions;
 mod damage;
@@ -19,3 +20,6 @@ mod settings;
 mod stops;
 mod store;
 mod uploads;
+
+#[cfg(feature = "all-tests")]
+pub use buckets::calls::moment;

@@ -1,0 +1,13 @@
+//! Tests of `ringway bucket`, and of the trash and the backups of buckets.
+//!
+//! `calls` has what the tests share. `commands` tests each command on one node, and `trash` the command of that name.
+//! `together` tries restores with other features and with failures. `checker` compares them with a recorded history.
+
+pub mod calls;
+#[cfg(feature = "all-tests")]
+mod checker;
+mod commands;
+#[cfg(feature = "all-tests")]
+mod together;
+#[cfg(feature = "all-tests")]
+mod trash;

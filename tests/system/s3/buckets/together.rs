@@ -1,0 +1,173 @@
+//! Tests restores together with other features, and with failures.
+
+use serde_json::{Value, json};
+
+use super::calls::moment;
+use crate::cluster::fleet::{Fleet, loopback};
+use crate::disk::Disk;
+use crate::processes::Place;
+use crate::s3::store::Store;
+use support::binary::{exited, files, flip_bit, json, refused, run, succeeded, utf8};
+use support::wait::PATIENCE;
+
+/// Sends one request of a restore to node 1, as the command does.
+fn step(store: &Store, step: &Value) -> Value {
+    let (status, answer) =
+        store.fleet.ask(1, "POST /v1/buckets/restore", &step.to_string(), PATIENCE).expect("it runs");
+    assert_eq!(status, 200, "{answer}");
+    answer
+}
+
+/// Restores `lake` into a target, whose key `small` a client puts after the plan. Returns the result.
+fn restore_beside_a_put(store: &Store, at: &str, target: &str) -> Value {
+    let seconds = humantime::parse_rfc3339(at).expect("a time").duration_since(std::time::UNIX_EPOCH);
+    let seconds = seconds.expect("after 1970").as_secs();
+    let order = json!({"bucket": "lake", "target": target, "at": seconds, "words": "10m"});
+    let after = |phase: &str, request: Value| {
+        store.fleet.wait_some(phase, |_| Some(step(store, &request)).filter(|now| now["phase"] != phase))
+    };
+    let planned = after("planning", json!({"job": target, "order": order}));
+    assert_eq!(planned["phase"], "planned", "{planned}");
+    store.put(2, &format!("{target}/small"), 99, 10);
+    after("restoring", json!({"job": target, "node": planned["node"], "confirmed": true}))
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_key_that_changes_after_the_plan_stays_and_a_restore_resumes_after_a_kill() {
+    let mut store = Store::found(3, "1");
+    let (before, at) = store.fill(1, "lake");
+    store.spoil(1, "lake");
+    store.done(1, "PUT /sea", b"");
+    for target in ["lake", "sea"] {
+        let done = restore_beside_a_put(&store, &at, target);
+        assert_eq!(
+            json!([done["phase"], done["done"], done["failures"][0]["key"]]),
+            json!(["done", 4, "small"])
+        );
+        assert_eq!(store.keys(3, target).expect("it exists")["small"].1, "type/99");
+    }
+    assert_eq!(store.row(2, "sea")["is_restoring"], true);
+
+    (1..=3).for_each(|node| store.fleet.kill(node));
+    (2..=3).for_each(|node| store.fleet.start(node));
+    store.put(2, "sea/t/new", 98, 10);
+    refused(&store.run(3, "bucket restore lake --as sea --at 10m"), 1, &format!("`--at {at}` resumes it"));
+    assert_eq!(store.told(3, &format!("bucket restore lake --as sea --at {at}"))["is_resumed"], true);
+    assert!(store.keys(2, "sea") == Some(before));
+    store.fleet.wait("the restore has ended", |_| store.row(2, "sea")["is_restoring"] == false);
+}
+
+/// Regression test: a start left a gap in the notes if its first entries had no command.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_past_outlasts_a_stop_and_a_kill_of_the_only_node() {
+    let mut store = Store::found(1, "1");
+    let (before, at) = store.fill(1, "lake");
+    store.spoil(1, "lake");
+    store.fleet.stop(1);
+    for seed in [31, 32] {
+        store.fleet.start(1);
+        store.put(1, &format!("lake/{seed}"), seed, 10);
+        store.fleet.kill(1);
+    }
+    store.fleet.start(1);
+    store.fleet.all_ready();
+    store.told(1, &format!("bucket restore lake --at {at}"));
+    assert!(store.keys(1, "lake") == Some(before));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_restore_follows_the_lease_and_passes_over_rot_and_a_frozen_node() {
+    let store = Store::found(3, "1");
+    store.fleet.retry_line(2, "cluster lease writer --mode automatic");
+    store.fleet.retry_line(2, "cluster hand-over writer --to 1");
+    let (before, at) = store.fill(2, "lake");
+    store.fleet.at_rest();
+    store.spoil(2, "lake");
+    let trash = store.fleet.root.join("node-1/shard-0000/.ringway/trash");
+    let large = store.fleet.wait_some("node 1 has the version in its trash", |_| {
+        let kept = trash.exists().then(|| files(&trash))?;
+        kept.into_iter().find(|(_, bytes)| bytes.len() == 1_200_000)
+    });
+    flip_bit(&trash.join(large.0), 1_100_000);
+    store.fleet.while_frozen(3, || {
+        store.put(2, "lake/probe", 1, 1);
+        assert_eq!(store.told(2, &format!("bucket restore lake --at {at}"))["node"], 1);
+    });
+    assert!(store.keys(3, "lake") == Some(before));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
+    let mut store = Store::found_at(16, 3, "1");
+    let (_, old) = store.fill(1, "lake");
+    store.put(1, "lake/same", 21, 30);
+    refused(&store.run(1, &format!("bucket restore lake --at {old}")), 1, "needs level 17");
+    assert_eq!(store.row(2, "lake")["restorable_since"], Value::Null);
+    store.fleet.level = None;
+    for node in 1..=3 {
+        store.fleet.stop(node);
+        store.fleet.start(node);
+        store.fleet.all_ready();
+    }
+    store.fleet.retry_line(1, "members raise-level");
+    store.fleet.wait("the log has a time", |_| store.row(2, "lake")["restorable_since"].is_u64());
+    let upgraded = store.keys(1, "lake");
+    let at = moment();
+    store.spoil(1, "lake");
+    refused(&store.run(1, &format!("bucket restore lake --at {old}")), 9, "the log has times only since");
+    store.told(3, &format!("bucket restore lake --at {at}"));
+    assert!(store.keys(2, "lake") == upgraded);
+
+    store.fleet.at_rest();
+    (1..=3).for_each(|node| store.fleet.stop(node));
+    succeeded(&run(&["recover", "--yes", "--config", utf8(&store.fleet.config(1))]));
+    store.fleet.start(1);
+    store.fleet.retry_line(1, "bucket list");
+    store.fleet.wait("the log has a time again", |_| store.row(1, "lake")["restorable_since"].is_u64());
+    let recovered = moment();
+    store.spoil(1, "lake");
+    refused(&store.run(1, &format!("bucket restore lake --at {at}")), 9, "no key was changed");
+    store.told(1, &format!("bucket restore lake --at {recovered}"));
+    assert!(store.keys(1, "lake") == upgraded);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_restore_without_room_changes_nothing_and_full_disks_name_the_largest_bucket() {
+    let place = Place::new();
+    let Some(disk) = Disk::mount(&place.root.join("node-1"), 128) else { return };
+    let mut store = Store::prepare(Fleet::new(&place.root, &loopback(1)), "1");
+    store.fleet.use_default_trash(1);
+    store.fleet.found();
+    store.told(1, "bucket create lake");
+    store.told(1, "bucket set lake --keep 1d");
+    (0..4).for_each(|key| store.put(1, &format!("lake/{key}"), key, 6 << 20));
+    let before = store.keys(1, "lake");
+    let at = moment();
+    (0..4).for_each(|key| store.put(1, &format!("lake/{key}"), key + 4, 100));
+    disk.fill_but(24);
+    let output = store.run(1, &format!("bucket restore lake --at {at} -o json"));
+    exited(&output, 5);
+    assert_eq!(json(&output)["done"], 0);
+    disk.make_room();
+    store.told(1, &format!("bucket restore lake --at {at}"));
+    assert!(store.keys(1, "lake") == before);
+
+    disk.fill_but(1);
+    store.fleet.wait("the overview names the bucket", |fleet| {
+        let _refused = store.request(1, "PUT /lake/more").try_send(&[1; 1 << 20], PATIENCE);
+        let overview = fleet.ask(1, "GET /v1/overview", "", PATIENCE);
+        overview.is_ok_and(|(_, overview)| overview.to_string().contains("largest buckets"))
+    });
+    store.fleet.kill(1);
+    drop(disk);
+}
