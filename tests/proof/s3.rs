@@ -2,10 +2,11 @@
 //!
 //! Each key is a register. Its value is in the content of its object, and a key without an object has the value 0.
 //!
-//! `attempts` sends and repeats the requests. `chores` has the calls that only the rehearsal makes.
+//! `attempts` sends and repeats the requests. `chores` and `past` have the calls that only the rehearsal makes.
 
 mod attempts;
 mod chores;
+mod past;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,11 +1,13 @@
 //! Rehearses what users do with a store that has its default settings. docs/internals/proof.md describes the run.
 //!
 //! `run` founds the `nodes` that the `options` ask for, and starts the clients of S3. `steps` drains, stops, kills,
-//! freezes and wipes the nodes meanwhile. In the end, `run` checks the history, and the `directories`.
+//! freezes and wipes the nodes meanwhile, and `restores` a bucket after each of these. In the end, `run` checks the
+//! history, and the `directories`.
 
 mod directories;
 mod nodes;
 mod options;
+mod restores;
 mod run;
 mod steps;
 

@@ -115,15 +115,18 @@ impl<'a> Nodes<'a> {
 
     /// Waits until every node has caught up, and the verdict is `healthy`.
     pub fn until_healthy(&mut self) -> Done {
-        let checks = self.options.nodes().into_iter().map(|node| (node, "status --check"));
-        for (node, words) in checks.chain([(1, "cluster --check")]) {
-            let began = Instant::now();
-            while let Some(complaint) = self.complaint(node, words)? {
-                if began.elapsed() > PATIENCE {
-                    return Err(format!("the cluster does not become healthy: {complaint}"));
-                }
-                thread::sleep(COMMAND_PAUSE);
+        self.options.nodes().into_iter().try_for_each(|node| self.insist(node, "status --check"))?;
+        self.insist(1, "cluster --check")
+    }
+
+    /// Repeats a command until it succeeds.
+    pub fn insist(&mut self, node: usize, words: &str) -> Done {
+        let began = Instant::now();
+        while let Some(complaint) = self.complaint(node, words)? {
+            if began.elapsed() > PATIENCE {
+                return Err(format!("not in time: {complaint}"));
             }
+            thread::sleep(COMMAND_PAUSE);
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use support::wait::SetOnDrop;
 use super::directories;
 use super::nodes::{Done, Nodes};
 use super::options::{Options, USAGE};
+use super::restores::Restores;
 use super::steps::Steps;
 use crate::balancer::Balancer;
 use crate::endpoints::Endpoints;
@@ -22,7 +23,7 @@ use crate::history::{Evidence, Shared};
 use crate::host;
 use crate::s3::Client;
 
-/// Number of clients of the shared keys. The next numbers belong to large objects, to buckets, and to the driver.
+/// Number of clients of the shared keys. The next numbers belong to large objects, buckets, the driver and restores.
 const CLIENTS: u64 = 6;
 /// Tools of the long form, with their Debian packages.
 const TOOLS: [(&str, &str); 4] =
@@ -102,7 +103,8 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
     let is_stopping = &AtomicBool::new(false);
     let have_stopped = &AtomicBool::new(false);
     let chosen = std::env::var("RINGWAY_LEVEL").ok().and_then(|level| level.parse().ok());
-    let orders_attempts = options.older.is_none() && chosen.map_or(Level::BUILD, Level) >= Level::STREAMS;
+    let level = chosen.map_or(Level::BUILD, Level);
+    let orders_attempts = options.older.is_none() && level >= Level::STREAMS;
     let client = |number| Client::new(endpoints, number, options.seed).behind(balancer, orders_attempts);
     thread::scope(|probes| {
         let _stop = SetOnDrop(have_stopped);
@@ -123,7 +125,9 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
             clients.spawn(move || client(CLIENTS + 1).keep_house(is_stopping));
             let chance = Chance(options.seed);
             stage(nodes, history, |nodes| {
-                Steps { nodes, options, history, large, chance, began: Instant::now() }.run()
+                let has_past = options.older.is_none() && level >= Level::DATED;
+                let restores = has_past.then(|| Restores::begin(nodes, client(CLIENTS + 3))).transpose()?;
+                Steps { nodes, options, history, large, restores, chance, began: Instant::now() }.run()
             });
         });
     });

@@ -9,6 +9,7 @@ use support::chance::Chance;
 use super::directories::is_behind;
 use super::nodes::{Done, Nodes};
 use super::options::Options;
+use super::restores::Restores;
 use crate::endpoints::SUCCEEDED;
 use crate::history::Shared;
 use crate::notes::now;
@@ -62,6 +63,8 @@ pub struct Steps<'a, 'b> {
     pub history: &'a Shared,
     /// Orders for the client of large objects.
     pub large: SyncSender<()>,
+    /// Operator of restores, if the cluster has their level.
+    pub restores: Option<Restores<'a>>,
     pub chance: Chance,
     pub began: Instant,
 }
@@ -108,6 +111,7 @@ impl Steps<'_, '_> {
             self.nodes.until_healthy()?;
         }
         let nodes = if step == Step::KillAll { self.options.nodes() } else { vec![node] };
+        let past = self.restores.as_mut().map(Restores::spoil).transpose()?;
         self.tell(&format!("{} {nodes:?}", step.name()));
         let mut history = self.history.lock();
         history.event(&format!("steps: {}", step.name()), &nodes);
@@ -116,6 +120,10 @@ impl Steps<'_, '_> {
         self.disturb(step, node)?;
         nodes.iter().try_for_each(|node| self.nodes.until_readiness(*node, 200))?;
         self.history.lock().healed_at = now();
+        if let Some((restores, past)) = self.restores.as_mut().zip(past) {
+            restores.restore(self.nodes, node, &past)?;
+            self.history.lock().count("buckets restored to the second before a step", 1);
+        }
         self.work(None)
     }
 

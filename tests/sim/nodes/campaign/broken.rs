@@ -145,6 +145,8 @@ faults! {
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
+    slow_a_snapshot_that_outruns_the_notes_is_found: "bucket_ranges", NotesOutrun, 1, [Trash, Buckets, Kill];
+    slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 1, [Trash, Buckets, Kill];
     slow_a_task_before_the_start_is_found:
         "a panic", TasksBeforeStart, 1328, [Objects, Buckets, LateUpgrade, Kill];
     slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 269, [Buckets, Kill];

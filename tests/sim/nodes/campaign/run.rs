@@ -34,6 +34,7 @@ use super::growing::{PATHS, SHARD};
 use super::objects::entries::{check_parts, check_times};
 use super::objects::writes::Objects;
 use super::pairs::Overlaps;
+use super::pasts::Pasts;
 use super::plan::{Item, Plan};
 use super::queue::{COMPACTED, Queued};
 use super::recoveries::Recovery;
@@ -71,6 +72,7 @@ pub struct Run {
     pub registers: Registers,
     pub objects: Objects,
     pub buckets: Buckets,
+    pub pasts: Pasts,
     pub queued: Queued,
     pub markers: Option<Markers>,
     /// Times until which engines of sealed files work, and work much.
@@ -124,12 +126,15 @@ impl Run {
         }
         let ledger = Rc::new(RefCell::new(Ledger::default()));
         let objects = Objects::default();
+        let pasts = Pasts::default();
+        let removals = Rc::clone(&pasts.removals);
         let has_one_level = is_upgraded && !plan.has(Item::LateUpgrade);
         let (observer, holders) = (Rc::clone(&ledger), Rc::clone(&objects.holders));
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
         cluster.checks.borrow_mut().observer = Some(Box::new(move |shard, changes, state| {
             check_writer(shard, changes, state)?;
             check_keys(shard, state)?;
+            removals.borrow_mut().note(shard, changes, state);
             check_parts(shard, changes, state)?;
             if has_one_level {
                 check_times(shard, changes, state)?;
@@ -160,6 +165,7 @@ impl Run {
             registers: Registers::default(),
             objects,
             buckets: Buckets::default(),
+            pasts,
             queued: Queued::default(),
             works_until: Nanos(0),
             hurries_until: Nanos(0),
@@ -238,6 +244,7 @@ impl Run {
             self.step_registers()?;
             self.step_objects()?;
             self.step_buckets();
+            self.check_pasts()?;
             self.step_engines()?;
             self.step_readers()?;
             if self.plan.has(Item::Log) {
