@@ -10,7 +10,7 @@ impl Level {
     /// Level of every new cluster, and of the first release.
     pub const FIRST: Self = Self(1);
     /// Highest level of this build.
-    pub const BUILD: Self = Self(16);
+    pub const BUILD: Self = Self(17);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
     pub const READ: Self = Self(17);
     /// Level from which on the members know duties and leases.

@@ -1,4 +1,4 @@
-//! Opens the buckets that level 15, commit 5f2e76a0, has stored.
+//! Opens the buckets that levels 15 and 16, commits 5f2e76a0 and 871a7be5, have stored.
 
 use std::collections::BTreeMap;
 
@@ -66,4 +66,31 @@ fn slow_these_buckets_take_streams_and_replicated_parts_once_the_level_is_raised
         let has_it = |node| request(node, &format!("GET /{key}")).send(b"").succeeded().body == bytes;
         assert!((1..=3).all(has_it), "{key}");
     }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_16_open_whole_and_have_a_past_once_the_level_is_raised() {
+    let scene = Unpacked::new(include_bytes!("roots/16/buckets.roots"), 3);
+    let _nodes = nodes(scene.path(), "");
+    (1..=3).for_each(|node| assert_eq!(listings(node), scene.noted("listings")));
+    succeeds(scene.path(), &["members", "raise-level"]);
+    // The trash of a bucket with its own time needs no free share of the machine's disk.
+    succeeds(scene.path(), &["bucket", "set", "data", "--keep", "1h"]);
+    // This changes nothing, and succeeds once the log has a time.
+    succeeds(scene.path(), &["bucket", "restore", "data", "--at", "0s"]);
+    let at = crate::s3::moment();
+    for (key, ..) in KEYS.iter().filter(|(key, ..)| key.starts_with("data/")) {
+        done(&format!("PUT /{key}"), b"spoiled");
+    }
+    succeeds(scene.path(), &["bucket", "restore", "data", "--at", &at]);
+    for (key, name, bytes) in KEYS {
+        assert!(
+            request(2, &format!("GET /{key}")).send(b"").succeeded().body == content(name, bytes),
+            "{key}"
+        );
+    }
+    let labelled = request(3, "GET /data/labelled").send(b"");
+    HEADERS.iter().for_each(|(name, value)| assert_eq!(labelled.header(name), Some(*value)));
 }

@@ -1,6 +1,6 @@
 //! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
-//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, and 14 is 473b00ed. Every root opens with all of its content,
-//! and its nodes continue from their last state.
+//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, 14 is 473b00ed, 15 is 5f2e76a0, and 16 is 871a7be5. Every
+//! root opens with all of its content, and its nodes continue from their last state.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -23,8 +23,8 @@ use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
 /// Levels of the roots in `ONE`.
-const LEVELS: [u32; 11] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15];
-const ONE: [&[u8]; 11] = [
+const LEVELS: [u32; 12] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16];
+const ONE: [&[u8]; 12] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
@@ -36,8 +36,9 @@ const ONE: [&[u8]; 11] = [
     include_bytes!("roots/13/one.roots"),
     include_bytes!("roots/14/one.roots"),
     include_bytes!("roots/15/one.roots"),
+    include_bytes!("roots/16/one.roots"),
 ];
-const THREE: [&[u8]; 11] = [
+const THREE: [&[u8]; 12] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
@@ -49,8 +50,9 @@ const THREE: [&[u8]; 11] = [
     include_bytes!("roots/13/three.roots"),
     include_bytes!("roots/14/three.roots"),
     include_bytes!("roots/15/three.roots"),
+    include_bytes!("roots/16/three.roots"),
 ];
-const PULL: [&[u8]; 11] = [
+const PULL: [&[u8]; 12] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
@@ -62,8 +64,9 @@ const PULL: [&[u8]; 11] = [
     include_bytes!("roots/13/pull.roots"),
     include_bytes!("roots/14/pull.roots"),
     include_bytes!("roots/15/pull.roots"),
+    include_bytes!("roots/16/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 8] = [
+const UNFLUSHED: [&[u8]; 9] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
@@ -72,6 +75,7 @@ const UNFLUSHED: [&[u8]; 8] = [
     include_bytes!("roots/13/unflushed.roots"),
     include_bytes!("roots/14/unflushed.roots"),
     include_bytes!("roots/15/unflushed.roots"),
+    include_bytes!("roots/16/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.

@@ -1,5 +1,5 @@
 //! Writes the scene `buckets` of a release of level 15 or higher: three nodes that serve S3, with the default distance
-//! of snapshots. They are killed during a large put, while two of them keep an overwritten key for readers. Like
+//! of snapshots. Level 15 is killed during a large put, while two nodes keep an overwritten key for readers. Like
 //! `make`, this file is compiled with the released sources.
 
 use std::fs;
@@ -125,6 +125,11 @@ pub fn buckets(dir: &Path) {
     let has_keys = |shard: &Path| KEYS.iter().all(|(key, ..)| shard.join("segments").join(key).exists());
     until("the replicas have all keys", || replicas.iter().all(|shard| has_keys(shard)));
 
+    // From level 16 on, a large put has no entry before the replicas have its bytes. So it keeps no file.
+    if replicas.iter().any(|shard| shard.join(".ringway/drafts").exists()) {
+        done("PUT /data/overwritten", &content("second", 300));
+        return fs::write(dir.join("listings"), listings(1)).expect("written");
+    }
     // A replica keeps its last complete version for as long as it lacks this content.
     thread::spawn(|| request(1, "PUT /data/unfinished").try_send(&vec![0; 20 << 20], PATIENCE));
     let fetches = |shard: &Path| {

@@ -1,4 +1,4 @@
-//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 and 14 have stored.
+//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 to 16 have stored.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -93,6 +93,13 @@ fn slow_those_of_level_15_go_on_too_and_stream_their_puts_once_the_level_has_ris
         let found = shard(&engines[1], 0).get(path).wait().expect("it is listed");
         assert!(found.read(..).wait().expect("readable") == bytes);
     }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_16_go_on_too() {
+    objects_go_on(&Unpacked::new(include_bytes!("roots/16/store.roots"), 3));
 }
 
 fn objects_go_on(scene: &Unpacked) -> [Engine; 3] {
