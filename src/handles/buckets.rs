@@ -44,6 +44,7 @@ impl LocalBuckets<'_> {
                     name: one.bucket,
                     files: one.room.inodes,
                     bytes: one.room.bytes,
+                    keep_seconds: one.keep,
                     existed_at: one.existed_at,
                     whole: one.whole,
                 }));
@@ -67,13 +68,15 @@ impl LocalBuckets<'_> {
         let record = format!("{BUCKET_RECORDS}{bucket}");
         let keys = format!("{bucket}/{prefix}");
         let (era, before) = trash.ranges_of(shard, bucket);
+        let takes_files = trash.keeps_bucket(shard, bucket);
         let mut notes = Vec::new();
         let mut last = None;
         let mut looks = 0;
         let mut bytes = 0;
         let has_more = trash.look_after(shard, after.and_then(SegmentVersion::parse), &mut |note, state| {
             if note.path.starts_with(&keys) || *note.path == record {
-                let note = bucket_note(note, state);
+                let mut note = bucket_note(note, state);
+                note.is_pending &= takes_files;
                 bytes += text_bytes(&note.version);
                 notes.push(note);
             }

@@ -122,6 +122,8 @@ pub struct TrashedBucket {
     pub files: u64,
     /// Space of the files in bytes.
     pub bytes: u64,
+    /// Seconds for which the trash keeps the versions, if the bucket has a time of its own.
+    pub keep_seconds: Option<u64>,
     /// Time of the log at which the bucket had one of these versions.
     pub existed_at: Option<u64>,
     /// Ranges for which the node has every note and every content.

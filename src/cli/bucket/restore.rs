@@ -158,7 +158,7 @@ impl Run<'_> {
             confirm("Restore?", args.yes || (progress.changes() == 0 && !progress.creates_bucket));
         let answer = self.send(RestoreStep { confirmed: Some(confirmed.is_ok()), ..self.step.clone() });
         confirmed?;
-        let interrupted = |failure: Failure| failure.at(&unfinished(self.order));
+        let interrupted = |failure: Failure| failure.at(unfinished(self.order));
         self.follow(answer.map_err(interrupted)?, quiet).map_err(interrupted)
     }
 
@@ -320,5 +320,6 @@ fn verdict(order: &Order, progress: &RestoreProgress) -> Result<(), Failure> {
         (0, _) => "no key was changed".to_owned(),
         _ => unfinished(order),
     };
-    Err(Failure::new(exit, format!("{}; {rest}", shown(progress.error.as_deref().unwrap_or_default()))))
+    let why = shown(progress.error.as_deref().unwrap_or_default());
+    Err(Failure::new(exit, format!("{}: {why}; {rest}", subject(order, progress))))
 }

@@ -75,7 +75,7 @@ pub(super) fn find(shard: &Shard, path: &str) -> Result<Option<SegmentInfo>, Ref
     match block_on(repeat(shard, |_| shard.get(path))) {
         Ok(found) => Ok(Some(found.info().clone())),
         Err(LocateError::NotFound) => Ok(None),
-        Err(error) => Err(unavailable(error)),
+        Err(error) => Err(members::unread(shard, &error)),
     }
 }
 

@@ -175,7 +175,7 @@ fn row(
         uploads: present.uploads,
         trash_files: fullest.map_or(0, |one| one.files),
         trash_bytes: fullest.map_or(0, |one| one.bytes),
-        keep_seconds: present.keep_seconds,
+        keep_seconds: live.map_or_else(|| fullest?.keep_seconds, |live| live.keep_seconds),
         restorable_since: since.map(|time| time.div_ceil(Nanos::SECOND.0)),
         shard: manifest.shard,
         ..BucketRow::default()

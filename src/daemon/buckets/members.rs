@@ -86,6 +86,15 @@ pub(super) fn handle(engine: &Engine, shard: u32) -> Result<Shard, Refusal> {
     Ok(engine.shard(ShardId(shard)).map_err(not_found)?.within(WITHIN))
 }
 
+/// Returns the refusal for a read that has failed. These commands have no stale reads, which the error may advise.
+pub(super) fn unread(shard: &Shard, error: &LocateError) -> Refusal {
+    let id = shard.id();
+    if matches!(error, LocateError::NoLeader) {
+        return unavailable(format!("no leader of shard {id} has answered; start the nodes that are down"));
+    }
+    unavailable(format!("shard {id}: {error}"))
+}
+
 /// Returns all members, with this node first.
 pub(super) fn all(engine: &Engine) -> Result<Vec<NodeId>, Refusal> {
     let own = engine.config().node;
@@ -168,9 +177,13 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
     let local = LocalBuckets(engine);
     match question {
         Question::Figures { after } => encode(list::page_after(local.figures().map_err(unavailable)?, after)),
-        Question::Live { shard, prefix, from } => encode(
-            live_versions(&handle(engine, *shard)?, prefix.clone(), from.clone()).map_err(unavailable)?,
-        ),
+        Question::Live { shard, prefix, from } => {
+            let shard = handle(engine, *shard)?;
+            encode(
+                live_versions(&shard, prefix.clone(), from.clone())
+                    .map_err(|error| unread(&shard, &error))?,
+            )
+        }
         Question::Read { shard, id, offset } => {
             let shard = handle(engine, *shard)?.stale();
             let read =

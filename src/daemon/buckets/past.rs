@@ -115,6 +115,8 @@ impl Evidence {
             index: after.map_or(0, |after| after.index.min(ceiling)),
             ..PastState::default()
         };
+        // A version from below level 17 has no time. It is only known to precede the era.
+        let is_in_era = self.era().is_some_and(|era| era <= time);
         let live = self.live.versions.iter().map(|(version, began)| (version, *began, None));
         // Notes from before the gap-free part may be of entries that a recovery has left out.
         let counts = |life: &Life| {
@@ -130,6 +132,7 @@ impl Evidence {
             let is_newest = state.versions.get(&version.path).is_none_or(|other| other.id < version.id);
             let is_removed = |ended| moment.follows(ended);
             if moment.follows(began)
+                && (began.time > 0 || is_in_era)
                 && !ended.or_else(|| self.removal_of(version, counts)).is_some_and(is_removed)
                 && is_newest
             {
@@ -198,7 +201,7 @@ impl Evidence {
         let why = match reach(ranges, self.live.index) {
             Some(after) if moment.follows(after) => return Ok((moment, after)),
             Some(after) if after.index <= clock.era.index => format!(
-                "the log has times only since {}, when the shard was founded, upgraded or recovered",
+                "the log has times only since {}, when the shard got its first bucket, an upgrade or a recovery",
                 text_of(after.time)
             ),
             Some(after) => {

@@ -113,8 +113,9 @@ impl Plan {
         let dropping = Vec::from_iter(rooms.iter().filter(|(_, room)| drops(room)));
         if spoils(&dropping) {
             return Err(format!(
-                "the restore could not be undone: it replaces {}, and the trash of node {} has no room for that; give \
-                 the bucket a time with `--keep` of `ringway bucket set`, raise the limits under [trash], or use `--as`",
+                "the restore could not be undone: it replaces {}, and the trash of node {} has no room for that; \
+                 give the bucket a time with `--keep` of `ringway bucket set`, raise the limits under [trash], or \
+                 use `--as`",
                 size(self.displaced),
                 names(&dropping)
             ));

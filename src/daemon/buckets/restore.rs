@@ -104,7 +104,9 @@ impl Restore<'_> {
             Some(_) | None => Supply::Readable,
         };
         let is_whole = gap.is_none() && !self.order.is_incomplete;
-        let plan = Plan::new(self.in_target(versions), &present, is_whole, supply);
+        let wanted = self.in_target(versions);
+        self.check_keys(&wanted, &present, gap.is_some())?;
+        let plan = Plan::new(wanted, &present, is_whole, supply);
         drop(present);
         self.job.note(|progress| {
             progress.at = begun.at;
@@ -129,7 +131,7 @@ impl Restore<'_> {
         let begun: Option<Begun> = match read {
             Ok(bytes) => serde_json::from_slice(&bytes).ok(),
             Err(LocateError::NotFound) => None,
-            Err(error) => return Err(Stop(Phase::Unavailable, error.to_string())),
+            Err(error) => return Err(members::unread(&self.target, &error).into()),
         };
         let record = find(&self.target, &record_of(self.order.target()))?.map(|record| record.id.to_string());
         let Order { bucket, prefix, backup, words, at, .. } = self.order;
@@ -207,6 +209,25 @@ impl Restore<'_> {
             .filter(|(path, _)| path.starts_with(&keys))
             .map(|(path, version)| (moved(&path), version))
             .collect()
+    }
+
+    /// Refuses a prefix that selects nothing. After a gap, names the keys of which no earlier state is known.
+    fn check_keys(
+        &self,
+        wanted: &BTreeMap<String, BucketVersion>,
+        present: &BTreeMap<&str, &BucketVersion>,
+        has_gap: bool,
+    ) -> Result<(), Stop> {
+        if has_gap {
+            for path in present.keys().filter(|path| !wanted.contains_key(**path)) {
+                let key = key_of(self.order.target(), path);
+                self.job
+                    .note(|progress| progress.fail(key, "no node knows it at that time; it stays as it is"));
+            }
+        } else if wanted.is_empty() && present.is_empty() && !self.order.prefix.is_empty() {
+            return Err(Stop(Phase::Failed, "no key has that prefix, then or now".to_owned()));
+        }
+        Ok(())
     }
 
     /// Puts a plan into the progress, and fails if it lacks a content or room.

@@ -14,6 +14,8 @@ use crate::uring::{Core, Dir, Reach, Room};
 pub(crate) struct BucketTrash {
     pub(crate) bucket: String,
     pub(crate) room: Room,
+    /// Seconds for which the versions stay, if the bucket has a time of its own.
+    pub(crate) keep: Option<u64>,
     /// Time at which one of the oldest versions was put, if that is known.
     pub(crate) existed_at: Option<u64>,
     /// Ranges for which this node has every note and every content.
@@ -113,6 +115,11 @@ impl TrashIndex {
         self.lock().bins.entry(shard).and_modify(|bin| bin.history.hold(bucket, target, until.0));
     }
 
+    /// Returns whether the trash takes the files of a bucket.
+    pub(crate) fn keeps_bucket(&self, shard: ShardId, bucket: &str) -> bool {
+        self.lock().keep_of(&Some((shard, bucket.into()))) > Nanos(0)
+    }
+
     /// Returns the era of a shard's notes, and the ranges in which a bucket lacks none.
     pub(crate) fn ranges_of(&self, shard: ShardId, bucket: &str) -> (u64, Vec<NotedRange>) {
         let table = self.lock();
@@ -136,6 +143,7 @@ impl TrashIndex {
             BucketTrash {
                 existed_at: lives.map(|life| life.began).min(),
                 bucket: name.to_string(),
+                keep: bin.history.rules(name).keep,
                 room: group.map(|group| group.room).unwrap_or_default(),
                 whole: bin.history.ranges_of(name).filter_map(|range| range.after(lost)).collect(),
             }

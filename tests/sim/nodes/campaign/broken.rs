@@ -61,7 +61,7 @@ macro_rules! faults {
 }
 
 faults! {
-    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 161, [Leave, LostFiles];
+    slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 802, [Leave, LostFiles];
     slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 7694, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
@@ -101,7 +101,7 @@ faults! {
     slow_an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
-    slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
+    slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 3, [Markers, HandOver];
     slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
@@ -109,7 +109,7 @@ faults! {
     slow_a_table_that_is_spliced_with_a_former_one_is_found: "opens", CutSpliced, 26, [Markers];
     slow_a_gap_in_the_logs_of_a_replica_is_found: "opens", CutLogGap, 21, [Markers];
     slow_a_kept_cut_that_loses_its_files_is_found: "kept_cuts", KeptCutCollected, 3, [Markers];
-    slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
+    slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 248, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 155, [Objects, LateUpgrade, SlowDisk];
     slow_a_hidden_entry_that_stays_is_found:
@@ -121,9 +121,9 @@ faults! {
     slow_a_draft_whose_flush_has_failed_is_found:
         "named_bytes", DraftFlushErrorIgnored, 255, [Objects, Ambush, FailingDisk];
     slow_a_draft_that_goes_with_its_stream_is_found:
-        "named_bytes", DraftDroppedUnswept, 11, [Objects, Ambush, Kill];
+        "named_bytes", DraftDroppedUnswept, 68, [Objects, Ambush, Kill];
     slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
-        "named_bytes", DraftReleasedEarly, 11, [Objects, Ambush, SlowDisk];
+        "named_bytes", DraftReleasedEarly, 76, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_goes_at_a_start_is_found:
         "named_bytes", DraftsDroppedAtStart, 210, [Objects, Ambush, PowerCut];
     slow_a_draft_that_goes_before_its_object_lands_is_found:
@@ -133,7 +133,7 @@ faults! {
     slow_an_attempt_after_its_call_is_found:
         "linearizable", LaterAttemptIgnored, 212, [Objects, Ambush, HandOver];
     slow_an_object_whose_time_falls_is_found:
-        "object_times", ObjectTimeFalls, 228, [Objects, Ambush, HandOver];
+        "object_times", ObjectTimeFalls, 94, [Objects, Ambush, HandOver];
     slow_a_part_that_stays_is_found:
         "leftovers", PartsKept, 11, [Objects, Uploads];
     slow_a_part_without_its_upload_is_found:
@@ -145,8 +145,8 @@ faults! {
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
-    slow_a_snapshot_that_outruns_the_notes_is_found: "bucket_ranges", NotesOutrun, 1, [Trash, Buckets, Kill];
-    slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 1, [Trash, Buckets, Kill];
+    slow_a_snapshot_that_outruns_the_notes_is_found: "bucket_ranges", NotesOutrun, 405, [Trash, Buckets, Kill];
+    slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 128, [Trash, Buckets, Kill];
     slow_a_task_before_the_start_is_found:
         "a panic", TasksBeforeStart, 1328, [Objects, Buckets, LateUpgrade, Kill];
     slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 269, [Buckets, Kill];

@@ -267,6 +267,14 @@ impl Checker {
                 self.count("exact without a bucket", 1);
                 vec![before]
             }
+            Some(1) if said.contains("no key has that prefix") => {
+                self.count("exact without a key", 1);
+                let restored = states.into_iter().flatten().map(|keys| with_prefix(&before, keys, prefix));
+                let mut keys = restored.map(BTreeMap::into_keys);
+                assert!(keys.any(|mut keys| keys.all(|key| !key.starts_with(prefix))), "{said}");
+                assert!(before.iter().flatten().all(|(key, _)| !key.starts_with(prefix)), "{said}");
+                vec![before]
+            }
             Some(9) if time < self.whole_since && said.contains("no key was changed") => {
                 println!("{said}");
                 self.count("refused", 1);

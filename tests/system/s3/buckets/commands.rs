@@ -56,8 +56,16 @@ fn slow_a_prefix_a_new_name_and_a_deleted_bucket_are_restored() {
     expected.extend(before.clone().into_iter().filter(|(key, _)| key.starts_with("t/")));
     assert!(store.keys(1, "lake") == Some(expected));
 
+    refused(
+        &store.run(1, &format!("bucket restore lake --at {at} --prefix u/")),
+        1,
+        "no key has that prefix",
+    );
+
+    store.told(1, "bucket set lake --keep 1h");
     store.remove(1, "lake");
     store.fleet.wait("the list has the deleted bucket", |_| store.row(2, "lake")["is_deleted"] == true);
+    assert_eq!(store.row(2, "lake")["keep_seconds"], 3600);
     refused(&store.run(2, &format!("bucket restore lake --at {}", moment())), 1, "there was no bucket lake");
     assert_eq!(store.told(2, &format!("bucket restore lake --at {at}"))["creates_bucket"], true);
     assert!(store.keys(3, "lake") == Some(before));
@@ -75,10 +83,9 @@ fn slow_a_bucket_without_a_trash_is_refused_and_comes_from_a_backup() {
     store.told(1, "bucket set lake --keep off");
     store.spoil(1, "lake");
     let spoiled = store.keys(1, "lake");
-    store.fleet.wait("the versions are gone", |_| {
-        store.run(1, &format!("bucket restore lake --at {at} --as probe")).status.code() == Some(9)
-    });
     refused(&store.run(1, &format!("bucket restore lake --at {at}")), 9, "no key was changed");
+    let partial = printed(&store.run(1, &format!("bucket restore lake --at {at} --partial --prefix t/l")));
+    assert!(partial.contains("not restored: t/large: "), "{partial}");
     assert!(store.keys(1, "lake") == spoiled);
     store.told(1, &format!("bucket restore lake --from {backups}"));
     assert!(store.keys(1, "lake").as_ref() == Some(&before));

@@ -123,6 +123,8 @@ fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
     let at = moment();
     store.spoil(1, "lake");
     refused(&store.run(1, &format!("bucket restore lake --at {old}")), 9, "the log has times only since");
+    // Versions from below the level have no time, and may be newer than the one that is asked for.
+    refused(&store.run(1, &format!("bucket restore lake --at {old} --partial")), 9, "no key was changed");
     store.told(3, &format!("bucket restore lake --at {at}"));
     assert!(store.keys(2, "lake") == upgraded);
 
