@@ -6,9 +6,9 @@
 use tracing_subscriber::filter::Targets;
 
 /// Top-level modules of the library and the program.
-const MODULES: &str = "admin auth backup broken capi cli cluster config copy cuts daemon digest engine growing handles \
-    heap host ids internal journal limits manifest node offline problems raft repair replica root segment shard \
-    stats status tail testing transfer transport trash types uring wire";
+const MODULES: &str = "admin auth backup broken buckets capi cli cluster config copy cuts daemon digest engine growing \
+    handles heap host ids internal journal limits manifest node offline problems raft repair replica root segment \
+    shard stats status tail testing transfer transport trash types uring wire";
 /// Modules that log and have moved, as `former=present`. A filter with a former name still selects their events.
 const MOVED: &str = "
     engine::capabilities=host::capabilities  engine::cuts=cuts  engine::digesting=copy::digesting  engine::pull=copy
