@@ -82,7 +82,7 @@ faults! {
     slow_a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 22, [RecoverCluster];
     slow_old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     slow_a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 12561, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 60013, [Growing, Cut, Race, Partition];
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
