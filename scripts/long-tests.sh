@@ -27,7 +27,7 @@ object-store      the crate ringway-object-store: lints, conformance, 1,000 race
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
 cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
 s3                twenty clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes; a fuzzer
-proxies           the recipes for nginx, HAProxy and Caddy; completions and copies of more than 30 s; the move from MinIO'
+proxies           the recipes for nginx, HAProxy and Caddy; uploads and copies of more than 30 s; the move from MinIO'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 

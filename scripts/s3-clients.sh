@@ -21,7 +21,7 @@
 #   --seconds       time after which no further fault begins, once each kind has happened
 #   --uploads       each client uploads a pipe in parts through HAProxy, while the node that began the upload is killed
 #   --proxies       runs the recipes of docs/proxies.md, also while a node is drained, stopped or killed
-#   --long-answers  completions and copies take more than 30 s. Each client asks a node, and pyarrow asks each proxy
+#   --long-answers  uploads and copies take more than 30 s. Each client asks a node, and pyarrow asks each proxy
 #   --migration     runs the commands of docs/from-minio.md on a real MinIO
 #   --model         checks that the endpoint has a decision for each operation, header and parameter that botocore knows
 #

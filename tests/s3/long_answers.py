@@ -1,4 +1,4 @@
-"""Trial of completions and copies that take long. scripts/s3-clients.sh runs it, and explains the arguments."""
+"""Trial of uploads and copies that take long. scripts/s3-clients.sh runs it, and explains the arguments."""
 
 import argparse
 import json
@@ -51,7 +51,9 @@ def run_client(name, cluster):
     home.mkdir()
     (home / long_calls.KEY).write_bytes(os.urandom(OBJECT_BYTES))
 
-    def write(job, bucket, node, behind_proxy):
+    def write(job, bucket, node):
+        # Parts that arrive at several holders would use the rates of all.
+        behind_proxy = dict.fromkeys(NODES, cluster.s3[node])
         with proxy(name, cluster, behind_proxy) if name in PROXIES else nullcontext(cluster.s3[node]) as address:
             variables = os.environ | cluster.variables(address) | {"HOME": str(home)}
             try:
@@ -60,13 +62,12 @@ def run_client(name, cluster):
                 raise Failure(f"{client}, {route}, {job}: {failure}") from None
         print(f"{client}, {route}, {job}: ok: {seconds}")
 
-    # This node lacks the bucket's shard, so it passes the completion on.
-    write("upload", long_calls.SOURCE, holders[1,], cluster.s3)
+    # This node lacks the bucket's shard, so it passes the parts and the completion on.
+    write("upload", long_calls.SOURCE, holders[1,])
     # obstore copies only within a bucket.
     if client != "obstore":
         # A node fetches no content that it has in another shard. So the copy is slow only from the node with both.
-        both = holders[0, 1]
-        write("copy", long_calls.TARGET, both, dict.fromkeys(NODES, cluster.s3[both]))
+        write("copy", long_calls.TARGET, holders[0, 1])
 
 
 def main():

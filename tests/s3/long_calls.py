@@ -23,10 +23,13 @@ SECONDS_MIN = 30
 def calls_of_pyarrow():
     from pyarrow import fs
 
-    files = fs.S3FileSystem(endpoint_override=endpoint(), tls_ca_file_path=authority())
+    settings = {"endpoint_override": endpoint(), "tls_ca_file_path": authority()}
+    files = fs.S3FileSystem(**settings)
+    # The status of a part says that a majority has it, so no spaces can precede it (docs/reference/limits.md#s3).
+    patient = fs.S3FileSystem(**settings, request_timeout=120)
 
     def upload():
-        with files.open_output_stream(FIRST) as stream:
+        with patient.open_output_stream(FIRST) as stream:
             stream.write(Path(KEY).read_bytes())
 
     return {SOURCE: upload, TARGET: lambda: files.copy_file(FIRST, SECOND)}
