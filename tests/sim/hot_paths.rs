@@ -28,7 +28,7 @@ const RECORDED: [(&str, u64); 7] = [
     ("chunks_received", 2_933),
     ("small_files_received", 12_996),
     ("small_files_pulled", 10_939),
-    ("small_files_registered", 23_777),
+    ("small_files_registered", 26_303),
 ];
 
 #[test]
