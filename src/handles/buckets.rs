@@ -8,7 +8,7 @@ use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::node::calls::read::enter;
 use crate::node::state::request::ask_core;
-use crate::segment::{SegmentVersion, TrashIndex, TrashNote, TrashState};
+use crate::segment::{SegmentVersion, Sources, TrashIndex, TrashNote, TrashState};
 use crate::shard;
 use crate::types::buckets::{
     BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
@@ -21,6 +21,8 @@ use crate::uring::{Core, Room};
 const PAGE_BYTES: usize = 256 << 10;
 /// Notes that one page looks at. The cores wait for the table meanwhile.
 const LOOKS_MAX: usize = 8192;
+/// Time after its last hold in which a restore counts as running. It repeats the hold every minute.
+const RUNNING: Nanos = Nanos::from_secs(600);
 
 /// Buckets as one node knows them.
 #[derive(Clone, Copy, Debug)]
@@ -90,13 +92,23 @@ impl LocalBuckets<'_> {
     }
 
     /// Lets the trash keep all versions of a bucket for a restore into a target, from now on. A time of 0 ends that.
-    pub fn hold(self, shard: ShardId, bucket: &str, target: &str, time: Nanos) -> Result<(), NoAnswer> {
+    /// The restore reads the versions that were removed from `since` on.
+    pub fn hold(
+        self,
+        shard: ShardId,
+        bucket: &str,
+        target: &str,
+        since: UnixNanos,
+        time: Nanos,
+    ) -> Result<(), NoAnswer> {
         let bucket = bucket.to_owned();
         let target = target.to_owned();
         let held = ask_core(self.0.first_core(), async move |node| {
-            let until =
-                UnixNanos(if time.0 == 0 { 0 } else { Core::current().wall().0.saturating_add(time.0) });
-            node.trash.iter().for_each(|trash| trash.index().hold(shard, &bucket, &target, until));
+            let Some(trash) = &node.trash else { return Ok(()) };
+            let now = Core::current().wall();
+            let after = |time: Nanos| UnixNanos(if time.0 == 0 { 0 } else { now.0.saturating_add(time.0) });
+            trash.index().hold(shard, &bucket, &target, after(time));
+            trash.index().spare(shard, &bucket, &target, Sources { since, until: after(time.min(RUNNING)) });
             Ok(())
         });
         held.wait()

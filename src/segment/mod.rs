@@ -96,6 +96,7 @@ pub use staging::whole::WholeSegment;
 pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use step::Step;
 pub use store::{Held, Paths, Store, StoreOptions, Want};
+pub(crate) use trash::Sources;
 pub use trash::{
     Past, TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState, TrashStatus,
 };

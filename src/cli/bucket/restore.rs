@@ -296,14 +296,13 @@ fn write_result(out: &mut dyn Write, order: &Order, progress: &RestoreProgress) 
     Ok(())
 }
 
-/// Returns the words for a restore that has begun. An age would mean another time in the next command.
+/// Returns the words for a restore that has begun. An age or the newest backup may mean another time in the next
+/// command.
 fn unfinished(order: &Order) -> String {
-    let time = if order.backup.is_some() {
-        String::new()
-    } else {
-        format!(" with `--at {}`", moment::text(order.at))
-    };
-    format!("the restore is unfinished, and the same command{time} resumes it")
+    format!(
+        "the restore is unfinished, and the same command with `--at {}` resumes it",
+        moment::text(order.at)
+    )
 }
 
 fn verdict(order: &Order, progress: &RestoreProgress) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! Questions about buckets between the programs of the members, and the choice of the node that is asked.
 
 use ringway::engine::{Capability, Route, Router, Strategy};
+use ringway::ids::UnixNanos;
 use ringway::internal::buckets::{LocalBuckets, live_versions};
 use ringway::{Engine, LocateError, LogIndex, Nanos, NodeId, SegmentId, Shard, ShardId, block_on, repeat};
 use serde::de::DeserializeOwned;
@@ -36,7 +37,7 @@ pub(super) enum Question {
     /// Asks for a `NotePage`.
     Notes { shard: u32, bucket: String, prefix: String, after: Option<String> },
     /// Lets the trash keep the versions of a bucket, for a restore into a target.
-    Hold { shard: u32, bucket: String, target: String, seconds: u64 },
+    Hold { shard: u32, bucket: String, target: String, since: u64, seconds: u64 },
     /// Asks for a `BucketRoom`, which may be null.
     Room { shard: u32, bucket: String },
     /// Lets the writer of a shard make or set a bucket.
@@ -193,8 +194,8 @@ fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
         Question::Notes { shard, bucket, prefix, after } => {
             encode(local.notes(ShardId(*shard), bucket, prefix, after.as_deref()).map_err(unavailable)?)
         }
-        Question::Hold { shard, bucket, target, seconds } => local
-            .hold(ShardId(*shard), bucket, target, Nanos::from_secs(*seconds))
+        Question::Hold { shard, bucket, target, since, seconds } => local
+            .hold(ShardId(*shard), bucket, target, UnixNanos(*since), Nanos::from_secs(*seconds))
             .map_err(unavailable)
             .and_then(encode),
         Question::Room { shard, bucket } => encode(local.room(ShardId(*shard), bucket).map_err(unavailable)?),

@@ -116,7 +116,7 @@ impl Evidence {
             ..PastState::default()
         };
         // A version from below level 17 has no time. It is only known to precede the era.
-        let is_in_era = self.era().is_some_and(|era| era <= time);
+        let is_in_era = after.is_some() || self.era().is_some_and(|era| era <= time);
         let live = self.live.versions.iter().map(|(version, began)| (version, *began, None));
         // Notes from before the gap-free part may be of entries that a recovery has left out.
         let counts = |life: &Life| {

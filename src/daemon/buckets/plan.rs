@@ -1,12 +1,12 @@
 //! Derives the changes that give a bucket some keys, and checks the room for them. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use indicatif::HumanBytes;
 use ringway::NodeId;
 use ringway::internal::buckets::{BucketRoom, BucketVersion};
 
-use super::past::Id;
+use super::past::{Id, Place};
 
 /// Space that a file takes at least.
 const BLOCK_BYTES: u64 = 4096;
@@ -85,6 +85,19 @@ impl Plan {
             }
         }
         plan
+    }
+
+    /// Returns a change whose content is only in versions that other changes remove.
+    pub(super) fn loses_source(&self, places: &BTreeMap<String, Vec<Place>>) -> Option<&Step> {
+        let removed = BTreeSet::from_iter(self.steps.iter().filter_map(|step| step.present));
+        self.steps.iter().find(|step| {
+            let goes = |place: &Place| match place {
+                Place::Live(id) => removed.contains(id) && step.present != Some(*id),
+                Place::Trash(..) => false,
+            };
+            let read = step.wanted.as_ref().filter(|version| version.bytes > 0);
+            read.and_then(|version| places.get(&version.root)).is_some_and(|places| places.iter().all(goes))
+        })
     }
 
     /// Returns whether the trash would keep what the changes replace, on some holder that has told its room.

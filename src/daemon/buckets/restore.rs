@@ -114,7 +114,14 @@ impl Restore<'_> {
             progress.is_resumed = is_resumed;
             progress.creates_bucket = creates_bucket;
         });
-        self.show(&plan, gap)?;
+        let can_be_undone = self.show(&plan, gap)?;
+        if let Some(step) = plan.loses_source(&places).filter(|_| is_in_place && !can_be_undone) {
+            let why = format!(
+                "only keys that the restore would remove have the content of {}, and no trash keeps them; use `--as`",
+                key_of(self.order.target(), &step.path)
+            );
+            return Err(Stop(Phase::Lacking, why));
+        }
         self.job.confirm()?;
         // A restore without changes still ends an unfinished one.
         if plan.steps.is_empty() && !creates_bucket && find(&self.target, &self.path())?.is_none() {
@@ -136,18 +143,21 @@ impl Restore<'_> {
         let record = find(&self.target, &record_of(self.order.target()))?.map(|record| record.id.to_string());
         let Order { bucket, prefix, backup, words, at, .. } = self.order;
         let begun = begun.filter(|begun| {
-            (&begun.bucket, &begun.prefix, &begun.backup) == (bucket, prefix, backup)
+            (&begun.bucket, &begun.prefix, begun.backup.is_some()) == (bucket, prefix, backup.is_some())
                 && Some(&begun.record) == record.as_ref()
         });
         match begun {
-            Some(begun) if begun.at == *at => Ok(Some(begun)),
-            // Words such as `2h` mean another time now. Only the operator knows which of the two is wanted.
-            Some(begun) if begun.words == *words && !words.is_empty() => {
+            Some(begun) if (begun.at, &begun.backup) == (*at, backup) => Ok(Some(begun)),
+            // Words such as `2h` mean another time now, and the newest backup may have the half-restored bucket. Only
+            // the operator knows which of the two is wanted.
+            Some(begun) if begun.words == *words && (backup.is_some() || !words.is_empty()) => {
                 let [earlier, present] =
                     [begun.at, *at].map(|at| text_of(at.saturating_mul(Nanos::SECOND.0)));
+                let which =
+                    begun.backup.map_or_else(|| format!("to {words:?}"), |name| format!("from {name}"));
                 let why = format!(
-                    "a restore to {words:?} is unfinished; `--at {earlier}` resumes it, and `--at {present}` \
-                     begins another"
+                    "a restore {which} is unfinished; `--at {earlier}` resumes it, and `--at {present}` begins \
+                     another"
                 );
                 Err(Stop(Phase::Failed, why))
             }
@@ -230,8 +240,8 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Puts a plan into the progress, and fails if it lacks a content or room.
-    fn show(&self, plan: &Plan, gap: Option<String>) -> Result<(), Stop> {
+    /// Puts a plan into the progress, and fails if it lacks a content or room. Returns whether it can be undone.
+    fn show(&self, plan: &Plan, gap: Option<String>) -> Result<bool, Stop> {
         let silent = String::from_iter(self.silent.iter().map(|why| format!("; {why}")));
         self.job.note(|progress| {
             for step in &plan.steps {
@@ -265,7 +275,7 @@ impl Restore<'_> {
         let rooms = Vec::from_iter(told.into_iter().filter_map(|(node, room)| Some((node, room.ok()??))));
         let can_be_undone = plan.check_room(count, &rooms).map_err(|why| Stop(Phase::Full, why))?;
         self.job.note(|progress| progress.can_be_undone = can_be_undone);
-        Ok(())
+        Ok(can_be_undone)
     }
 
     fn carry_out(
@@ -313,7 +323,10 @@ impl Restore<'_> {
     fn hold(&mut self, seconds: u64) {
         let bucket = self.order.bucket.clone();
         let target = self.order.target().to_owned();
-        let question = Question::Hold { shard: self.source.0, bucket, target, seconds };
+        // A restore from a backup reads nothing from the trash.
+        let since = if self.order.backup.is_some() { u64::MAX } else { self.order.at };
+        let since = since.saturating_mul(Nanos::SECOND.0);
+        let question = Question::Hold { shard: self.source.0, bucket, target, since, seconds };
         for (node, answer) in ask_each::<()>(self.engine, &self.nodes.clone(), &question) {
             if let Err((_, why)) = answer {
                 self.nodes.retain(|one| *one != node);

@@ -10,7 +10,7 @@ use ringway::internal::buckets::{
 use support::chance::Chance;
 
 use super::list::{page_after, rows};
-use super::past::{Evidence, NodeNotes};
+use super::past::{Evidence, NodeNotes, Place};
 use super::plan::{Plan, Supply};
 
 const ERA: Stamp = Stamp { index: 1, time: 10 };
@@ -202,4 +202,39 @@ fn a_time_before_a_change_that_is_dated_in_the_future_is_a_gap() {
     evidence.live.versions.push((ahead, 1 << 50));
     assert_eq!(evidence.state_at(15, 1000, LAST).gap, None);
     assert!(evidence.state_at(500, 1000, LAST).gap.is_some_and(|gap| gap.contains("a clock that was ahead")));
+}
+
+/// Regression test: after an upgrade under a clock that was ahead, the keys from before it were no part of any state.
+#[test]
+fn a_version_without_a_time_precedes_an_era_that_is_dated_in_the_future() {
+    let era = Stamp { index: 5, time: 1 << 50 };
+    let mut clock = LogClock::new(era);
+    clock.advance(Stamp { index: 6, time: 20 });
+    let old = BucketVersion { path: "lake/old".to_owned(), id: (2, 0), ..BucketVersion::default() };
+    let live = LivePage { versions: vec![(old, 0)], has_more: false, index: 6, clock: Some(clock) };
+    let mut evidence = Evidence::new(live);
+    evidence.noted.push(NodeNotes { era: era.time, ranges: vec![NotedRange { from: era, to: 6 }] });
+    let state = evidence.state_at(500, 1000, 6);
+    assert_eq!((state.gap, state.versions.len()), (None, 1));
+}
+
+/// Regression test: without a trash, the undoing of a move deleted the new key before it had read it.
+#[test]
+fn a_plan_names_a_key_whose_only_source_it_removes() {
+    let version = |path: &str, index| BucketVersion {
+        path: path.into(),
+        id: (index, 0),
+        root: "1".into(),
+        bytes: 5,
+        labels: Vec::new(),
+    };
+    let moved = version("b/new", 2);
+    let wanted = Keys::from([("b/old".into(), version("b/old", 1))]);
+    let plan = Plan::new(wanted, &BTreeMap::from([("b/new", &moved)]), true, |_| Supply::Readable);
+    let lost = |places: &[Place]| {
+        plan.loses_source(&BTreeMap::from([("1".to_owned(), places.to_vec())])).map(|step| &*step.path)
+    };
+    assert_eq!(lost(&[Place::Live(moved.id)]), Some("b/old"));
+    assert_eq!(lost(&[Place::Live(moved.id), Place::Live((3, 0))]), None);
+    assert_eq!(lost(&[Place::Live(moved.id), Place::Trash(NodeId(1), (1, 0))]), None);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::folder::Trash;
+use super::history::Sources;
 use super::index::{Class, Table, TrashIndex, TrashState, owner_of};
 use super::note::TrashNote;
 use crate::buckets::{NotedRange, Stamp};
@@ -113,6 +114,11 @@ impl TrashIndex {
     /// Keeps all versions of a bucket until a time, for a restore into a target.
     pub(crate) fn hold(&self, shard: ShardId, bucket: &str, target: &str, until: UnixNanos) {
         self.lock().bins.entry(shard).and_modify(|bin| bin.history.hold(bucket, target, until.0));
+    }
+
+    /// Lets the sources of a running restore be the last files that give way to the limit of files.
+    pub(crate) fn spare(&self, shard: ShardId, bucket: &str, target: &str, sources: Sources) {
+        self.lock().bins.entry(shard).and_modify(|bin| bin.history.set_sources(bucket, target, sources));
     }
 
     /// Returns whether the trash takes the files of a bucket.

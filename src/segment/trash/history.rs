@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::buckets::{Life, NotedRange, Stamp};
+use crate::ids::UnixNanos;
 
 /// Number of ranges that a trash remembers. Each snapshot from the leader begins one.
 pub(super) const RANGES_MAX: usize = 64;
@@ -15,12 +16,23 @@ pub(super) struct History {
     pub(super) buckets: BTreeMap<Box<str>, BucketRules>,
     /// End of each hold of a bucket, by the target of its restore.
     holds: BTreeMap<Box<str>, BTreeMap<Box<str>, u64>>,
+    /// Sources of each bucket's running restores, by their targets. They are not stored.
+    sources: BTreeMap<Box<str>, BTreeMap<Box<str>, Sources>>,
     /// Buckets whose rules are not durable yet.
     pub(super) unwritten: BTreeSet<Box<str>>,
     /// Whether the ranges have grown since they were written.
     pub(super) has_grown: bool,
     /// Whether a change must not wait for the next note. A start shrinks the trash before it reads any manifest.
     pub(super) is_urgent: bool,
+}
+
+/// Versions that a running restore may read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sources {
+    /// Time of the state that is restored. Versions that were removed earlier are no part of it.
+    pub(crate) since: UnixNanos,
+    /// Time from which the restore counts as interrupted.
+    pub(crate) until: UnixNanos,
 }
 
 /// Ranges of one era.
@@ -96,6 +108,11 @@ impl History {
         self.is_urgent = true;
     }
 
+    /// Notes which versions of a held bucket the restore into a target reads.
+    pub(super) fn set_sources(&mut self, bucket: &str, target: &str, sources: Sources) {
+        self.sources.entry(bucket.into()).or_default().insert(target.into(), sources);
+    }
+
     /// Notes that the note of a version is gone.
     pub(super) fn forget(&mut self, bucket: &str, life: Life) {
         if life.era == self.noted.era && life.ended > self.rules(bucket).forgotten {
@@ -109,6 +126,7 @@ impl History {
             return;
         }
         self.holds.clear();
+        self.sources.clear();
         let mut latest = Stamp::default();
         self.buckets.retain(|name, rules| {
             let stays =
@@ -132,6 +150,11 @@ impl History {
         let first = self.noted.ranges.first().filter(|_| earlier.era == self.noted.era);
         let ranges = earlier.ranges.iter().filter_map(|range| range.after(first?.from)).collect();
         Noted { ranges, ..self.noted }
+    }
+
+    /// Returns the earliest removal from a bucket whose version a running restore may read.
+    pub(super) fn sources_since(&self, bucket: &str, now: UnixNanos) -> Option<UnixNanos> {
+        self.sources.get(bucket)?.values().filter(|one| one.until > now).map(|one| one.since).min()
     }
 
     pub(super) fn rules(&self, bucket: &str) -> BucketRules {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::frames::Stored;
-use super::history::History;
+use super::history::{History, Sources};
 use super::index::{Table, TrashIndex, TrashState};
 use super::index_tests::{note, numbers};
 use super::note::{Past, TrashCause, TrashNote};
@@ -54,6 +54,12 @@ fn shrunk(index: &TrashIndex, mut lack: Lack, now: u64) -> [u64; 2] {
     while Table::take_surplus(&mut index.lock(), 1, &mut lack, UnixNanos(now)).is_some() {}
     let buckets = index.buckets(SHARD);
     ["few", "many"].map(|name| buckets.iter().find(|one| one.bucket == name).map_or(0, |one| one.room.inodes))
+}
+
+/// Begins a restore of `many` to the time of an entry. It counts as interrupted after two hours.
+fn restore_many(index: &TrashIndex, entry: u64) {
+    index.hold(SHARD, "many", "many", UnixNanos(30 * HOUR));
+    index.spare(SHARD, "many", "many", Sources { since: UnixNanos(entry), until: UnixNanos(2 * HOUR) });
 }
 
 #[test]
@@ -183,7 +189,7 @@ fn a_snapshot_after_a_start_takes_no_time_from_a_note_that_a_range_rests_on() {
 fn the_limit_of_files_spares_the_sources_of_a_restore_and_the_notes_of_a_quiet_bucket() {
     let rules = TrashRules { max_files: 100, ..TrashRules::default() };
     let index = filled(rules.clone(), None, &[]);
-    index.hold(SHARD, "many", "many", UnixNanos(30 * HOUR));
+    restore_many(&index, 0);
     assert_eq!(shrunk(&index, Lack::default(), HOUR), [0, 100]);
 
     let index = filled(rules, None, &[]);
@@ -194,6 +200,22 @@ fn the_limit_of_files_spares_the_sources_of_a_restore_and_the_notes_of_a_quiet_b
     }
     assert_eq!(index.ranges_of(SHARD, "few").1[0].from, stamp(0));
     assert!(index.lock().bins[&SHARD].items.len() <= 100 + 100 / 8);
+}
+
+/// Regression test: a hold let a busy bucket expel all other files, for a day after an interruption too. And a bucket
+/// that filled the trash had no room for any restore, because all of its versions counted as sources.
+#[test]
+fn only_the_sources_of_a_running_restore_take_the_place_of_other_files() {
+    let rules = TrashRules { max_files: 100, ..TrashRules::default() };
+    for (entry, now, files) in [(0, 3 * HOUR, [5, 95]), (96, HOUR, [5, 95]), (8, HOUR, [2, 98])] {
+        let index = filled(rules.clone(), None, &[]);
+        restore_many(&index, entry);
+        assert_eq!(shrunk(&index, Lack::default(), now), files, "{entry}");
+    }
+    let index = filled(rules, None, &[]);
+    restore_many(&index, 96);
+    let room = index.lock().lasting_room(1, &Some((SHARD, "many".into())), UnixNanos(HOUR));
+    assert_eq!(room.map(|room| room.inodes), Some(90));
 }
 
 #[test]

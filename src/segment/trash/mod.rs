@@ -32,6 +32,7 @@ mod shrink;
 mod surplus;
 
 pub use folder::{TRASH_FOLDER, Trash};
+pub(crate) use history::Sources;
 pub use index::{TrashIndex, TrashState};
 pub use note::{Past, TrashCause, TrashNote};
 pub use rules::{TrashRules, TrashStatus};

@@ -38,8 +38,8 @@ struct Pressure {
 #[derive(Clone, Copy)]
 enum Spared {
     Protected,
-    /// Those that a restore holds.
-    Held,
+    /// Those whose next file a running restore may read.
+    Sources,
     None,
 }
 
@@ -85,9 +85,11 @@ impl Table {
         let device = self.devices.get(&number)?;
         let others = || device.groups.iter().filter(|(other, _)| *other != owner);
         let files_max = self.rules.max_files as u64;
-        let own_files = device.groups.get(owner).map_or(0, |group| group.room.inodes);
+        let sources = self.sources(number, owner, now).map_or(0, |(group, since)| {
+            group.of_class(Class::OF_BUCKET).filter(|(_, removed_at, ..)| *removed_at >= since).count() as u64
+        });
         let files = fair_share(files_max, others().map(|(_, group)| group.room.inodes).collect());
-        let files = files.min(files_max.saturating_sub(own_files));
+        let files = files.min(files_max.saturating_sub(sources));
         let (shard, name) = owner.as_ref()?;
         if self.bins.get(shard)?.history.rules(name).keep.is_some() {
             return Some(Room { bytes: u64::MAX, inodes: files });
@@ -102,16 +104,25 @@ impl Table {
 
     fn room_but(&self, spared: Spared, number: u64, now: UnixNanos) -> Room {
         let groups = self.devices.get(&number).into_iter().flat_map(|device| &device.groups);
-        let exposed = groups.filter(|(owner, _)| !self.spares(spared, owner, now));
+        let exposed = groups.filter(|(owner, _)| !self.spares(spared, number, owner, now));
         exposed.fold(Room::default(), |sum, (_, group)| sum.plus(group.room))
     }
 
-    fn spares(&self, spared: Spared, owner: &Owner, now: UnixNanos) -> bool {
+    fn spares(&self, spared: Spared, number: u64, owner: &Owner, now: UnixNanos) -> bool {
         match spared {
             Spared::Protected => self.is_protected(owner, now),
-            Spared::Held => self.is_held(owner, now),
+            Spared::Sources => self.sources(number, owner, now).is_some_and(|(group, since)| {
+                group.first_kept().is_some_and(|(_, removed_at, ..)| removed_at >= since)
+            }),
             Spared::None => false,
         }
+    }
+
+    /// Returns the group of a bucket that is being restored, and the removal from which its versions are sources.
+    fn sources(&self, number: u64, owner: &Owner, now: UnixNanos) -> Option<(&Group, UnixNanos)> {
+        let (shard, name) = owner.as_ref()?;
+        let since = self.bins.get(shard)?.history.sources_since(name, now)?;
+        Some((self.devices.get(&number)?.groups.get(owner)?, since))
     }
 
     fn is_held(&self, owner: &Owner, now: UnixNanos) -> bool {
@@ -171,7 +182,7 @@ impl Table {
             Room { bytes: 0, inodes: device.room.inodes.saturating_sub(self.rules.max_files as u64) };
         let reasons = [
             (beyond_share, Spared::Protected, true),
-            (beyond_count, Spared::Held, true),
+            (beyond_count, Spared::Sources, true),
             (beyond_count, Spared::None, true),
             (lack.for_share, Spared::Protected, false),
             (lack.for_writes, Spared::Protected, false),
@@ -197,10 +208,12 @@ impl Table {
         let Pressure { mut amount, counts_files, spares, is_limit } = pressure;
         let size = |group: &Group| if counts_files { group.room.inodes } else { group.room.bytes };
         let groups = self.devices.get(&number)?.groups.iter();
-        let groups = groups.filter(|(owner, _)| !self.spares(spares, owner, now));
         let mut largest = BinaryHeap::from_iter(groups.map(|(owner, group)| (size(group), owner.clone())));
         while amount > 0 && taken.len() < TAKEN_MAX {
             let Some((before, owner)) = largest.pop() else { break };
+            if self.spares(spares, number, &owner, now) {
+                continue;
+            }
             let Some((.., shard, version)) = self.devices[&number].groups[&owner].first_kept() else {
                 continue;
             };

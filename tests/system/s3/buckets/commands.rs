@@ -5,7 +5,7 @@ use serde_json::json;
 use super::calls::moment;
 use crate::reference::as_told;
 use crate::s3::store::Store;
-use support::binary::{printed, refused};
+use support::binary::{files, flip_bit, printed, refused};
 
 #[test]
 fn a_bucket_returns_as_it_was_and_a_second_restore_undoes_that() {
@@ -93,6 +93,32 @@ fn slow_a_bucket_without_a_trash_is_refused_and_comes_from_a_backup() {
     let other = Store::found(1, "3");
     other.told(1, &format!("bucket restore lake --from {backups} --as sea"));
     assert!(other.keys(1, "sea") == Some(before));
+}
+
+/// Regression test: the repeated command took a backup that had been made meanwhile, which may have half of the keys.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_an_unfinished_restore_takes_no_newer_backup_unasked() {
+    let store = Store::found(1, "1");
+    let (before, _) = store.fill(1, "lake");
+    let backups = store.fleet.root.join("backups");
+    let create = format!("backup create {}", backups.display());
+    let restore = format!("bucket restore lake --as sea --from {}", backups.display());
+    store.told(1, &create);
+    let large = files(&backups).into_iter().find(|(_, content)| *content == before["t/large"].0);
+    let large = backups.join(large.expect("the backup has it").0);
+    flip_bit(&large, 0);
+    refused(&store.run(1, &restore), 9, "some keys were not restored");
+    flip_bit(&large, 0);
+
+    let between = moment();
+    moment();
+    store.spoil(1, "lake");
+    store.told(1, &create);
+    refused(&store.run(1, &restore), 1, "resumes it");
+    assert_eq!(store.told(1, &format!("{restore} --at {between}"))["is_resumed"], true);
+    assert!(store.keys(1, "sea") == Some(before));
 }
 
 #[cfg(feature = "all-tests")]
