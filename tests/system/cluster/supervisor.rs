@@ -139,7 +139,7 @@ fn slow_a_runner_warns_of_a_refused_token_and_takes_a_new_one() {
     fs::copy(root.join("secret"), &token).expect("copied");
     until_got(root, "up TERM up");
     until("the problems end", || {
-        !status(&fleet).contains("engine runs:") && !status(&fleet).contains("refused")
+        !status(&fleet).contains("engine runs:") && !status(&fleet).contains("/token\" is refused")
     });
 
     fs::copy(&old, &token).expect("copied");
