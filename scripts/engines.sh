@@ -17,7 +17,7 @@
 #   --lag       only measures the time from a small commit to the end of the first read that has it
 #   --plain     control: step 1 with a section without `engine`, which passes if the checks fail
 #   --resting   compares resting replicas with the writer: several tables, a table that is made again, a checkpoint
-#               beside its commit, column families, and a marker that names a log
+#               beside its commit, column families, a secondary instance, and a marker that names a log
 #
 # The script needs Python 3.11. It installs its packages, unless PYTHON names an interpreter that has them. As root on
 # Debian it also installs Prometheus, PostgreSQL, git and restic, and starts no service.

@@ -28,8 +28,8 @@ done
 nodes=3
 command -v openssl >/dev/null || { echo "skipped: far-behind, as the machine lacks openssl"; exit 0; }
 . "$(dirname "$0")/nodes.sh"
-# Number of log entries that are kept before a snapshot: src/limits/raft.rs.
-kept=$(sed -n 's/^pub const LOG_ENTRIES_KEPT: u64 = \([0-9]*\);/\1/p' src/limits/raft.rs)
+# Number of log entries that are kept before a snapshot: src/base/limits/raft.rs.
+kept=$(sed -n 's/^pub const LOG_ENTRIES_KEPT: u64 = \([0-9]*\);/\1/p' src/base/limits/raft.rs)
 batch=$((entries / (kept + kept / 2) + 1))
 echo "far-behind: $entries files by $batch an entry, $("$ringway" --version), Linux $(uname -r), $(nproc) processors, in $dir"
 mkdir "$dir/nothing"

@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Runs the long tier: every test with all of its seeds, in parts that take about 20 minutes on two cores.
+# Runs the long tier: every test with all of its seeds, in parts that take up to half an hour on two cores.
 #
 #   scripts/long-tests.sh [PART...]    all parts unless told
-#   scripts/long-tests.sh --list
+#   scripts/long-tests.sh --resume     the parts that have failed, or have not run to their end
+#   scripts/long-tests.sh --list       the parts, each with the outcome and the commit of its last run
 #
-# A part that fails does not stop the others. FIRST_SEED and SEEDS choose fresh seeds. As root on Debian, the script
-# installs valgrind, Chromium, the engines and the clients for the parts that need them.
+# A part that fails does not stop the others. The outcomes are kept in target/long-tests, and a run of all parts
+# forgets the earlier ones. FIRST_SEED and SEEDS choose fresh seeds. RELEASED names the binary from which the part
+# `upgrade` begins, instead of a build of the first release with S3. As root on Debian, the script installs the tools,
+# the engines and the clients for the parts that need them. Run one part at a time, because they share these packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
@@ -16,7 +19,8 @@ parts='pairs             the campaign of simulated clusters, until each pair of 
 campaigns         its first seeds, its injected faults, and the campaign of lost logs
 scenes            the other simulated clusters
 layers            simulated disks, connections, transfers and consensus; formats; fuzzing; counts of instructions
-real              unit tests, the kernel, executors, the public API, and the quick and slow tests of real processes
+real              unit tests, the kernel, the public API, and the quick and slow tests of real processes
+hosts             the library inside tokio-uring and glommio
 large             large clusters of real processes, and the status page in a browser
 proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
 proof-of-s3       the same for clients of S3
@@ -27,7 +31,11 @@ object-store      the crate ringway-object-store: lints, conformance, 1,000 race
 slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
 cuts              eight unchanged engines: readers on replicas, a kill and a hand-over; resting states; the lag; a control
 s3                twenty clients of S3 over HTTP and TLS; writers of Delta and Lance under kills, pauses and wipes; a fuzzer
-proxies           the recipes for nginx, HAProxy and Caddy; uploads and copies of more than 30 s; the move from MinIO'
+proxies           the recipes for nginx, HAProxy and Caddy; uploads and copies of more than 30 s; the move from MinIO
+upgrade           clusters of an older binary are upgraded under registrations, power cuts and clients of S3; needs root
+package           the Debian package in a new Debian and under systemd; the pods of the manifest; needs root
+aarch64           the digests on aarch64, in qemu'
+outcomes=${CARGO_TARGET_DIR:-target}/long-tests
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
@@ -51,10 +59,10 @@ run_part() {
             each cargo optimised --test system
             each cargo optimised --test kernel --test system -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
             each cargo test --doc
-            each cargo test --features tokio-uring,glommio --test kernel executors::
             each cargo check --package ringway --lib --no-default-features --features backup
             each scripts/public-api.sh
             ;;
+        hosts) each cargo test --features tokio-uring,glommio --test kernel executors:: ;;
         large)
             each install_debian chromium
             each cargo optimised-examples
@@ -117,22 +125,73 @@ run_part() {
             each scripts/s3-clients.sh --long-answers
             each scripts/s3-clients.sh --migration
             ;;
+        upgrade)
+            # The first script builds the older binary.
+            local older=${RELEASED:-target/released-5f2e76a0/release/ringway}
+            each scripts/upgrade.sh --from 5f2e76a0 --rounds 3
+            each scripts/prove.sh --older "$older" --pulls 0 --calls 20000 --faults 40 --power-cuts 10
+            each scripts/rehearse.sh --older "$older"
+            ;;
+        package)
+            each install_debian debootstrap prometheus python3-yaml
+            command -v cargo-deb >/dev/null || each cargo install --locked cargo-deb
+            each scripts/package.sh
+            each scripts/test-package.sh
+            each scripts/first-cluster-package.sh
+            each scripts/test-systemd.sh
+            each scripts/test-pods.sh target/release/ringway
+            ;;
+        aarch64)
+            each install_debian gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
+            each scripts/test-aarch64.sh
+            ;;
     esac
 }
 
-if [ "${1-}" = --list ]; then
-    echo "$parts"
-    exit
-fi
-names=$(cut -d' ' -f1 <<<"$parts")
-chosen=("$@")
-[ $# -gt 0 ] || mapfile -t chosen <<<"$names"
+# outcome PART: prints how the last run of a part has ended.
+outcome() {
+    cat "$outcomes/$1" 2>/dev/null || echo "not run"
+}
+
+mapfile -t names < <(cut -d' ' -f1 <<<"$parts")
+chosen=()
+case ${1-} in
+    --list)
+        while read -r part purpose; do
+            printf '%-17s %s\n%17s %s\n' "$part" "$purpose" '' "$(outcome "$part")"
+        done <<<"$parts"
+        exit
+        ;;
+    --resume)
+        for part in "${names[@]}"; do
+            [[ $(outcome "$part") == passed* ]] || chosen+=("$part")
+        done
+        [ ${#chosen[@]} -gt 0 ] || echo "all parts have passed"
+        ;;
+    '')
+        rm -rf "$outcomes"
+        chosen=("${names[@]}")
+        ;;
+    *) chosen=("$@") ;;
+esac
 for part in "${chosen[@]}"; do
-    grep -qxF -- "$part" <<<"$names" || { printf 'no part is named %s; these are:\n%s\n' "$part" "$parts" >&2; exit 2; }
+    if ! printf '%s\n' "${names[@]}" | grep -xF -- "$part" >/dev/null; then
+        printf 'no part is named %s; these are:\n%s\n' "$part" "$parts" >&2
+        exit 2
+    fi
 done
+
+mkdir -p "$outcomes"
 failed=()
 for part in "${chosen[@]}"; do
     step "$part"
+    commit=$(git describe --always --dirty --exclude '*')
+    # An earlier pass must not stand for a run that is interrupted.
+    echo "begun at $commit" >"$outcomes/$part"
+    failures_before=${#failed[@]}
     run_part "$part"
+    verdict=passed
+    [ ${#failed[@]} -eq "$failures_before" ] || verdict=failed
+    echo "$verdict at $commit after $((SECONDS - step_began)) s" >"$outcomes/$part"
 done
 [ ${#failed[@]} -eq 0 ] || { printf 'failed in %s\n' "${failed[@]}" >&2; exit 1; }

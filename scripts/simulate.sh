@@ -4,7 +4,7 @@
 #
 #   scripts/simulate.sh [--seeds 1000] [--first 1] [--histories]
 set -euo pipefail
-seeds=1000 first=1 tests=(nodes::campaign::verdict::long_)
+seeds=1000 first=1 tests=(nodes::campaign::verdict::long_every_pair)
 while [ $# -gt 0 ]; do
     case $1 in
         --seeds) seeds=${2:?--seeds needs a number}; shift ;;

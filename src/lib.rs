@@ -64,7 +64,7 @@ pub struct EmbeddingPage;
 
 // The names of an embedder. tests/tidy/public_api limits their number.
 #[doc(inline)]
-pub use engine::{
+pub use api::engine::{
     Batch, Builder, Change, ChangeError, ChangeOptions, CheckedFile, Committed, Condition, Content,
     Durability, Engine, EnqueueError, Event, EventCursor, EventKind, EventSegment, EventsError, FollowError,
     Follower, Listing, LocateError, Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, NewFile,
@@ -72,43 +72,40 @@ pub use engine::{
     SegmentInfo, SegmentRef, Shard, Tail, TailBytes, TailError, TailOptions, TailPlace, Ticket, View,
     ViewError, block_on,
 };
+#[doc(inline)]
+pub use base::ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 pub use handles::listing::Listed;
 pub use handles::repeat::{Repeatable, repeat};
 pub use handles::upload::Upload;
+
+// The public modules. The hidden ones are released too: programs that use them keep compiling.
+#[cfg(all(feature = "capi", not(test)))]
 #[doc(inline)]
-pub use ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+pub use api::capi;
+#[cfg(feature = "testing")]
+#[doc(inline)]
+pub use api::testing;
+#[doc(inline)]
+pub use api::{admin, status};
+#[doc(hidden)]
+pub use api::{engine, internal};
+#[doc(hidden)]
+pub use base::{config, ids, limits, stats};
 
-// Row 0: plain values, in use everywhere.
-#[cfg(not(feature = "sim"))]
-mod broken;
+// The feature `sim` opens the inside to the crate's own tests and benches.
 #[cfg(feature = "sim")]
 #[doc(hidden)]
-pub mod broken;
-#[doc(hidden)]
-pub mod config;
-mod heap;
-#[doc(hidden)]
-pub mod ids;
-// Public in the first release, and not meant to be: programs that use them keep compiling.
-#[doc(hidden)]
-pub mod limits;
-mod problems;
-#[doc(hidden)]
-pub mod stats;
+pub use {
+    base::{broken, digest, wire},
+    net::{auth, transfer, transport},
+    state::{cluster, growing_rules, health_rules, manifest},
+    store::{records, segment},
+};
 
-// The last module of row 0.
-mod buckets;
+// The folders, from the lowest layer to the highest. Each one imports only from those before it
+// (docs/internals/architecture.md). Three are declared twice, because a private module cannot be exported.
+mod base;
 
-// The modules, from the lowest layer to the highest. A module imports only from layers above it in this list
-// (docs/internals/architecture.md, checked by tests/tidy). The feature `sim` opens the modules to the crate's own tests
-// and benches. Each one is declared twice, because rustfmt does not follow a `mod` in a macro.
-
-// Row 1: bytes, the outside, digests.
-#[cfg(not(feature = "sim"))]
-mod digest;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod digest;
 #[cfg(not(feature = "sim"))]
 #[expect(unsafe_code, reason = "the one door to the kernel")]
 mod uring;
@@ -116,113 +113,29 @@ mod uring;
 #[doc(hidden)]
 #[expect(unsafe_code, reason = "the one door to the kernel")]
 pub mod uring;
-#[cfg(not(feature = "sim"))]
-mod wire;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod wire;
 
-// Row 2: what is agreed, what is on disk, who a peer is.
-#[cfg(not(feature = "sim"))]
-mod auth;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod auth;
-#[cfg(not(feature = "sim"))]
-mod cluster;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod cluster;
-#[cfg(not(feature = "sim"))]
-mod journal;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod journal;
-#[cfg(not(feature = "sim"))]
-mod manifest;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod manifest;
-#[cfg(not(feature = "sim"))]
-mod segment;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod segment;
-#[cfg(not(feature = "sim"))]
-mod tail;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod tail;
+mod state;
 
-// Row 3: connections between nodes.
-#[cfg(not(feature = "sim"))]
-mod transport;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod transport;
+mod store;
 
-// Row 4: consensus, and the movement of segments.
+mod net;
+
 #[cfg(not(feature = "sim"))]
 mod raft;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub mod raft;
-#[cfg(not(feature = "sim"))]
-mod transfer;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod transfer;
 
-// Row 5: decisions about the health of replicas.
-#[cfg(not(feature = "sim"))]
-mod repair;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub mod repair;
-
-// Rows 5 to 7: the values of the API, this node's replica of a shard, and its growing files.
-mod growing;
-mod replica;
-mod types;
-
-// Row 8: one shard on its core.
 #[cfg(not(feature = "sim"))]
 mod shard;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub mod shard;
 
-// Rows 8 and 9: work that needs no running node.
-mod copy;
-mod host;
-mod offline;
-mod root;
-mod trash;
-
-// Rows 10 and 11: the running node, and its handles.
-mod handles;
 mod node;
 
-// Rows 12 and 13: work on top of the handles.
-#[cfg(feature = "backup")]
-mod backup;
-mod cuts;
+mod handles;
 
-// Row 14: the embedding API, and the names that only the program and the tests need.
-#[doc(hidden)]
-pub mod engine;
-#[doc(hidden)]
-pub mod internal;
+mod flows;
 
-// Row 15: the documented paths of all other names.
-pub mod admin;
-pub mod status;
-
-// Row 15: the embedding API for C. Its exported symbols would make the unit tests compile code for the whole engine.
-#[cfg(all(feature = "capi", not(test)))]
-#[expect(unsafe_code, reason = "callers pass pointers")]
-pub mod capi;
-
-// Row 16: clusters for tests.
-#[cfg(feature = "testing")]
-pub mod testing;
+mod api;

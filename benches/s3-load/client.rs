@@ -1,17 +1,20 @@
 //! Requests of one client, and the checks of their answers.
 
 use std::io::Read;
+use std::ops::Range;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::Failure;
-use crate::content::{Content, PIECE_BYTES};
+use crate::content::{Content, PIECE_BYTES, mix};
 use crate::http::{Answer, Connection};
 use crate::options::{Operation, Options};
 use crate::signature::{Request, Signer};
 
 /// Characters that a signature encodes in a query.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+/// Alignment of ranges. A range that is longer than a page may cross the borders of a store's blocks.
+const PAGE_BYTES: usize = 4096;
 
 pub struct Client<'a> {
     options: &'a Options,
@@ -35,19 +38,20 @@ impl<'a> Client<'a> {
         let node = (number % self.connections.len() as u64) as usize;
         match self.options.operation {
             Operation::Bucket => self.create_bucket(node),
-            Operation::Put => self.put(node, number),
-            Operation::Get => self.get(node, number % self.options.objects),
+            Operation::Put => self.put(node, self.options.first + number),
+            Operation::Get => self.get(node, number),
             Operation::List => self.list(node),
+            Operation::Files => unreachable!("files are written without a client"),
         }
     }
 
     fn create_bucket(&mut self, node: usize) -> Result<(), Failure> {
         let path = format!("/{}", self.options.bucket);
-        let request = Request { method: "PUT", path: &path, query: "", body_bytes: 0 };
+        let request = Request { method: "PUT", path: &path, query: "", body_bytes: 0, headers: "" };
         self.exchange(node, &request, 0, |answer, _| {
             // 409 tells that the bucket exists.
             if answer.status != 409 {
-                answer.check_status()?;
+                answer.check_status(200)?;
             }
             answer.text().map(drop)
         })
@@ -55,28 +59,39 @@ impl<'a> Client<'a> {
 
     fn put(&mut self, node: usize, object: u64) -> Result<(), Failure> {
         let path = self.path(object);
-        let request = Request { method: "PUT", path: &path, query: "", body_bytes: self.options.bytes };
+        let request =
+            Request { method: "PUT", path: &path, query: "", body_bytes: self.options.bytes, headers: "" };
         self.exchange(node, &request, object, |answer, _| {
-            answer.check_status()?;
+            answer.check_status(200)?;
             answer.text().map(drop)
         })
     }
 
-    fn get(&mut self, node: usize, object: u64) -> Result<(), Failure> {
-        let (path, content, bytes) = (self.path(object), self.content, self.options.bytes);
-        let request = Request { method: "GET", path: &path, query: "", body_bytes: 0 };
+    fn get(&mut self, node: usize, number: u64) -> Result<(), Failure> {
+        let content = self.content;
+        let object = chosen_object(self.options, number);
+        let range = chosen_range(self.options, number);
+        let path = self.path(object);
+        let header =
+            self.options.range.map(|_| format!("Range: bytes={}-{}\r\n", range.start, range.end - 1));
+        let status = if header.is_some() { 206 } else { 200 };
+        let headers = header.as_deref().unwrap_or_default();
+        let request = Request { method: "GET", path: &path, query: "", body_bytes: 0, headers };
         self.exchange(node, &request, object, |answer, buffer| {
-            answer.check_status()?;
-            for offset in (0..bytes).step_by(PIECE_BYTES) {
-                let piece = &mut buffer[..PIECE_BYTES.min(bytes - offset)];
+            answer.check_status(status)?;
+            let mut offset = range.start;
+            while offset < range.end {
+                let end = range.end.min((offset + 1).next_multiple_of(PIECE_BYTES));
+                let piece = &mut buffer[..end - offset];
                 answer.read_exact(piece).map_err(|error| format!("cannot read all of {path}: {error}"))?;
                 if !content.matches(object, offset, piece) {
                     return Err(format!("{path} has wrong bytes in the piece at {offset}").into());
                 }
+                offset = end;
             }
             match answer.read(&mut [0])? {
                 0 => Ok(()),
-                _ => Err(format!("{path} has more than {bytes} bytes").into()),
+                _ => Err(format!("the answer for {path} has more than {} bytes", range.len()).into()),
             }
         })
     }
@@ -87,9 +102,9 @@ impl<'a> Client<'a> {
         let (path, mut continuation, mut listed) = (format!("/{bucket}"), String::new(), 0);
         for _ in 0..=*objects {
             let query = format!("{continuation}list-type=2&max-keys=1000&prefix={prefix}%2F");
-            let request = Request { method: "GET", path: &path, query: &query, body_bytes: 0 };
+            let request = Request { method: "GET", path: &path, query: &query, body_bytes: 0, headers: "" };
             let page = self.exchange(node, &request, 0, |answer, _| {
-                answer.check_status()?;
+                answer.check_status(200)?;
                 answer.text()
             })?;
             listed = check_keys(&page, prefix, listed)?;
@@ -136,7 +151,22 @@ impl<'a> Client<'a> {
     }
 }
 
-fn key(prefix: &str, object: u64) -> String {
+/// Returns the object that the get with this number reads.
+fn chosen_object(options: &Options, number: u64) -> u64 {
+    options.seed.map_or(number, |seed| mix(mix(seed) ^ number)) % options.objects
+}
+
+/// Returns the bytes of its object that the get with this number reads.
+fn chosen_range(options: &Options, number: u64) -> Range<usize> {
+    let Some(bytes) = options.range else { return 0..options.bytes };
+    let starts = ((options.bytes - bytes) / PAGE_BYTES + 1) as u64;
+    // The complement makes the offset independent of the object.
+    let random = mix(mix(options.seed.unwrap_or(0)) ^ !number);
+    let start = (random % starts) as usize * PAGE_BYTES;
+    start..start + bytes
+}
+
+pub fn key(prefix: &str, object: u64) -> String {
     format!("{prefix}/{object:08}")
 }
 
@@ -159,7 +189,18 @@ fn elements<'a>(document: &'a str, tag: &'a str) -> impl Iterator<Item = &'a str
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    #[test]
+    fn random_ranges_reach_every_page_of_every_object_and_no_further() {
+        let words = "get --endpoints 127.0.0.1:1 --objects 4 --bytes 20480 --range 8192 --seed 1";
+        let options = Options::parse(words.split(' ').map(str::to_owned)).unwrap();
+        let place = |number| (chosen_object(&options, number), chosen_range(&options, number).end);
+        let all = (0..4).flat_map(|object| [8192, 12288, 16384, 20480].map(|end| (object, end)));
+        assert_eq!(BTreeSet::from_iter((0..1000).map(place)), BTreeSet::from_iter(all));
+    }
 
     #[test]
     fn a_page_with_a_missing_or_repeated_key_is_refused() {

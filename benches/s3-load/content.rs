@@ -26,10 +26,11 @@ impl Content {
         }
     }
 
-    /// Returns whether these bytes are the piece of an object that begins at `offset`.
+    /// Returns whether an object has these bytes at `offset`. They are whole words of one piece.
     pub fn matches(&self, object: u64, offset: usize, piece: &[u8]) -> bool {
-        let mask = self.mask(object, offset);
-        let words = piece.as_chunks::<WORD_BYTES>().0.iter().zip(&self.noise);
+        let within = offset % PIECE_BYTES;
+        let mask = self.mask(object, offset - within);
+        let words = piece.as_chunks::<WORD_BYTES>().0.iter().zip(&self.noise[within / WORD_BYTES..]);
         // A loop without an early exit becomes vector instructions.
         words.fold(0, |wrong, (word, noise)| wrong | (u64::from_le_bytes(*word) ^ noise ^ mask)) == 0
     }
@@ -40,7 +41,7 @@ impl Content {
 }
 
 /// Returns the output of SplitMix64 for a state. Different states give different outputs.
-fn mix(state: u64) -> u64 {
+pub fn mix(state: u64) -> u64 {
     let word = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -60,5 +61,15 @@ mod tests {
         assert!(!Content::new("b").matches(1, 0, &piece));
         piece[PIECE_BYTES - 1] ^= 1;
         assert!(!content.matches(1, 0, &piece));
+    }
+
+    #[test]
+    fn a_part_of_a_piece_matches_only_its_own_offset() {
+        let content = Content::new("a");
+        let mut piece = vec![0; PIECE_BYTES];
+        content.fill(1, PIECE_BYTES, &mut piece);
+        assert!(content.matches(1, PIECE_BYTES + 4096, &piece[4096..8192]));
+        assert!(!content.matches(1, PIECE_BYTES, &piece[4096..8192]));
+        assert!(!content.matches(1, 4096, &piece[4096..8192]));
     }
 }

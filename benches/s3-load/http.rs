@@ -1,5 +1,7 @@
 //! Connection of HTTP/1.1 that stays open between requests.
 
+use std::error::Error;
+use std::fmt;
 use std::io::{self, BufRead, BufReader, ErrorKind, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::linux::net::TcpStreamExt;
@@ -12,6 +14,21 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LINE_BYTES_MAX: u64 = 8 << 10;
 const HEADERS_MAX: usize = 100;
 const TEXT_BYTES_MAX: u64 = 16 << 20;
+
+/// Answer with an unexpected status.
+#[derive(Debug)]
+pub struct Refusal {
+    pub status: u16,
+    text: String,
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "status {}: {:.160}", self.status, self.text)
+    }
+}
+
+impl Error for Refusal {}
 
 pub struct Connection(BufReader<TcpStream>);
 
@@ -91,14 +108,14 @@ impl Answer<'_> {
         Ok(text)
     }
 
-    /// Fails with the beginning of the body, unless the status is 200.
-    pub fn check_status(&mut self) -> Result<(), Failure> {
-        if self.status == 200 {
+    /// Fails with the beginning of the body, unless the status is the expected one.
+    pub fn check_status(&mut self, expected: u16) -> Result<(), Failure> {
+        if self.status == expected {
             return Ok(());
         }
         let text = self.text()?.replace(['\r', '\n'], " ");
         let error = text.find("<Code>").map_or(&text[..], |at| &text[at..]);
-        Err(format!("status {}: {error:.160}", self.status).into())
+        Err(Refusal { status: self.status, text: error.to_owned() }.into())
     }
 }
 

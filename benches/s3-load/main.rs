@@ -12,11 +12,13 @@ use std::time::{Duration, Instant};
 
 use client::Client;
 use content::Content;
-use options::Options;
+use http::Refusal;
+use options::{Operation, Options};
 use signature::Signer;
 
 mod client;
 mod content;
+mod files;
 mod http;
 mod options;
 mod signature;
@@ -25,6 +27,8 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// Number of failed requests after which no further request begins.
 const FAILURES_MAX: u64 = 100;
+/// Wait before a request is repeated. It is short against an election, so that a duration shows the store's pause.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Unit of the times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
@@ -34,6 +38,7 @@ struct Run<'a> {
     start: Barrier,
     next: AtomicU64,
     failed: AtomicU64,
+    retried: AtomicU64,
 }
 
 /// Outcome of one client's requests.
@@ -57,7 +62,7 @@ impl Run<'_> {
                 break;
             }
             let sent = Instant::now();
-            match client.request(number) {
+            match self.request(&mut client, number) {
                 Ok(()) => durations.push(sent.elapsed()),
                 Err(error) => {
                     self.failed.fetch_add(1, Ordering::Relaxed);
@@ -66,6 +71,22 @@ impl Run<'_> {
             }
         }
         Outcome { began, ended: Instant::now(), durations, first_error }
+    }
+
+    /// Performs a request, and repeats it after errors of the server. A wrong answer is never repeated.
+    fn request(&self, client: &mut Client<'_>, number: u64) -> Result<(), Failure> {
+        let is_of_server =
+            |error: &Failure| error.downcast_ref::<Refusal>().is_some_and(|one| one.status >= 500);
+        for _ in 0..self.options.retries {
+            match client.request(number) {
+                Err(error) if is_of_server(&error) => {
+                    self.retried.fetch_add(1, Ordering::Relaxed);
+                    thread::sleep(RETRY_PAUSE);
+                }
+                outcome => return outcome,
+            }
+        }
+        client.request(number)
     }
 }
 
@@ -77,7 +98,8 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if let Err(error) = measure(&options) {
+    let work = if options.operation == Operation::Files { files::write } else { measure };
+    if let Err(error) = work(&options) {
         eprintln!("s3-load: {error}");
         return ExitCode::FAILURE;
     }
@@ -89,7 +111,13 @@ fn measure(options: &Options) -> Result<(), Failure> {
     let (signer, content) = (Signer::from_environment()?, Content::new(&options.prefix));
     let clients = (0..options.clients).map(|_| Client::connect(options, &signer, &content));
     let clients = clients.collect::<Result<Vec<_>, _>>()?;
-    let run = &Run { options, start: Barrier::new(clients.len()), next: 0.into(), failed: 0.into() };
+    let run = &Run {
+        options,
+        start: Barrier::new(clients.len()),
+        next: 0.into(),
+        failed: 0.into(),
+        retried: 0.into(),
+    };
     let cpu_before = cpu_seconds()?;
     let outcomes: Vec<Outcome> = thread::scope(|scope| {
         let threads = Vec::from_iter(clients.into_iter().map(|client| scope.spawn(move || run.send(client))));
@@ -106,13 +134,16 @@ fn measure(options: &Options) -> Result<(), Failure> {
         let rank = (done * percent).div_ceil(100).saturating_sub(1);
         durations.get(rank).map_or(0.0, |duration| duration.as_secs_f64() * 1e3)
     };
+    let retried = run.retried.load(Ordering::Relaxed);
     let seconds = (ended - began).as_secs_f64();
     println!(
         "{{\"done\": {done}, \"failed\": {failed}, \"seconds\": {seconds:.6}, \"rate\": {:.3}, \
-         \"p50_millis\": {:.3}, \"p99_millis\": {:.3}, \"cpu_seconds\": {cpu:.2}}}",
+         \"p50_millis\": {:.3}, \"p99_millis\": {:.3}, \"max_millis\": {:.3}, \"retried\": {retried}, \
+         \"cpu_seconds\": {cpu:.2}}}",
         done as f64 / seconds,
         millis(50),
-        millis(99)
+        millis(99),
+        millis(100)
     );
     match outcomes.into_iter().find_map(|outcome| outcome.first_error) {
         Some(error) => Err(format!("{failed} failed and {done} succeeded; {error}").into()),

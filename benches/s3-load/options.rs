@@ -8,12 +8,20 @@ use crate::content::WORD_BYTES;
 
 pub const USAGE: &str = "\
 usage: s3-load bucket|put|get|list --endpoints IP:PORT,... [--bucket load] [--prefix objects] [--bytes 4096]
-               [--objects 1] [--clients 1] [--seconds 5] [--requests N]
+               [--objects 1] [--clients 1] [--seconds 5] [--requests N] [--seed N] [--range BYTES]
+               [--retries 0] [--first 0]
+       s3-load files [--bucket load] [--prefix objects] [--bytes 4096] [--objects 1]
 
   bucket  creates the bucket
   put     writes the objects PREFIX/00000000, PREFIX/00000001 and so on, each with other content
   get     reads the first --objects of them in turn, and compares every byte
   list    lists the prefix, and expects exactly --objects keys
+  files   writes the objects as files BUCKET/PREFIX/00000000 and so on, for a web server
+
+  --seed     lets a get choose its object at random
+  --range    lets a get read only so many bytes, from a random multiple of 4096 on
+  --retries  repeats a request so often after a status of 500 or more; its duration includes all attempts
+  --first    is the number of the first object that is put
 
 No request begins after --seconds or --requests. AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY have the key.";
 
@@ -27,6 +35,7 @@ pub enum Operation {
     Put,
     Get,
     List,
+    Files,
 }
 
 pub struct Options {
@@ -42,6 +51,14 @@ pub struct Options {
     pub clients: usize,
     pub time: Duration,
     pub requests: u64,
+    /// Seed for the objects and offsets of gets. Without it, gets take the objects in turn.
+    pub seed: Option<u64>,
+    /// Size of the range that a get reads, instead of the whole object.
+    pub range: Option<usize>,
+    /// Number of times that one request is repeated after an error of the server.
+    pub retries: u32,
+    /// Number of the first object that is put.
+    pub first: u64,
 }
 
 impl Options {
@@ -51,6 +68,7 @@ impl Options {
             Some("put") => Operation::Put,
             Some("get") => Operation::Get,
             Some("list") => Operation::List,
+            Some("files") => Operation::Files,
             _ => return Err("the first argument is no operation".into()),
         };
         let mut options = Self {
@@ -63,17 +81,30 @@ impl Options {
             clients: 1,
             time: Duration::from_secs(5),
             requests: if operation == Operation::Bucket { 1 } else { u64::MAX },
+            seed: None,
+            range: None,
+            retries: 0,
+            first: 0,
         };
         while let Some(flag) = words.next() {
             let value = words.next().ok_or_else(|| format!("{flag} needs a value"))?;
             options.set(&flag, &value).map_err(|why| format!("{flag} {value}: {why}"))?;
         }
+        let is_range =
+            |bytes: usize| (1..=options.bytes).contains(&bytes) && bytes.is_multiple_of(WORD_BYTES);
         let rules = [
-            (!options.endpoints.is_empty(), "--endpoints is missing".to_owned()),
+            (
+                operation == Operation::Files || !options.endpoints.is_empty(),
+                "--endpoints is missing".to_owned(),
+            ),
             (options.bytes.is_multiple_of(WORD_BYTES), format!("--bytes must be a multiple of {WORD_BYTES}")),
             (
                 options.objects > 0 && options.requests > 0,
                 "--objects and --requests must not be 0".to_owned(),
+            ),
+            (
+                options.range.is_none_or(is_range),
+                format!("--range must be a multiple of {WORD_BYTES}, from {WORD_BYTES} to --bytes"),
             ),
             ((1..=CLIENTS_MAX).contains(&options.clients), format!("--clients must be 1 to {CLIENTS_MAX}")),
             (!options.time.is_zero(), "--seconds must not be 0".to_owned()),
@@ -92,6 +123,10 @@ impl Options {
             "--clients" => self.clients = value.parse()?,
             "--seconds" => self.time = Duration::try_from_secs_f64(value.parse()?)?,
             "--requests" => self.requests = value.parse()?,
+            "--seed" => self.seed = Some(value.parse()?),
+            "--range" => self.range = Some(value.parse()?),
+            "--retries" => self.retries = value.parse()?,
+            "--first" => self.first = value.parse()?,
             _ => return Err("unknown option".into()),
         }
         Ok(())

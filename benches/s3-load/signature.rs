@@ -17,6 +17,8 @@ pub struct Request<'a> {
     /// Parameters in the order of their names, with encoded values.
     pub query: &'a str,
     pub body_bytes: usize,
+    /// Further lines of the head, each with its end. The signature does not cover them.
+    pub headers: &'a str,
 }
 
 pub struct Signer {
@@ -41,8 +43,8 @@ impl Signer {
 
     /// Returns the signed head of a request, with its empty line.
     pub fn head(&self, host: SocketAddr, request: &Request<'_>) -> String {
-        let (Self { key_id, key, time, scope }, Request { method, path, query, body_bytes }) =
-            (self, request);
+        let Self { key_id, key, time, scope } = self;
+        let Request { method, path, query, body_bytes, headers } = request;
         let canonical = format!(
             "{method}\n{path}\n{query}\nhost:{host}\nx-amz-content-sha256:UNSIGNED-PAYLOAD\nx-amz-date:{time}\n\n\
              {SIGNED_HEADERS}\nUNSIGNED-PAYLOAD"
@@ -53,7 +55,7 @@ impl Signer {
         let mark = if query.is_empty() { "" } else { "?" };
         format!(
             "{method} {path}{mark}{query} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {body_bytes}\r\n\
-             x-amz-content-sha256: UNSIGNED-PAYLOAD\r\nx-amz-date: {time}\r\n\
+             {headers}x-amz-content-sha256: UNSIGNED-PAYLOAD\r\nx-amz-date: {time}\r\n\
              Authorization: AWS4-HMAC-SHA256 Credential={key_id}/{scope}, SignedHeaders={SIGNED_HEADERS}, \
              Signature={signature}\r\n\r\n"
         )

@@ -1,7 +1,7 @@
 //! A shard of Ringway as an [`ObjectStore`](object_store::ObjectStore).
 //!
 //! A write succeeds when a majority of the shard's nodes has it on disk. Raft decides the conditions. Reads and lists
-//! are current on every node, and lists are sorted. `docs/reference/limits.md` has the limits.
+//! are current on every node, and lists are sorted. `docs/reference/library.md` has the rules.
 //!
 //! ```no_run
 //! use ringway_object_store::RingwayStore;

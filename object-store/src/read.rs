@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use object_store::path::Path;
 use object_store::{Extensions, GetOptions, GetRange, GetResult, GetResultPayload, Result};
+use ringway::internal::get_at_once;
 use ringway::{LocateError, Object, Shard, repeat};
 
 use crate::{errors, metadata};
@@ -26,7 +27,7 @@ pub async fn get(shard: &Shard, key: &Path, options: &GetOptions) -> Result<GetR
         GetOptions { if_match, if_none_match, ..options.clone() }.check_preconditions(&meta)?;
         Ok((options.range.as_ref().map_or(Ok(0..meta.size), |range| resolve(object, range))?, meta))
     };
-    with_current(shard, key, choose, |object, (range, meta)| async move {
+    with_current(shard, key, !options.head, choose, |object, (range, meta)| async move {
         let (pieces, key) =
             (object.stream(if options.head { 0..0 } else { range.clone() }).await?, key.clone());
         let pieces = pieces.map_ok(Bytes::from).map_err(move |error| errors::of_read(key.as_ref(), error));
@@ -42,7 +43,7 @@ pub async fn ranges(shard: &Shard, key: &Path, ranges: &[Range<u64>]) -> Result<
     let choose = |object: &Object| -> Result<Vec<_>> {
         ranges.iter().map(|range| resolve(object, &GetRange::Bounded(range.clone()))).collect()
     };
-    with_current(shard, key, choose, |object, ranges| async move {
+    with_current(shard, key, true, choose, |object, ranges| async move {
         object_store::coalesce_ranges(&ranges, |range| object.read(range).map_ok(Bytes::from), GAP_BYTES_MAX)
             .await
     })
@@ -53,11 +54,13 @@ pub async fn ranges(shard: &Shard, key: &Path, ranges: &[Range<u64>]) -> Result<
 async fn with_current<C, T, F: Future<Output = Result<T, LocateError>>>(
     shard: &Shard,
     key: &Path,
+    reads_bytes: bool,
     choose: impl Fn(&Object) -> Result<C>,
     read: impl Fn(Object, C) -> F,
 ) -> Result<T> {
     let attempt = |_| async {
-        let object = shard.get(key.as_ref()).await?;
+        let object =
+            get_at_once(shard, key.as_ref(), None, reads_bytes).await?.ok_or(LocateError::NotFound)?;
         match choose(&object) {
             Ok(chosen) => read(object, chosen).await.map(Ok),
             Err(refusal) => Ok(Err(refusal)),

@@ -23,6 +23,10 @@ def _text(x: float, y: float, words: str, style: str = "") -> str:
     return f'<text x="{x:.0f}" y="{y:.0f}"{" " * bool(style)}{style}>{escape(words)}</text>'
 
 
+def _place(cell: Cell) -> tuple[object, ...]:
+    return cell.group, not cell.size, cell.size, cell.operation != "put", cell.clients
+
+
 def _panels(results: dict[Cell, dict[str, Row]], names: list[str], keys: int) -> list[Panel]:
     def values(cell: Cell, figure: str, factor: float) -> list[float | None]:
         return [None if row.failure else row.median(figure) * factor for row in (results[cell][name] for name in names)]
@@ -31,8 +35,13 @@ def _panels(results: dict[Cell, dict[str, Row]], names: list[str], keys: int) ->
         return f"{cell.operation.upper()} {size_text(cell.size)}, {cell.clients} client{'s' * (cell.clients > 1)}"
 
     panels = []
-    for cell in sorted(results, key=lambda cell: (not cell.size, cell.size, cell.operation != "put", cell.clients)):
-        if cell.operation == "list":
+    for cell in sorted(results, key=_place):
+        if cell.group == "range":
+            heading = f"Range of {size_text(cell.size)}, {'cold' if cell.is_cold else 'warm'}"
+            panels.append(Panel(heading, "requests a second", values(cell, "rate", 1)))
+        elif cell.group == "freeze":
+            continue
+        elif cell.operation == "list":
             panels.append(Panel(f"List of {keys:,} keys", "thousand keys a second", values(cell, "rate", keys / 1e3)))
         elif cell.size <= 4 * KIB:
             panels.append(Panel(title(cell), "requests a second", values(cell, "rate", 1)))
@@ -45,7 +54,7 @@ def _panels(results: dict[Cell, dict[str, Row]], names: list[str], keys: int) ->
 
 def _bars(panel: Panel, x: int, y: int, names: list[str]) -> list[str]:
     parts = [_text(x, y, panel.title, 'font-weight="bold"'), _text(x, y + 15, panel.unit, f'fill="{FAINT}"')]
-    longest = max(value or 0 for value in panel.values) or 1
+    longest = max((value or 0 for value in panel.values), default=0) or 1
     for place, (name, value) in enumerate(zip(names, panel.values, strict=True)):
         top, width = y + 23 + place * LINE_HEIGHT, BAR_WIDTH * (value or 0) / longest
         colour = OWN if name == "ringway" else RIVAL

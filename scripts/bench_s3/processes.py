@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import signal
 import socket
 import subprocess
@@ -47,6 +48,29 @@ def last_line(text: str) -> str:
     return text.strip().rpartition("\n")[2][:300]
 
 
+def process_seconds(pid: int) -> float:
+    """Returns the processor time of a process, with that of its ended threads."""
+    # This is the clock of clock_getcpuclockid(3). /proc counts only in steps of 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def proc_number(pid: int, file: str, name: str) -> int:
+    """Returns the number in the line `NAME: NUMBER` of a process's file in /proc, or 0 if there is no such line."""
+    found = re.search(rf"(?m)^{name}:\s*(\d+)", Path(f"/proc/{pid}/{file}").read_text())
+    return int(found[1]) if found else 0
+
+
+def freeze(pids: list[int], seconds: float) -> None:
+    """Stops these processes, and lets them continue after some time."""
+    try:
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        time.sleep(seconds)
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+
+
 class Processes:
     """Starts programs in one folder, and ends exactly those.
 
@@ -68,6 +92,8 @@ class Processes:
         # Files outside of the folder that the servers leave behind.
         self.leftovers: list[Path] = []
         self._servers: dict[str, subprocess.Popen[str]] = {}
+        # Command and variables of each server.
+        self._commands: dict[str, tuple[list[str], dict[str, str]]] = {}
         self._started: list[subprocess.Popen[str]] = []
         self._members: list[int] = []
         self._lock = threading.Lock()
@@ -77,10 +103,28 @@ class Processes:
         """Starts a server, whose output goes to NAME.log."""
         with (self.folder / f"{name}.log").open("w") as log:
             self._servers[name] = self._spawn(command, log.fileno(), variables)
+        self._commands[name] = command, variables
 
-    def run(self, *command: str) -> str:
-        """Runs a command, and returns its output."""
-        process = self._spawn(list(command), subprocess.PIPE, {})
+    def stop_servers(self) -> None:
+        """Asks the servers to stop, and waits for them. Fails unless they stop cleanly."""
+        for server in self._servers.values():
+            server.terminate()
+        for name, server in self._servers.items():
+            try:
+                if server.wait(COMMAND_SECONDS_MAX) != 0:
+                    self.check_servers()
+            except subprocess.TimeoutExpired as error:
+                raise Failure(f"{name} did not stop within {COMMAND_SECONDS_MAX} s") from error
+
+    def serve_again(self) -> None:
+        """Starts the stopped servers as before."""
+        self._members = []
+        for name, (command, variables) in list(self._commands.items()):
+            self.serve(name, command, **variables)
+
+    def run(self, *command: str, with_errors: bool = False, variables: dict[str, str] | None = None) -> str:
+        """Runs a command, and returns its output. `with_errors` appends its standard error."""
+        process = self._spawn(list(command), subprocess.PIPE, variables or {})
         try:
             output, errors = process.communicate(timeout=COMMAND_SECONDS_MAX)
         except subprocess.TimeoutExpired as error:
@@ -88,7 +132,7 @@ class Processes:
             raise Failure(str(error)) from error
         if process.returncode != 0:
             raise Failure(last_line(errors) or f"{command[0]} has ended with {process.returncode}")
-        return output
+        return output + errors if with_errors else output
 
     def load(self, operation: str, endpoints: list[str], **options: object) -> dict[str, float]:
         """Runs the client, and returns its figures. Fails if any request fails."""
@@ -97,21 +141,25 @@ class Processes:
         figures: dict[str, float] = json.loads(output)
         return figures
 
+    def write_files(self, prefix: str, size: int, count: int) -> None:
+        """Lets the client write its objects as files in the folder."""
+        self.run(os.environ["S3_LOAD"], "files", "--prefix", prefix, "--bytes", str(size), "--objects", str(count))
+
     def upload(self, action: str, endpoint: str, key: str, size: int) -> str:
         """Runs upload.py with the packages of this interpreter, and returns its output."""
         python = ["env", f"PYTHONPATH={os.pathsep.join(sys.path)}", sys.executable]
         return self.run(*python, str(Path(__file__).with_name("upload.py")), action, endpoint, key, str(size))
 
-    def until(self, attempt: Callable[[], T]) -> T:
+    def until(self, attempt: Callable[[], T], seconds_max: float = START_SECONDS_MAX) -> T:
         """Repeats a step of the start until it succeeds."""
-        deadline = time.monotonic() + START_SECONDS_MAX
+        deadline = time.monotonic() + seconds_max
         while True:
             try:
                 return attempt()
             except (Failure, OSError) as error:
                 self.check_servers()
                 if self._is_ended or time.monotonic() > deadline:
-                    raise Failure(f"not ready within {START_SECONDS_MAX} s: {error}") from error
+                    raise Failure(f"not ready within {seconds_max} s: {error}") from error
             time.sleep(0.1)
 
     def until_listening(self, port: int) -> None:
@@ -124,14 +172,28 @@ class Processes:
                 raise Failure(f"{name} has ended with {server.returncode}: {last_line(log)}")
 
     def cpu_seconds(self) -> float:
-        """Returns the processor time of the servers, with the children that they had at the first call."""
-        self._members = self._members or _in_sessions(list(self._servers.values()))
+        """Returns the processor time of the servers."""
         seconds = 0.0
-        for pid in self._members:
-            # This is the clock of clock_getcpuclockid(3). /proc counts only in steps of 10 ms.
+        for pid in self.members():
             with suppress(OSError):
-                seconds += time.clock_gettime(~pid << 3 | 2)
+                seconds += process_seconds(pid)
         return seconds
+
+    def io_count(self, name: str) -> int:
+        """Returns the sum of a counter of proc_pid_io(5) over the servers."""
+        count = 0
+        for pid in self.members():
+            with suppress(OSError):
+                count += proc_number(pid, "io", name)
+        return count
+
+    def servers(self) -> dict[str, int]:
+        return {name: server.pid for name, server in self._servers.items()}
+
+    def members(self) -> list[int]:
+        """Returns the servers, with the children that they had at the first call."""
+        self._members = self._members or _in_sessions(list(self._servers.values()))
+        return self._members
 
     def end(self) -> None:
         """Kills all processes, and refuses further ones. The data is not needed any more."""

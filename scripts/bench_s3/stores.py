@@ -4,18 +4,24 @@ Each rival has the fastest settings that give the durability in its description.
 """
 
 import json
+import os
 import re
 import tomllib
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
-from processes import KEY_ID, REGION, SECRET, Failure, Processes, free_ports
+from processes import KEY_ID, REGION, SECRET, Failure, Processes, free_ports, last_line
 
 NODES = range(3)
+RINGWAY_KEY = {"RINGWAY_S3_ACCESS_KEY": KEY_ID, "RINGWAY_S3_SECRET_KEY": SECRET}
+
+
+def rival_pids(processes: Processes, node: int) -> list[int]:
+    return [pid for name, pid in processes.servers().items() if name.endswith(f"-{node}")]
 
 
 @dataclass(frozen=True)
@@ -31,15 +37,29 @@ class Store:
     durability: str
     # Counts the committed entries of all logs.
     entries: Callable[[Processes], int] = lambda _: 0
+    # Returns the processes of one node.
+    pids: Callable[[Processes, int], list[int]] = rival_pids
+    # A web server answers only GETs, from files in its folder.
+    is_web_server: bool = False
+
+    @property
+    def is_ringway(self) -> bool:
+        return self.pids is ringway_pids
 
 
 def addresses(ports: list[int]) -> list[str]:
     return [f"127.0.0.1:{port}" for port in ports]
 
 
-def start_ringway(processes: Processes, program: str) -> list[str]:
+def start_ringway(processes: Processes, program: str, cores: int | None = None) -> list[str]:
     command = [program, "up", "--s3", "--root", "root"]
-    processes.serve("up", command, RINGWAY_S3_ACCESS_KEY=KEY_ID, RINGWAY_S3_SECRET_KEY=SECRET)
+    if cores:
+        # `ringway up` has no option for cores, but keeps the configurations of an existing root.
+        processes.run(*command, "--exit-when-synced", variables=RINGWAY_KEY)
+        for node in NODES:
+            config = ringway_config(processes, node)
+            config.write_text(with_cores(config.read_text(), cores))
+    processes.serve("up", command, **RINGWAY_KEY)
 
     def endpoints() -> list[str]:
         found = re.search(r"RINGWAY_S3_ENDPOINTS=(.*)\n", (processes.folder / "root/s3.env").read_text())
@@ -50,14 +70,45 @@ def start_ringway(processes: Processes, program: str) -> list[str]:
     return processes.until(endpoints)
 
 
-def ringway_entries(processes: Processes) -> int:
-    admin = tomllib.loads((processes.folder / "root/node-1/node.toml").read_text())["admin"]
+def with_cores(config: str, cores: int) -> str:
+    """Returns a node's configuration with this `cores.count`, also in the place of another one."""
+    section = re.search(r"(?m)^\[cores\]\n(count = .*\n)?", config)
+    if not section:
+        raise Failure("node.toml has no section [cores]")
+    return config.replace(section[0], f"[cores]\ncount = {cores}\n")
+
+
+def ringway_config(processes: Processes, node: int) -> Path:
+    return processes.folder / f"root/node-{node + 1}/node.toml"
+
+
+def ringway_pids(processes: Processes, node: int) -> list[int]:
+    """Returns the child of `ringway up` that has this node's configuration."""
+    config = bytes(ringway_config(processes, node))
+    for pid in processes.members():
+        with suppress(OSError):
+            if config in Path(f"/proc/{pid}/cmdline").read_bytes():
+                return [pid]
+    raise Failure(f"node {node + 1} does not run")
+
+
+def ringway_admin(processes: Processes, node: int, path: str) -> str:
+    """Returns a page of a node's admin address. Fails unless the status is 200."""
+    admin = tomllib.loads(ringway_config(processes, node).read_text())["admin"]
     try:
         with closing(HTTPConnection(admin, timeout=60)) as connection:
-            connection.request("GET", "/metrics")
-            metrics = connection.getresponse().read().decode()
+            connection.request("GET", path)
+            answer = connection.getresponse()
+            text = answer.read().decode()
     except OSError as error:
-        raise Failure(f"cannot read the metrics at {admin}: {error}") from error
+        raise Failure(f"cannot read {path} at {admin}: {error}") from error
+    if answer.status != 200:
+        raise Failure(f"{path} at {admin} has the status {answer.status}: {last_line(text)}")
+    return text
+
+
+def ringway_entries(processes: Processes) -> int:
+    metrics = ringway_admin(processes, 0, "/metrics")
     return sum(map(int, re.findall(r"(?m)^ringway_group_committed_index\S* (\d+)", metrics)))
 
 
@@ -148,22 +199,51 @@ def start_garage(processes: Processes, program: str) -> list[str]:
     return nodes
 
 
+def start_nginx(processes: Processes, program: str) -> list[str]:
+    """Starts one server with three ports, so that the client has as many connections as to a store."""
+    nodes = addresses(free_ports(3))
+    listen = " ".join(f"listen {node} reuseport;" for node in nodes)
+    # The built-in paths are outside of the folder.
+    paths = " ".join(f"{kind}_temp_path temp;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    # The workers of root would otherwise run as a user who may not read the folder.
+    user = "user root root;" if os.geteuid() == 0 else ""
+    (processes.folder / "nginx.conf").write_text(f"""
+        {user}
+        daemon off;
+        pid nginx.pid;
+        worker_processes auto;
+        events {{ }}
+        http {{
+            {paths}
+            access_log off;
+            sendfile on;
+            keepalive_requests 1000000000;
+            server {{ {listen} root .; }}
+        }}
+    """)
+    processes.serve("nginx", [program, "-p", str(processes.folder), "-c", "nginx.conf", "-e", "stderr"])
+    return nodes
+
+
 RINGWAY = "3 copies; a majority has flushed data and name before the answer, and the third node follows"
 MINIO = "cannot keep 3 copies: 2 data parts and 1 of parity; flushes their files, but no folder"
 SEAWEEDFS = "3 copies; flushes neither data nor names; the other nodes learn a name after the answer"
 GARAGE = "3 copies; a majority has flushed data and name before the answer, except for LMDB's meta page"
+NGINX = "the limit for reads: one copy in plain files, sent by sendfile; checks no signature and no digest"
 
 STORES = {
-    "ringway": Store("Ringway", "ringway", "--version", start_ringway, 3, RINGWAY, ringway_entries),
+    "ringway": Store("Ringway", "ringway", "--version", start_ringway, 3, RINGWAY, ringway_entries, ringway_pids),
     "minio": Store("MinIO", "minio", "--version", start_minio, 1.5, MINIO),
     "seaweedfs": Store("SeaweedFS", "weed", "version", start_seaweedfs, 3, SEAWEEDFS),
     "garage": Store("Garage", "garage", "--version", start_garage, 3, GARAGE),
+    "nginx": Store("nginx", "nginx", "-v", start_nginx, 1, NGINX, is_web_server=True),
 }
 
 
 def version(store: Store, processes: Processes) -> str:
     """Returns the release that the program names, or else that of its conda package, or else its own words."""
-    told = processes.run(store.program, store.version_argument).strip().partition("\n")[0]
+    # nginx prints its version to standard error.
+    told = processes.run(store.program, store.version_argument, with_errors=True).strip().partition("\n")[0]
     program = Path(store.program).resolve()
     packages = " ".join(path.name for path in program.parent.parent.glob(f"conda-meta/{program.name}-*.json"))
     found = re.search(r"\d{4}-\d\d-\d\d|\d+(\.\d+)+", f"{told} {packages}")

@@ -1,10 +1,10 @@
 //! Calls that change the secrets, certificates and time limits of a running node.
 
 use super::admin::EngineAdmin;
-use crate::config::ConnectionTimeouts;
+use crate::base::config::ConnectionTimeouts;
 use crate::node::access::{access_status, set_secrets};
-use crate::types::access::{Access, AccessStatus};
-use crate::types::reply::NoAnswer;
+use crate::shard::types::access::{Access, AccessStatus};
+use crate::shard::types::reply::NoAnswer;
 
 impl EngineAdmin<'_> {
     /// Replaces the node's secrets and certificates. Connections that rely on a removed secret or authority end, and so

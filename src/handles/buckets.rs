@@ -2,27 +2,27 @@
 
 use super::engine::Engine;
 use super::shard::Shard;
-use crate::buckets::{BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL};
-use crate::ids::{Nanos, SegmentId, ShardId, UnixNanos};
-use crate::limits::PAGE_ENTRIES_MAX;
-use crate::manifest::Entry;
+use crate::base::buckets::{
+    BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, KEEP_LABEL, QUOTA_LABEL, RULES_LABEL,
+};
+use crate::base::ids::{Nanos, SegmentId, ShardId, UnixNanos};
+use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::node::calls::read::enter;
 use crate::node::state::request::ask_core;
-use crate::segment::{SegmentVersion, Sources, TrashIndex, TrashNote, TrashState};
 use crate::shard;
-use crate::types::buckets::{
+use crate::shard::types::buckets::{
     BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
 };
-use crate::types::error::LocateError;
-use crate::types::reply::NoAnswer;
-use crate::uring::{Core, Room};
+use crate::shard::types::error::LocateError;
+use crate::shard::types::reply::NoAnswer;
+use crate::state::manifest::Entry;
+use crate::store::segment::{SegmentVersion, TrashIndex, TrashNote, TrashState};
+use crate::uring::Room;
 
 /// Bytes of paths and labels after which a page ends.
 const PAGE_BYTES: usize = 256 << 10;
 /// Notes that one page looks at. The cores wait for the table meanwhile.
 const LOOKS_MAX: usize = 8192;
-/// Time after its last hold in which a restore counts as running. It repeats the hold every minute.
-const RUNNING: Nanos = Nanos::from_secs(600);
 
 /// Buckets as one node knows them.
 #[derive(Clone, Copy, Debug)]
@@ -105,10 +105,7 @@ impl LocalBuckets<'_> {
         let target = target.to_owned();
         let held = ask_core(self.0.first_core(), async move |node| {
             let Some(trash) = &node.trash else { return Ok(()) };
-            let now = Core::current().wall();
-            let after = |time: Nanos| UnixNanos(if time.0 == 0 { 0 } else { now.0.saturating_add(time.0) });
-            trash.index().hold(shard, &bucket, &target, after(time));
-            trash.index().spare(shard, &bucket, &target, Sources { since, until: after(time.min(RUNNING)) });
+            trash.index().hold(shard, &bucket, &target, since, time);
             Ok(())
         });
         held.wait()
@@ -170,13 +167,17 @@ fn live_buckets(shard: &shard::Shard) -> ShardBuckets {
     let state = shard.replica.manifest();
     let live = shard.buckets.sizes().into_iter().filter_map(|(name, size)| {
         let of = |folder: &str| state.by_path(&format!("{folder}{name}"));
+        let number = |folder, label| of(folder)?.label(label)?.parse().ok();
         let record = of(BUCKET_RECORDS)?;
         Some(LiveBucket {
             objects: size.objects,
             bytes: size.bytes,
             uploads: shard.uploads.count_of(record.id),
             created: record.dated_at.0,
-            keep_seconds: of(BUCKET_SETTINGS).and_then(|settings| settings.label(KEEP_LABEL)?.parse().ok()),
+            keep_seconds: number(BUCKET_SETTINGS, KEEP_LABEL),
+            quota_bytes: number(BUCKET_SETTINGS, QUOTA_LABEL),
+            upload_bytes: shard.uploads.bytes_of(record.id),
+            expiry_rules: number(BUCKET_EXPIRY, RULES_LABEL).unwrap_or(0),
             // The object of a restore outlasts a deletion of its bucket.
             is_restoring: of(BUCKET_RESTORES).is_some_and(|begun| begun.id > record.id),
             name,

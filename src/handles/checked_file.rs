@@ -1,28 +1,53 @@
 //! File of a segment that verifies what is read from it.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 
 use super::shard::{Segment, Shard};
-use crate::host::segment_chunks::SegmentChunks;
+use crate::base::digest::{LEAF_RECORD_BYTES, Leaves, VerifiedChunks, chunk_offset, leaves_around};
+use crate::base::limits::CHUNK_BYTES;
+use crate::store::blocking::digests::kernel;
 
-/// Open file of a segment. Every chunk is compared with its digest before any of its bytes are returned.
+/// Open file of a segment. Every byte is compared with a digest before it is returned.
 ///
 /// A read of damaged bytes fails with `InvalidData`, and the node reads the segment again and repairs it. A file that
 /// is opened after the repair is sound.
 pub struct CheckedFile {
     segment: Segment,
-    chunks: SegmentChunks,
+    chunks: VerifiedChunks,
+    /// File in which the node may have the digests of the leaves.
+    stored_leaves: PathBuf,
+    /// Verified digests of the leaves of each chunk that was read.
+    leaves: BTreeMap<u32, Leaves>,
     shard: Shard,
     position: u64,
-    /// Last verified chunk, with its index.
-    chunk: Option<(u32, Vec<u8>)>,
+    /// Last verified bytes, and their range in the file.
+    verified: Vec<u8>,
+    verified_range: Range<u64>,
 }
 
 impl CheckedFile {
-    pub(crate) fn new(segment: Segment, chunks: SegmentChunks, shard: Shard) -> Self {
-        Self { segment, chunks, shard, position: 0, chunk: None }
+    pub(crate) fn new(
+        segment: Segment,
+        chunks: VerifiedChunks,
+        stored_leaves: PathBuf,
+        shard: Shard,
+    ) -> Self {
+        Self {
+            segment,
+            chunks,
+            stored_leaves,
+            leaves: BTreeMap::new(),
+            shard,
+            position: 0,
+            verified: Vec::new(),
+            verified_range: 0..0,
+        }
     }
 
     /// Returns the segment.
@@ -31,40 +56,65 @@ impl CheckedFile {
         &self.segment
     }
 
-    /// Returns the verified bytes of the chunk that contains an offset, from that offset on.
-    fn chunk_from(&mut self, offset: u64) -> io::Result<&[u8]> {
-        let index = u32::try_from(offset / SegmentChunks::CHUNK_BYTES as u64).map_err(io::Error::other)?;
-        let start = u64::from(index) * SegmentChunks::CHUNK_BYTES as u64;
-        if self.chunk.as_ref().is_none_or(|(last, _)| *last != index) {
-            self.chunk = Some((index, self.read_chunk(index, start)?));
-        }
-        let (_, bytes) = self.chunk.as_ref().expect("it was just read");
-        let skipped = usize::try_from(offset - start).map_err(io::Error::other)?;
-        Ok(&bytes[skipped.min(bytes.len())..])
+    /// Reads and verifies the leaves of so many bytes from the position on, up to the end of their chunk.
+    fn fill(&mut self, wanted: usize) -> io::Result<()> {
+        let index = u32::try_from(self.position / CHUNK_BYTES as u64).map_err(io::Error::other)?;
+        let offset = chunk_offset(index);
+        let chunk_bytes = self.chunks.chunk_bytes(index).expect("the position is before the end");
+        let start = (self.position - offset) as usize;
+        let known = self.known_leaves(index, chunk_bytes);
+        let span = match known {
+            Some(_) => leaves_around(&(start..start + wanted.min(chunk_bytes - start)), chunk_bytes),
+            None => 0..chunk_bytes,
+        };
+        let mut bytes = vec![0; span.len()];
+        let read = self.segment.file.read_exact_at(&mut bytes, offset + span.start as u64);
+        read.map_err(|error| self.damaged(index, &error.to_string()))?;
+        let sound = match known {
+            Some(leaves) => leaves.vouch_for(kernel(), span.start, &bytes).then_some(leaves),
+            None => Some(Leaves::of_content(kernel(), &bytes)).filter(|leaves| self.belong_to(leaves, index)),
+        };
+        let leaves = sound.ok_or_else(|| self.damaged(index, "its digest differs"))?;
+        self.leaves.insert(index, leaves);
+        self.verified = bytes;
+        self.verified_range = offset + span.start as u64..offset + span.end as u64;
+        Ok(())
     }
 
-    fn read_chunk(&self, index: u32, start: u64) -> io::Result<Vec<u8>> {
-        let left = self.chunks.bytes() - start;
-        let len = usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES);
-        let mut bytes = vec![0; len];
-        let read = self.segment.file.read_exact_at(&mut bytes, start);
-        if read.is_ok() && self.chunks.is_chunk(index, &bytes) {
-            return Ok(bytes);
+    fn known_leaves(&self, index: u32, chunk_bytes: usize) -> Option<Leaves> {
+        if let Some(leaves) = self.leaves.get(&index) {
+            return Some(leaves.clone());
         }
+        let mut record = [0; LEAF_RECORD_BYTES];
+        let stored = File::open(&self.stored_leaves).ok()?;
+        stored.read_exact_at(&mut record, u64::from(index) * LEAF_RECORD_BYTES as u64).ok()?;
+        Some(Leaves::of_record(&record, chunk_bytes)).filter(|leaves| self.belong_to(leaves, index))
+    }
+
+    fn belong_to(&self, leaves: &Leaves, index: u32) -> bool {
+        self.chunks.digest(index) == Some(leaves.chunk_digest())
+    }
+
+    /// Has the segment repaired, and returns the error.
+    fn damaged(&self, index: u32, why: &str) -> io::Error {
         // Nobody waits for the scrub: the reader opens the segment again.
         drop(self.shard.scrub_segment(self.segment.id));
-        let why = read.map_or_else(|error| error.to_string(), |()| "its digest differs".to_owned());
         let path = &self.segment.path;
-        Err(io::Error::new(io::ErrorKind::InvalidData, format!("{path}: chunk {index} is damaged: {why}")))
+        io::Error::new(io::ErrorKind::InvalidData, format!("{path}: chunk {index} is damaged: {why}"))
     }
 }
 
 impl Read for CheckedFile {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.position >= self.chunks.bytes() || out.is_empty() {
+        if self.position >= self.chunks.len() || out.is_empty() {
             return Ok(0);
         }
-        let bytes = self.chunk_from(self.position)?;
+        if !self.verified_range.contains(&self.position) {
+            // A reader that goes on gets more and more leaves, which are hashed side by side.
+            let goes_on = self.position == self.verified_range.end;
+            self.fill(out.len().max(if goes_on { 2 * self.verified.len() } else { 0 }))?;
+        }
+        let bytes = &self.verified[(self.position - self.verified_range.start) as usize..];
         let count = bytes.len().min(out.len());
         out[..count].copy_from_slice(&bytes[..count]);
         self.position += count as u64;
@@ -76,7 +126,7 @@ impl Seek for CheckedFile {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
         let (from, by) = match to {
             SeekFrom::Start(position) => (position, 0),
-            SeekFrom::End(by) => (self.chunks.bytes(), by),
+            SeekFrom::End(by) => (self.chunks.len(), by),
             SeekFrom::Current(by) => (self.position, by),
         };
         let position = from.checked_add_signed(by);

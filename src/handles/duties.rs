@@ -4,18 +4,18 @@ use super::admin::{EngineAdmin, ShardAdmin};
 use super::engine::Engine;
 use super::router::RouteError;
 use super::shard::Shard;
-use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule, WriterOffer};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::duties::change::{bucket_shards, change_duties, fix_bucket_shards};
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
 use crate::node::state::request::{Request, ask, ask_control, ask_shard, read_control};
 use crate::node::state::section::HandOverDelay;
-use crate::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed, NewSegment};
-use crate::types::duties::{
+use crate::shard::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::shard::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, EngineStats, NotAllowed, PlanChange,
 };
-use crate::types::reply::Reply;
+use crate::shard::types::reply::Reply;
+use crate::state::cluster::{Capability, LeaseId, LeaseKind, LeaseRule, WriterOffer};
 
 impl Engine {
     /// Returns the epoch under which this node is the primary writer, or `None` if it is not.
@@ -61,7 +61,7 @@ impl Engine {
         ask_control(self.first_core(), async move |control| Ok(control.duties.event_after(after).await))
     }
 
-    /// Returns the next request that a [`Router`](crate::engine::Router) on another node has sent to this node's
+    /// Returns the next request that a [`Router`](crate::api::engine::Router) on another node has sent to this node's
     /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
     /// sender of that request is told that the engine has refused it.
     pub fn next_request(&self) -> Reply<EngineRequest> {
@@ -186,7 +186,8 @@ impl EngineAdmin<'_> {
         shards: Option<Vec<ShardId>>,
         timeout: impl Into<Nanos>,
     ) -> Reply<Vec<ShardId>, DutyError> {
-        let (shards, timeout) = (shards.unwrap_or_default(), timeout.into());
+        let shards = shards.unwrap_or_default();
+        let timeout = timeout.into();
         ask_control(self.engine.first_core(), async move |control| {
             Box::pin(fix_bucket_shards(control, shards, timeout)).await
         })
@@ -235,8 +236,9 @@ impl Shard {
         self.change(BatchRequest { compacts: true, ..options.batch(Vec::new(), changes) }, None)
     }
 
-    /// Tells the cluster whether this node can write a shard of [`cut_shards`](crate::engine::Builder::cut_shards).
-    /// The offer counts until the next one, or until the node stops. A node without a copy may offer its files too.
+    /// Tells the cluster whether this node can write a shard of
+    /// [`cut_shards`](crate::api::engine::Builder::cut_shards). The offer counts until the next one, or until the node
+    /// stops. A node without a copy may offer its files too.
     #[doc(hidden)]
     pub fn offer_writer(&self, offer: WriterOffer) {
         self.duties.with_section(self.id(), |section, _| section.offer = offer);
@@ -245,13 +247,13 @@ impl Shard {
     /// Returns the bytes that the shard has served, and whether it is reading a new file.
     pub(crate) fn work_for_peers(&self) -> Reply<(u64, bool)> {
         ask_shard(&self.core, self.id(), async |shard| {
-            Ok((shard.stats().bytes_served.get(), shard.store().is_digesting()))
+            Ok((shard.stats().bytes_served.get(), shard.store().registration.is_digesting()))
         })
     }
 
     /// Makes a hand-over of the writer lease wait until the guard is dropped, in a shard of
-    /// [`cut_shards`](crate::engine::Builder::cut_shards). Check [`writer`](Self::writer) afterwards: it returns `None`
-    /// if the hand-over has gone ahead already.
+    /// [`cut_shards`](crate::api::engine::Builder::cut_shards). Check [`writer`](Self::writer) afterwards: it returns
+    /// `None` if the hand-over has gone ahead already.
     ///
     /// A holder has ten seconds to make its guard after a start, or after a time without a majority.
     #[doc(hidden)]
@@ -268,11 +270,9 @@ pub fn has_own_writer(engine: &Engine, shard: ShardId) -> Reply<bool> {
     })
 }
 
-/// Returns whether a shard is among those for buckets, as far as this node knows.
-pub fn holds_buckets(engine: &Engine, shard: ShardId) -> Reply<bool> {
-    read_control(engine.first_core(), move |control| {
-        control.group.machine().borrow().bucket_shards().contains(&shard)
-    })
+/// Returns the shards for buckets, as far as this node knows them.
+pub fn known_bucket_shards(engine: &Engine) -> Reply<Vec<ShardId>> {
+    read_control(engine.first_core(), |control| control.group.machine().borrow().bucket_shards().to_vec())
 }
 
 impl ShardAdmin<'_> {

@@ -8,19 +8,22 @@ use zeroize::Zeroizing;
 use super::admin::EngineAdmin;
 use super::shard::Shard;
 use super::stop_signal::StopOnDrop;
-use crate::auth::{Secret, SecretSet};
-use crate::broken::{self, Broken};
-use crate::config::{NodeConfig, Rates};
-use crate::host::file_owners::FileOwners;
-use crate::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
-use crate::limits::{BOOTSTRAP_TIMEOUT, OBJECT_TIMEOUT};
+use crate::base::broken::{self, Broken};
+use crate::base::config::{NodeConfig, Rates};
+use crate::base::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
+use crate::base::limits::{BOOTSTRAP_TIMEOUT, OBJECT_TIMEOUT};
+use crate::base::problems::{Problem, ProblemReporter, Problems};
+use crate::net::auth::{Secret, SecretSet};
 use crate::node::control::level::raise_level;
 use crate::node::control::membership::change_members::{MemberChange, change_members};
 use crate::node::control::membership::found::bootstrap;
+use crate::node::host::file_owners::FileOwners;
 use crate::node::leader::choose_leader;
 use crate::node::observe::{heard, warnings};
 use crate::node::open::Opened;
 use crate::node::ready::{reach_cluster, reach_shards};
+use crate::node::root::identity;
+use crate::node::root::running::Running;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_board::DutyBoard;
@@ -28,16 +31,13 @@ use crate::node::state::facts::EngineFacts;
 use crate::node::state::request::{Request, ask, ask_control, ask_core, read_control, read_core};
 use crate::node::status_gather::StatusAggregator;
 use crate::node::status_report;
-use crate::problems::{Problem, ProblemReporter, Problems};
-use crate::root::identity;
-use crate::root::running::Running;
-use crate::types::error::{BootstrapError, NoSuchShard, OpenError, RatesError, TransferLeaderError};
-use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
-use crate::types::presence::Presences;
-use crate::types::recovery::LeftBehind;
-use crate::types::reply::{NoAnswer, Reply, reply};
-use crate::types::status::{MemberStatus, NodeStatus};
-use crate::types::sync::{AllSynced, SyncError};
+use crate::shard::types::error::{BootstrapError, NoSuchShard, OpenError, RatesError, TransferLeaderError};
+use crate::shard::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
+use crate::shard::types::presence::Presences;
+use crate::shard::types::recovery::LeftBehind;
+use crate::shard::types::reply::{NoAnswer, Reply, reply};
+use crate::shard::types::status::{MemberStatus, NodeStatus};
+use crate::shard::types::sync::{AllSynced, SyncError};
 use crate::uring::{CoreThread, MailSender, SendError, block_on};
 
 /// Node of a cluster, running in this process. All clones refer to the same node. The node stops when `shut_down` is
@@ -50,7 +50,7 @@ struct Shared {
     config: Arc<NodeConfig>,
     identity: identity::Identity,
     address: std::net::SocketAddr,
-    cores: Vec<MailSender<Request>>,
+    cores: Arc<[MailSender<Request>]>,
     duties: Arc<DutyBoard>,
     facts: Arc<EngineFacts>,
     /// Secret of the cluster, and the previous one during a change, for nodes that join.
@@ -78,7 +78,7 @@ impl Engine {
             identity: first.identity,
             address: first.address.unwrap_or(parts.config.listen),
             config: parts.config,
-            cores: parts.cores,
+            cores: parts.cores.into(),
             duties: parts.duties,
             facts: parts.engine_facts,
             secrets: Mutex::new(secrets_of(&parts.secrets)),
@@ -90,7 +90,7 @@ impl Engine {
     }
 
     /// Founds or finds the cluster, and waits until this node takes every call.
-    /// [`Builder::start`](crate::engine::Builder::start) makes this call by itself.
+    /// [`Builder::start`](crate::api::engine::Builder::start) makes this call by itself.
     ///
     /// - The first member with the lowest id founds the cluster, once all first members run. A program with several
     ///   nodes therefore opens all of them, and calls that one first.
@@ -100,14 +100,15 @@ impl Engine {
     /// # Errors
     /// [`OpenError::NotReady`] after the time-out. The node keeps running, and the call may be repeated.
     pub fn ready(&self, timeout: impl Into<Nanos>) -> Reply<(), OpenError> {
-        let (timeout, cores) = (timeout.into(), self.0.cores.clone());
+        let timeout = timeout.into();
+        let cores = Arc::clone(&self.0.cores);
         let cluster = ask_control(self.first_core(), async move |control| {
             Box::pin(reach_cluster(control, timeout)).await
         });
         Reply::of(async move {
             let (level, left) = cluster.await?;
             let mut asked = Vec::<Reply<()>>::new();
-            for core in &cores {
+            for core in cores.iter() {
                 asked.push(ask_core(core, async move |node| {
                     Box::pin(reach_shards(node, level, left)).await;
                     Ok(())
@@ -147,6 +148,8 @@ impl Engine {
         Ok(Shard {
             id,
             core: self.core_of(id.group()).clone(),
+            cores: Arc::clone(&self.0.cores),
+            core_index: self.0.config.core_of(id.group()).into(),
             segments,
             duties,
             presence,
@@ -213,7 +216,7 @@ impl Engine {
         let shared = &self.0;
         let (gathering, waiting) =
             StatusAggregator::new(&shared.config, &shared.identity, shared.address, part);
-        for core in &shared.cores {
+        for core in shared.cores.iter() {
             let gathering = Arc::clone(&gathering);
             match core.try_send(Request::call(move |node| gathering.take(status_report::core(node)))) {
                 Ok(()) => {}
@@ -255,7 +258,7 @@ impl Engine {
     /// clone.
     ///
     /// If the cores are guests, the call does not block: it only asks the node to stop. The node has stopped when the
-    /// futures of its [`GuestCore`](crate::engine::GuestCore)s have ended.
+    /// futures of its [`GuestCore`](crate::api::engine::GuestCore)s have ended.
     pub fn shut_down(self) {
         self.0.shut_down();
     }
@@ -268,7 +271,7 @@ impl Engine {
 }
 
 impl EngineAdmin<'_> {
-    /// Returns the user id and group id that [`Builder::file_owner`](crate::engine::Builder::file_owner) has set.
+    /// Returns the user id and group id that [`Builder::file_owner`](crate::api::engine::Builder::file_owner) has set.
     #[must_use]
     pub fn file_owner(self, shard: ShardId) -> (Option<u32>, Option<u32>) {
         self.engine.0.owners.of(shard)
@@ -421,7 +424,7 @@ impl Shared {
             Some(Hosts::Guests(leave)) => return drop(leave),
             Some(Hosts::Threads(_)) | None => return,
         };
-        for core in &self.cores {
+        for core in self.cores.iter() {
             let (replier, waiting) = reply::<(), NoAnswer>();
             // `send` waits for space in a full mailbox: a core that is asked to stop completes its work first.
             if block_on(core.send(Request::Stop(replier))).is_ok() {

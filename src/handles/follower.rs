@@ -1,11 +1,11 @@
 //! Reader of a growing file on any node.
 
 use super::shard::Shard;
-use crate::growing::FollowRequest;
-use crate::ids::Nanos;
-use crate::tail::TailPlace;
-use crate::types::reply::Reply;
-use crate::types::tail::{FollowError, TailBytes};
+use crate::base::ids::Nanos;
+use crate::shard::growing::FollowRequest;
+use crate::shard::types::reply::Reply;
+use crate::shard::types::tail::{FollowError, TailBytes};
+use crate::state::growing_rules::TailPlace;
 
 /// Reader of a growing file, and of the segment that it becomes. It gets every byte once and in order.
 ///

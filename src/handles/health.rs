@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 use super::admin::ShardAdmin;
 use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
-use crate::ids::{Nanos, SegmentId};
-use crate::journal::Facts;
+use crate::base::ids::{Nanos, SegmentId};
 use crate::node::calls::find::{Located, locate};
 use crate::node::calls::health::{bring, figures, scrub};
 use crate::node::state::request::from_now;
-use crate::segment::Identity;
-use crate::types::absence::MissingFiles;
-use crate::types::error::LocateError;
-use crate::types::health::{ScrubReport, ShardHealth};
-use crate::types::lookup::SegmentRef;
-use crate::types::reply::Reply;
+use crate::shard::types::absence::MissingFiles;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::health::{ScrubReport, ShardHealth};
+use crate::shard::types::lookup::SegmentRef;
+use crate::shard::types::reply::Reply;
+use crate::store::records::Facts;
+use crate::store::segment::Identity;
 
 impl Shard {
     /// Returns the time in seconds since 1970 at which this node last verified each path's segment, or `None` for a
@@ -71,7 +71,8 @@ impl Shard {
         which: impl Into<SegmentRef>,
         timeout: impl Into<Nanos>,
     ) -> Reply<Segment, LocateError> {
-        let (shard, which) = (self.clone(), which.into());
+        let shard = self.clone();
+        let which = which.into();
         let mut left = Duration::from_nanos(timeout.into().0);
         let until = Instant::now().checked_add(left);
         let mut brought = self.bring(which.clone(), left);
@@ -131,8 +132,8 @@ impl ShardAdmin<'_> {
         paths: impl IntoIterator<Item = String>,
         timeout: impl Into<Nanos>,
     ) -> Reply<ScrubReport, LocateError> {
-        let (which, timeout): (Vec<_>, _) =
-            (paths.into_iter().map(SegmentRef::Path).collect(), timeout.into());
+        let which: Vec<_> = paths.into_iter().map(SegmentRef::Path).collect();
+        let timeout = timeout.into();
         self.shard.ask(async move |shard| scrub(shard, Some(&which), timeout).await)
     }
 

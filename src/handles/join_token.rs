@@ -16,10 +16,10 @@ use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::Zeroize;
 
-use crate::auth::Secret;
+use crate::base::ids::{ClusterId, NodeId};
 use crate::handles::admin::EngineAdmin;
-use crate::ids::{ClusterId, NodeId};
-use crate::types::error::OpenError;
+use crate::net::auth::Secret;
+use crate::shard::types::error::OpenError;
 
 /// First characters of a token.
 const PREFIX: &str = "rwj1-";
@@ -193,7 +193,8 @@ impl JoinRequest {
     /// Encrypts the answer to the request.
     #[must_use]
     fn seal(&self, answer: &[u8]) -> String {
-        let (nonce, mut bytes) = (random::<NONCE_LEN>(), answer.to_vec());
+        let nonce = random::<NONCE_LEN>();
+        let mut bytes = answer.to_vec();
         let sealed = self.cipher().seal_in_place_append_tag(
             Nonce::assume_unique_for_key(nonce),
             Aad::from(self.challenge),
@@ -383,7 +384,8 @@ mod tests {
     #[test]
     fn an_invitation_reads_back() {
         let members = BTreeMap::from([(NodeId(1), "10.0.0.1:7400".parse().expect("an address"))]);
-        let (cluster, secret) = (ClusterId([7; 16]), SECRET.to_owned());
+        let cluster = ClusterId([7; 16]);
+        let secret = SECRET.to_owned();
         let invitation = Invitation { cluster, shards: 2, node: NodeId(4), members, secret };
         assert_eq!(
             Invitation::parse(&format!("{}later 1\n", invitation.to_text())),
@@ -396,7 +398,8 @@ mod tests {
     fn a_changed_token_request_or_answer_is_refused() {
         let token = JoinToken::new(SECRET, 1000).expect("a secret");
         let request = token.request();
-        let (text, answer) = (request.to_text(), request.seal(b"answer"));
+        let text = request.to_text();
+        let answer = request.seal(b"answer");
         let flipped = |text: &str, at: usize| {
             let mut bytes = text.as_bytes().to_vec();
             bytes[at] = if bytes[at] == b'0' { b'1' } else { b'0' };

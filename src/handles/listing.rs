@@ -8,12 +8,12 @@ use futures_util::stream::{self, Stream, TryStreamExt};
 
 use super::repeat::with_room;
 use super::shard::Shard;
-use crate::ids::LogIndex;
-use crate::limits::PAGE_ENTRIES_MAX;
+use crate::base::ids::LogIndex;
+use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::node::calls::read::{Page, PageRequest, Scope, page, successor};
-use crate::types::error::LocateError;
-use crate::types::lookup::{SegmentFilter, SegmentInfo};
-use crate::types::reply::Reply;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
+use crate::shard::types::reply::Reply;
 
 /// Entries of the first page, and of the page after a leap. Each further page has twice as many.
 const PAGE_ENTRIES_FIRST: usize = 32;
@@ -22,7 +22,7 @@ const PAGE_ENTRIES_FIRST: usize = 32;
 /// after an error.
 ///
 /// The version is chosen at the first poll. A listing keeps no files: a listed object may be deleted by the time of its
-/// `get`. A [`View`](crate::engine::View) keeps them.
+/// `get`. A [`View`](crate::api::engine::View) keeps them.
 #[derive(Debug)]
 #[must_use = "a listing does nothing until it is polled"]
 pub struct Listing {

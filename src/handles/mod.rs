@@ -9,13 +9,16 @@
 
 mod access;
 pub(crate) mod admin;
+pub(crate) mod bucket_limits;
 pub(crate) mod buckets;
 pub(crate) mod checked_file;
+pub(crate) mod custody;
 pub(crate) mod duties;
 pub(crate) mod engine;
 pub(crate) mod follower;
 mod health;
 pub(crate) mod join_token;
+pub(crate) mod keys;
 pub(crate) mod legacy;
 pub(crate) mod listing;
 pub(crate) mod object;

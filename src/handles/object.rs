@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::iter::successors;
 use std::ops::{Bound, Range, RangeBounds};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
@@ -10,26 +11,26 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use super::checked_file::CheckedFile;
 use super::repeat::with_room;
 use super::shard::{PinnedSegment, Segment, Shard};
-use crate::host::segment_chunks::SegmentChunks;
-use crate::limits::CHUNK_BYTES;
+use crate::base::digest::VerifiedChunks;
+use crate::base::ids::LogIndex;
+use crate::node::calls::bytes::{PIECE_BYTES, RangeRead, reading_core};
 use crate::node::calls::find::Located;
 use crate::node::calls::health::bring;
-use crate::node::calls::read::{Got, Scope, get, unread};
-use crate::node::state::request::{Need, from_now};
+use crate::node::calls::read::{Extras, Got, Scope, enter, get, unread};
+use crate::node::state::request::{Need, Request, ask, from_now};
 use crate::shard;
-use crate::types::error::LocateError;
-use crate::types::lookup::{SegmentInfo, SegmentRef};
-use crate::types::reply::Reply;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::lookup::{SegmentInfo, SegmentRef};
+use crate::shard::types::reply::Reply;
 
-/// Bytes of one piece of a stream, and pieces that are read at the same time.
-const PIECE_BYTES: u64 = 2 * CHUNK_BYTES as u64;
+/// Pieces of a stream that are read at the same time.
 const PIECES_AHEAD: usize = 2;
 
 /// One version of a path. No read returns the bytes of another version, whatever happens to the path.
 ///
 /// The node keeps its file of the version for as long as the object or a clone exists. That delays the removal of a
 /// deleted file, and of a shard that has moved away. If the file has not reached this node, the other nodes keep it
-/// from the first read on, within the limits of a [`View`](crate::engine::View). A version that is overwritten or
+/// from the first read on, within the limits of a [`View`](crate::api::engine::View). A version that is overwritten or
 /// deleted before that read may be [`Gone`](LocateError::Gone): get the path again, as [`repeat`](crate::repeat) does.
 #[derive(Clone, Debug)]
 pub struct Object {
@@ -69,10 +70,47 @@ impl Shard {
     pub(super) fn get_in(&self, scope: Scope, which: SegmentRef) -> Reply<Object, LocateError> {
         let handle = self.clone();
         self.ask_with(Need::Pin, async move |shard, replier| {
-            let got = get(shard, &scope, &which).await;
-            replier.answer(got.map(|got| Object { shard: handle, got: Arc::new(got) }));
+            let got =
+                async { handle.get_at(shard, &scope, enter(shard, &scope).await?, &which, false).await };
+            replier.answer(got.await);
         })
     }
+
+    async fn get_at(
+        self,
+        shard: &shard::Shard,
+        scope: &Scope,
+        index: LogIndex,
+        which: &SegmentRef,
+        brings_content: bool,
+    ) -> Result<Object, LocateError> {
+        let extras = Extras { brings_content, has_helpers: self.cores.len() > 1 };
+        let got = get(shard, scope, index, which, &extras).await?;
+        Ok(Object { shard: self, got: Arc::new(got) })
+    }
+}
+
+/// Returns an object as [`Shard::get`] does, or `None` if the same version of the manifest lacks the path `required`.
+/// With `brings_content`, an object of up to 16 KiB is read in the same visit to the core.
+pub fn get_at_once(
+    shard: &Shard,
+    path: &str,
+    required: Option<String>,
+    brings_content: bool,
+) -> Reply<Option<Object>, LocateError> {
+    let handle = shard.clone();
+    let which = SegmentRef::from(path);
+    shard.ask_with(Need::Pin, async move |shard, replier| {
+        let got = async {
+            let scope = handle.scope();
+            let index = enter(shard, &scope).await?;
+            if required.is_some_and(|path| shard.replica.manifest().by_path(&path).is_none()) {
+                return Ok(None);
+            }
+            handle.get_at(shard, &scope, index, &which, brings_content).await.map(Some)
+        };
+        replier.answer(got.await);
+    })
 }
 
 impl Object {
@@ -86,8 +124,8 @@ impl Object {
     ///
     /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet.
     ///
-    /// Every chunk of 1 MiB that the range touches is verified. A damaged one comes from another node, and the file is
-    /// repaired. Chunks that were read in part stay in a cache.
+    /// Every leaf of 64 KiB that the range touches is verified, and the first read of a chunk verifies its whole MiB.
+    /// Damaged bytes come from another node, and the file is repaired. The leaves of short ranges stay in a cache.
     ///
     /// # Errors
     /// `NotHere` if no node has served the next chunk within the shard's time-out. `Gone`, as the type describes.
@@ -106,7 +144,8 @@ impl Object {
         &self,
         range: R,
     ) -> Reply<impl Stream<Item = Result<Vec<u8>, LocateError>> + Send + Unpin + use<R>, LocateError> {
-        let (range, object) = (clamp(&range, self.info().bytes), self.clone());
+        let range = clamp(&range, self.info().bytes);
+        let object = self.clone();
         // Pieces end with chunks, so that no chunk is verified twice.
         let piece = move |start: u64| start..range.end.min((start + 1).next_multiple_of(PIECE_BYTES));
         let ranges = successors(Some(piece(range.start)), move |last| Some(piece(last.end)));
@@ -137,12 +176,13 @@ impl Object {
         Reply::of(async move { Ok(opened.await?.file) })
     }
 
-    /// Opens the file like [`open`](Self::open), for reads that compare every chunk with its digest.
+    /// Opens the file like [`open`](Self::open), for reads that compare every byte with a digest.
     pub fn open_checked(&self) -> Reply<CheckedFile, LocateError> {
         let object = self.clone();
         Reply::of(async move {
             let segment = object.open_segment().await?;
-            Ok(CheckedFile::new(segment, object.chunks().await?, object.shard))
+            let (chunks, stored_leaves) = object.digests().await?;
+            Ok(CheckedFile::new(segment, chunks, stored_leaves, object.shard))
         })
     }
 
@@ -169,55 +209,63 @@ impl Object {
     }
 
     fn read_within(&self, range: Range<u64>) -> Reply<Vec<u8>, LocateError> {
-        let (got, within) = (Arc::clone(&self.got), self.shard.timeout);
-        self.ask(async move |shard, is_given_up| {
-            let (mut out, bytes) = (Vec::new(), range.end - range.start);
-            if out.try_reserve_exact(usize::try_from(bytes).unwrap_or(usize::MAX)).is_err() {
-                let why = format!("{bytes} bytes do not fit in memory; read a smaller range");
-                return Err(LocateError::File { why });
-            }
-            shard
-                .readers
-                .read_object(&got.version, range, &mut out, within, is_given_up)
-                .await
-                .map_err(unread)?;
-            Ok(out)
-        })
+        if let Some(content) = &self.got.content {
+            return Reply::of(std::future::ready(Ok(
+                content[range.start as usize..range.end as usize].to_vec()
+            )));
+        }
+        let shard = &self.shard;
+        let core = reading_core(&self.info().root, range.start, shard.core_index, shard.cores.len());
+        let place = self.got.place().filter(|_| core != shard.core_index && !range.is_empty());
+        let mailbox = if place.is_some() { &shard.cores[core] } else { &shard.core };
+        let watch = shard.presence.watch();
+        let asked = ask(mailbox, |replier| {
+            let got = Arc::clone(&self.got);
+            let read =
+                RangeRead { shard: shard.id, got, range, out: Vec::new(), within: shard.timeout, replier };
+            Request::call(|node| match place {
+                Some(place) => read.help(node, place),
+                None => read.run(node),
+            })
+        });
+        asked.of_shard(watch)
     }
 
     fn open_segment(&self) -> Reply<Segment, LocateError> {
         let object = self.clone();
         self.shard.open_located(move || {
-            let (got, within) = (Arc::clone(&object.got), object.shard.timeout);
-            object.ask(async move |shard, _| {
+            let got = Arc::clone(&object.got);
+            let within = object.shard.timeout;
+            object.ask(async move |shard| {
                 let file =
                     shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
-                let (info, places) = (&got.info, file.places.iter().map(Into::into).collect());
-                let (path, identity) = (info.path.clone(), Some(file.identity));
+                let info = &got.info;
+                let places = file.places.iter().map(Into::into).collect();
+                let path = info.path.clone();
+                let identity = Some(file.identity);
                 Ok(Located { id: info.id, path, bytes: info.bytes, places, identity })
             })
         })
     }
 
-    fn chunks(&self) -> Reply<SegmentChunks, LocateError> {
-        let (got, within) = (Arc::clone(&self.got), self.shard.timeout);
-        self.ask(async move |shard, _| {
+    /// Returns the chunk list, and the path at which the digests of the leaves are stored.
+    fn digests(&self) -> Reply<(VerifiedChunks, PathBuf), LocateError> {
+        let got = Arc::clone(&self.got);
+        let within = self.shard.timeout;
+        self.ask(async move |shard| {
             let file = shard.readers.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
             let list = shard.readers.object_chunks(&got.version, &file).await.map_err(unread)?;
-            Ok(SegmentChunks::new(got.info.id, list))
+            Ok((list, shard.store().digests.path_of_leaves(got.info.id, got.info.root).into()))
         })
     }
 
-    /// Runs work as a read of the shard. Its second argument tells whether the reply was dropped.
+    /// Runs work as a read of the shard.
     fn ask<T: Send + 'static>(
         &self,
-        work: impl AsyncFnOnce(&shard::Shard, &dyn Fn() -> bool) -> Result<T, LocateError> + Send + 'static,
+        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, LocateError> + Send + 'static,
     ) -> Reply<T, LocateError> {
         self.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
-            Ok(shard) => shard.clone().spawn_read(async move {
-                let done = work(&shard, &|| replier.is_abandoned()).await;
-                replier.answer(done);
-            }),
+            Ok(shard) => shard.clone().spawn_read(async move { replier.answer(work(&shard).await) }),
             Err(holders) => replier.absent(holders),
         })
     }

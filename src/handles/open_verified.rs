@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, openat};
 
-use crate::ids::UnixNanos;
+use crate::base::ids::UnixNanos;
 use crate::node::calls::find::Located;
-use crate::segment::Identity;
+use crate::store::segment::Identity;
 use crate::uring::DESCRIPTORS;
 
 /// Opens the first file that is the verified one.
@@ -49,7 +49,8 @@ fn open(place: &Path, expected: Option<Identity>) -> io::Result<File> {
 /// Opens a path for reading. The longest key and the shard's directory together exceed `PATH_MAX`, so such a path is
 /// resolved in parts.
 fn open_at_any_depth(path: &Path, flags: OFlags) -> io::Result<File> {
-    let (mut above, mut part) = (None::<OwnedFd>, PathBuf::new());
+    let mut above = None::<OwnedFd>;
+    let mut part = PathBuf::new();
     let open = |above: &Option<OwnedFd>, part: &Path, flags| {
         openat(above.as_ref().map_or(CWD, AsFd::as_fd), part, flags | OFlags::CLOEXEC, Mode::empty())
     };

@@ -1,7 +1,7 @@
 //! Calls of the engine about the placement of the shards.
 
 use super::admin::EngineAdmin;
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::membership::change_members::remove_member;
 use crate::node::control::placing::assignments::set_assignment;
 use crate::node::control::placing::change::set_rules;
@@ -9,12 +9,12 @@ use crate::node::control::placing::report::placement_report;
 use crate::node::control::placing::vacate::wait_for_copies;
 use crate::node::control::recovery::command::recover;
 use crate::node::state::request::{ask_control, from_now};
-use crate::types::copies::{CopyReport, RemovalOptions};
-use crate::types::duties::DutyError;
-use crate::types::members::MemberError;
-use crate::types::placement::{PlacementChange, PlacementReport};
-use crate::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
-use crate::types::reply::Reply;
+use crate::shard::types::copies::{CopyReport, RemovalOptions};
+use crate::shard::types::duties::DutyError;
+use crate::shard::types::members::MemberError;
+use crate::shard::types::placement::{PlacementChange, PlacementReport};
+use crate::shard::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
+use crate::shard::types::reply::Reply;
 
 impl EngineAdmin<'_> {
     /// Returns the rules of placement, the replicas of every shard, and the moves that are due, as this node knows

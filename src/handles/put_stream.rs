@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::repeat::with_room;
 use super::shard::Shard;
-use crate::ids::SegmentId;
+use crate::base::ids::SegmentId;
 use crate::node::calls::change::{admit_change, spawn_change};
 use crate::shard::StreamSource;
-use crate::types::change::ChangeError;
-use crate::types::content::{Content, OpenStream, PutContent, StreamWrite};
-use crate::types::presence::AbsenceWatch;
-use crate::types::reply::{Reply, reply};
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::content::{Content, OpenStream, PutContent, StreamWrite};
+use crate::shard::types::presence::AbsenceWatch;
+use crate::shard::types::reply::{Reply, reply};
 
 /// Content of a put that is written in order, for callers that must not block. The holders keep it until the last
 /// clone and the last [`content`](Self::content) are dropped. Its calls work only while their replies are polled.

@@ -3,12 +3,12 @@
 
 use super::admin::ShardAdmin;
 use super::shard::Shard;
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::node::calls::change::{admit_queued, spawn_change};
 use crate::node::state::request::from_now;
-use crate::types::change::Change;
-use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
-use crate::types::reply::Reply;
+use crate::shard::types::change::Change;
+use crate::shard::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
+use crate::shard::types::reply::Reply;
 use crate::uring::Core;
 
 impl Shard {

@@ -4,11 +4,11 @@
 use ring::rand::{SecureRandom, SystemRandom};
 
 use super::shard::Shard;
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::node::state::request::Request;
-use crate::types::change::ChangeError;
-use crate::types::error::LocateError;
-use crate::types::reply::{NoAnswer, reply};
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::reply::{NoAnswer, reply};
 use crate::uring::sleep;
 
 /// Attempts of a change that wait for the shard's whole time-out.
@@ -51,7 +51,7 @@ pub enum Cause {
 /// - A change that runs into its time-out gets three attempts.
 ///
 /// Each attempt gets the same token, and no other call gets it. A change passes it to
-/// [`Batch::once`](crate::engine::Batch::once), and so happens at most once. The attempts are made only while the
+/// [`Batch::once`](crate::api::engine::Batch::once), and so happens at most once. The attempts are made only while the
 /// future is polled.
 ///
 /// ```no_run
@@ -70,7 +70,10 @@ pub async fn repeat<T, E: Repeatable, F: Future<Output = Result<T, E>>>(
     shard: &Shard,
     mut call: impl FnMut(String) -> F,
 ) -> Result<T, E> {
-    let (token, mut pauses, mut timeouts, mut is_unknown) = (token(), Pauses::default(), 0, false);
+    let token = token();
+    let mut pauses = Pauses::default();
+    let mut timeouts = 0;
+    let mut is_unknown = false;
     loop {
         let error = match call(token.clone()).await {
             Ok(done) => return Ok(done),
@@ -112,7 +115,8 @@ impl Pauses {
         if self.0 >= shard.timeout {
             return false;
         }
-        let (time, (replier, over)) = (self.0.clamp(PAUSE_FIRST, PAUSE_MAX), reply::<(), NoAnswer>());
+        let time = self.0.clamp(PAUSE_FIRST, PAUSE_MAX);
+        let (replier, over) = reply::<(), NoAnswer>();
         self.0 = self.0.plus(time);
         let timer = Request::task(async move |_| {
             sleep(time).await;

@@ -5,15 +5,17 @@ use std::collections::BTreeSet;
 use std::{fs, io};
 
 use super::shard::Shard;
-use crate::buckets::{BUCKET_RECORDS, BUCKET_RESTORES, DELETED_BUCKET, bucket_of, describes_bucket};
-use crate::host::placer::is_staged_name;
-use crate::ids::{Nanos, SegmentId, UnixNanos};
-use crate::manifest::RESERVED_COMPONENT;
-use crate::types::batch::Batch;
-use crate::types::change::{ChangeError, NewSegment};
-use crate::types::condition::Condition;
-use crate::types::content::{Content, NewFile, PutContent};
-use crate::types::error::LocateError;
+use crate::base::buckets::{
+    BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, DELETED_BUCKET, bucket_of, describes_bucket,
+};
+use crate::base::ids::{Nanos, SegmentId, UnixNanos};
+use crate::shard::types::batch::Batch;
+use crate::shard::types::change::{ChangeError, NewSegment};
+use crate::shard::types::condition::Condition;
+use crate::shard::types::content::{Content, NewFile, PutContent};
+use crate::shard::types::error::LocateError;
+use crate::state::manifest::RESERVED_COMPONENT;
+use crate::store::blocking::placer::is_staged_name;
 
 /// Time-out of each wait in which no bytes move.
 const WITHIN: Nanos = Nanos::from_secs(30);
@@ -66,7 +68,8 @@ impl Shard {
                     Some(id) => Condition::segment(&object.path, id),
                     None => Condition::not_registered(&object.path),
                 };
-                let (tier, labels) = (object.tier, object.labels.clone());
+                let tier = object.tier;
+                let labels = object.labels.clone();
                 let new = NewSegment { tier, labels, ..NewSegment::at(&object.path) };
                 let root = object.root.as_deref().and_then(|root| root.parse().ok());
                 let content = self.take_staged(object)?;
@@ -107,6 +110,9 @@ impl Shard {
         for object in objects {
             let is_needless = if is_left(&object.labels) {
                 has_record(&object.path) || find(&format!("{BUCKET_RECORDS}{}", object.path))?.is_some()
+            } else if let Some(bucket) = object.path.strip_prefix(BUCKET_EXPIRY) {
+                // Old rules must not take the keys of a bucket that exists. A restore brings them before the record.
+                find(&format!("{BUCKET_RECORDS}{bucket}"))?.is_some() || find(&object.path)?.is_some()
             } else {
                 // No restore of a bucket goes on from a backup.
                 object.path.starts_with(BUCKET_RESTORES)

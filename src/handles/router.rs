@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::engine::Engine;
-use crate::cluster::{Capability, Duty, LeaseId, LeaseKind};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::duties::send::send;
 use crate::node::state::request::ask_control;
-use crate::types::duties::{ClusterMember, ClusterReport, SendError};
-use crate::types::reply::{NODE_STOPPED, NoAnswer};
+use crate::shard::types::duties::{ClusterMember, ClusterReport, SendError};
+use crate::shard::types::reply::{NODE_STOPPED, NoAnswer};
+use crate::state::cluster::{Capability, Duty, LeaseId, LeaseKind};
 
 /// Time for which a report on the cluster is used.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
@@ -122,7 +122,8 @@ impl Router {
     /// Returns a router that waits 5 seconds for an answer and asks at most 3 nodes.
     #[must_use]
     pub fn new(engine: &Engine, strategy: Strategy) -> Self {
-        let (engine, timeout) = (engine.clone(), Nanos::from_secs(5));
+        let engine = engine.clone();
+        let timeout = Nanos::from_secs(5);
         Self { engine, strategy, timeout, attempts: 3, shard: None, state: Arc::default() }
     }
 

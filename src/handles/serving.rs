@@ -6,7 +6,7 @@ use super::engine::Engine;
 use crate::node::fitness::{Fitness, of_core};
 use crate::node::leader::give_leads_away;
 use crate::node::state::request::ask_core;
-use crate::types::reply::NoAnswer;
+use crate::shard::types::reply::NoAnswer;
 
 /// Returns the facts about a node's fitness for clients.
 ///

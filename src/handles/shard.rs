@@ -9,25 +9,25 @@ use futures_util::stream::{self, Stream, StreamExt};
 
 use super::admin::ShardAdmin;
 use super::open_verified::open_verified;
-use crate::host::segment_chunks::SegmentChunks;
-use crate::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
-use crate::limits::OPEN_ATTEMPTS_MAX;
+use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
+use crate::base::limits::OPEN_ATTEMPTS_MAX;
 use crate::node::calls::events::answer_events;
 use crate::node::calls::find::{Located, are_registered, chunks, find, land_and_locate, locate, segments};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
+use crate::shard::types::batch::EMPTY_TOKEN;
+use crate::shard::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed};
+use crate::shard::types::condition::Condition;
+use crate::shard::types::error::{EventsError, LocateError};
+use crate::shard::types::event::{Event, EventCursor};
+use crate::shard::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
+use crate::shard::types::presence::{ShardError, ShardFailure, ShardPresence};
+use crate::shard::types::reply::{NoAnswer, Replier, Reply};
+use crate::shard::types::status::SegmentPage;
+use crate::shard::types::sync::{SyncError, Synced};
 use crate::shard::{self, Pin};
-use crate::types::batch::EMPTY_TOKEN;
-use crate::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed};
-use crate::types::condition::Condition;
-use crate::types::error::{EventsError, LocateError};
-use crate::types::event::{Event, EventCursor};
-use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
-use crate::types::presence::{ShardError, ShardFailure, ShardPresence};
-use crate::types::reply::{NoAnswer, Replier, Reply};
-use crate::types::status::SegmentPage;
-use crate::types::sync::{SyncError, Synced};
+use crate::store::blocking::segment_chunks::SegmentChunks;
 use crate::uring::MailSender;
 
 /// Handle of a shard on this node: a sorted map from paths to replicated files. It is cheap to clone.
@@ -35,6 +35,9 @@ use crate::uring::MailSender;
 pub struct Shard {
     pub(super) id: ShardId,
     pub(super) core: MailSender<Request>,
+    /// All cores of the node, and the index of the shard's.
+    pub(super) cores: Arc<[MailSender<Request>]>,
+    pub(super) core_index: usize,
     pub(super) segments: PathBuf,
     pub(crate) duties: Arc<DutyBoard>,
     pub(crate) presence: Arc<ShardPresence>,
@@ -236,7 +239,8 @@ impl Shard {
         changes: impl IntoIterator<Item = Change>,
         options: impl Into<ChangeOptions>,
     ) -> Reply<Committed, ChangeError> {
-        let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());
+        let conditions = conditions.into_iter().collect();
+        let changes = changes.into_iter().collect();
         self.change(options.into().batch(conditions, changes), None)
     }
 
@@ -260,7 +264,8 @@ impl Shard {
             let why = EMPTY_TOKEN.to_owned();
             return Reply::of(std::future::ready(Err(ChangeError::Refused { ordinal: None, why })));
         }
-        let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());
+        let conditions = conditions.into_iter().collect();
+        let changes = changes.into_iter().collect();
         self.change(options.into().batch(conditions, changes), Some(token.to_owned()))
     }
 
@@ -273,7 +278,8 @@ impl Shard {
     /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
     #[doc(hidden)]
     pub fn open_file(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
-        let (shard, which) = (self.clone(), which.into());
+        let shard = self.clone();
+        let which = which.into();
         self.open_located(move || shard.locate(which.clone()))
     }
 
@@ -312,7 +318,8 @@ impl Shard {
 
 impl ShardAdmin<'_> {
     /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
-    /// [recovery](crate::engine::EngineAdmin::recover_shard), after which the manifest may lack acknowledged changes.
+    /// [recovery](crate::api::engine::EngineAdmin::recover_shard), after which the manifest may lack acknowledged
+    /// changes.
     #[must_use]
     pub fn generation(self) -> LogIndex {
         self.shard.presence.generation()
@@ -379,7 +386,8 @@ impl Shard {
         &self,
         call: impl FnOnce(&Rc<CoreNode>, ShardId, Replier<Result<T, E>>) + Send + 'static,
     ) -> Reply<T, E> {
-        let (id, watch) = (self.id, self.presence.watch());
+        let id = self.id;
+        let watch = self.presence.watch();
         ask(&self.core, |replier| Request::call(move |node| call(node, id, replier))).of_shard(watch)
     }
 

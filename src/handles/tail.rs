@@ -7,14 +7,14 @@ use futures_util::future::try_join;
 
 use super::admin::ShardAdmin;
 use super::shard::Shard;
-use crate::growing::{Advanced, OpenedTail};
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::node::calls::tail::{may_write, seal};
 use crate::node::state::request::Need;
-use crate::tail::TailPlace;
-use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
-use crate::types::reply::Reply;
-use crate::types::tail::{ShardTails, TailError, TailOptions};
+use crate::shard::growing::{Advanced, OpenedTail};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::shard::types::reply::Reply;
+use crate::shard::types::tail::{ShardTails, TailError, TailOptions};
+use crate::state::growing_rules::TailPlace;
 
 /// Growing file that this node's engine appends to, and that the other members copy meanwhile. Dropping the value ends
 /// the writer. The file and its copies stay, and any node may open it again.
@@ -51,10 +51,13 @@ impl Shard {
     /// # }
     /// ```
     pub fn open_tail(&self, path: impl Into<String>, options: TailOptions) -> Reply<Tail, TailError> {
-        let (shard, path) = (self.clone(), path.into());
-        let (duties, name) = (Arc::clone(&self.duties), path.clone());
+        let shard = self.clone();
+        let path = path.into();
+        let duties = Arc::clone(&self.duties);
+        let name = path.clone();
         let opening = self.ask_with(Need::Change, async move |shard, replier| {
-            let (may_write, is_wanted) = (may_write(duties, shard), || !replier.is_abandoned());
+            let may_write = may_write(duties, shard);
+            let is_wanted = || !replier.is_abandoned();
             let opened = Box::pin(shard.tails.open(&name, options, may_write, &is_wanted)).await;
             replier.answer(opened);
         });
@@ -101,7 +104,8 @@ impl ShardAdmin<'_> {
         path: impl Into<String>,
         timeout: impl Into<Nanos>,
     ) -> Reply<TailPlace, TailError> {
-        let (path, timeout) = (path.into(), timeout.into());
+        let path = path.into();
+        let timeout = timeout.into();
         self.shard.ask(async move |shard| Box::pin(shard.tails.catch_up(&path, timeout)).await)
     }
 
@@ -196,7 +200,8 @@ impl Tail {
     /// them durably. An append that is answered with `Busy` is not in the file. One whose time is over stays in it.
     #[doc(hidden)]
     pub fn append(&self, bytes: Vec<u8>, timeout: impl Into<Nanos>) -> Reply<u64, TailError> {
-        let ((path, epoch), timeout) = (self.id(), timeout.into());
+        let (path, epoch) = self.id();
+        let timeout = timeout.into();
         self.shard.ask_with(Need::Read, async move |shard, replier| {
             shard.tails.append(&path, epoch, bytes, timeout, Box::new(|end| replier.answer(end)));
         })
@@ -218,7 +223,8 @@ impl Tail {
     pub fn seal(&self, mut new: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         new.path.clone_from(&self.path);
         // The task holds the writer, so that the writer stays.
-        let (epoch, writer) = (self.epoch, Arc::clone(&self.advanced));
+        let epoch = self.epoch;
+        let writer = Arc::clone(&self.advanced);
         self.shard.on_core(move |node, id, replier| {
             let own = Rc::clone(node);
             node.spawn_call(id, Need::Change, replier, async move |shard, replier| {
@@ -232,7 +238,8 @@ impl Tail {
         if let Some(why @ (TailError::Removed | TailError::Superseded { .. })) = self.ended() {
             return Reply::of(std::future::ready(Err(why)));
         }
-        let ((path, epoch), len) = (self.id(), self.advanced.get());
+        let (path, epoch) = self.id();
+        let len = self.advanced.get();
         self.shard.ask(async move |shard| {
             let durable = shard.tails.wait_durable(&path, epoch, len, replicas, timeout);
             try_join(shard.tails.check_given(&path, epoch, len), durable).await.map(|((), count)| count)

@@ -1,20 +1,30 @@
 //! Questions to the trashes of the members.
 
 use super::engine::Engine;
-use crate::ids::{NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::calls::trash::{Page, TrashQuestion, answer_question};
 use crate::node::control::question::ask_about_trash;
 use crate::node::state::request::{ask_control, ask_core};
-use crate::segment::SegmentVersion;
-use crate::types::reply::Reply;
-use crate::types::trash::{TrashError, UnaskedNode};
+use crate::shard::types::reply::Reply;
+use crate::shard::types::trash::{TrashError, UnaskedNode};
+use crate::store::segment::SegmentVersion;
 
 /// Pages of the members that have answered, and the other members.
 type Pages = (Vec<(u64, Page)>, Vec<UnaskedNode>);
 
 impl Engine {
+    /// Returns the node's running time since each name was first given for the shard, and forgets its other names. A
+    /// node that has no trash or does not answer returns no times.
+    pub(crate) async fn ages_of(&self, shard: ShardId, names: Vec<String>) -> Vec<Nanos> {
+        let ages = ask_core(self.first_core(), async move |node| {
+            Ok::<_, TrashError>(node.trash.as_ref().map(|trash| trash.index().ages_of(shard, &names)))
+        });
+        ages.await.ok().flatten().unwrap_or_default()
+    }
+
     pub(crate) fn ask_trash(&self, node: u64, question: TrashQuestion) -> Reply<Vec<u8>, TrashError> {
-        let (member, question) = (NodeId(node), question.encode());
+        let member = NodeId(node);
+        let question = question.encode();
         if member == self.config().node {
             return ask_core(self.first_core(), async move |node| answer_question(node, &question).await);
         }
@@ -39,7 +49,8 @@ impl Engine {
         let nodes =
             [self.config().node.0].into_iter().chain(others.wait()?).filter(|node| !skipped.contains(node));
         let asked: Vec<_> = nodes.map(|node| (node, self.ask_trash(node, question))).collect();
-        let (mut pages, mut unasked) = (Vec::new(), Vec::new());
+        let mut pages = Vec::new();
+        let mut unasked = Vec::new();
         for (node, reply) in asked {
             let invalid = || TrashError::failed("the answer is not valid");
             match reply.wait().and_then(|bytes| Page::decode(&bytes).ok_or_else(invalid)) {

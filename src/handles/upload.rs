@@ -14,12 +14,13 @@ use crc32fast::Hasher;
 use super::repeat::with_room;
 use super::shard::Shard;
 use super::upload_sums::{Block, Blocks};
-use crate::limits::SEGMENT_BYTES_MAX;
+use crate::base::limits::SEGMENT_BYTES_MAX;
 use crate::node::state::request::Need;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::content::{Arrival, Content, Damage, NewFile, PrivateFile, PutContent};
+use crate::shard::types::reply::Reply;
 use crate::shard::{self};
-use crate::types::change::ChangeError;
-use crate::types::content::{Arrival, Content, Damage, NewFile, PrivateFile, PutContent};
-use crate::types::reply::Reply;
+use crate::uring::Reach;
 
 /// Content of a put that is written in parts, for callers that must not block. Parts may be written at the same time,
 /// in any order, and may stay unused. Clones are the same upload.
@@ -54,6 +55,7 @@ struct Inner {
     /// Value of which each write in progress has a clone.
     writes: Arc<()>,
     damage: Damage,
+    reach: Reach,
 }
 
 #[derive(Debug, Default)]
@@ -69,10 +71,18 @@ struct State {
 #[derive(Debug, Default)]
 struct Ranges(BTreeMap<u64, u64>);
 
+/// Begins an upload for the parts of S3, to which no kept cut and no protected version gives way.
+pub fn upload_for_parts(shard: &Shard) -> Reply<Upload, ChangeError> {
+    Upload::open(shard.clone(), Reach::BeforeReserve)
+}
+
 impl Upload {
     /// Begins an upload on the disk of a shard.
     pub fn begin(shard: &Shard) -> Reply<Self, ChangeError> {
-        let shard = shard.clone();
+        Self::open(shard.clone(), Reach::ToReserve)
+    }
+
+    fn open(shard: Shard, reach: Reach) -> Reply<Self, ChangeError> {
         Reply::of(async move {
             let file = Some(with_room(&shard, || shard.create()).await?);
             Ok(Self(Arc::new(Inner {
@@ -81,6 +91,7 @@ impl Upload {
                 state: Mutex::default(),
                 writes: Arc::default(),
                 damage: Damage::default(),
+                reach,
             })))
         })
     }
@@ -105,16 +116,20 @@ impl Upload {
         offset: u64,
         pieces: impl IntoIterator<Item = B>,
     ) -> Reply<(), ChangeError> {
-        let (upload, pieces) = (self.clone(), Arc::new(Vec::from_iter(pieces)));
+        let upload = self.clone();
+        let pieces = Arc::new(Vec::from_iter(pieces));
         let range =
             offset..offset.saturating_add(pieces.iter().map(|piece| piece.as_ref().len() as u64).sum());
         Reply::of(async move {
             let writing = upload.begin_write(&range)?;
+            let reach = upload.0.reach;
             let write = || {
-                let (pieces, writing) = (Arc::clone(&pieces), Arc::clone(&writing));
+                let pieces = Arc::clone(&pieces);
+                let writing = Arc::clone(&writing);
                 upload.ask(async move |shard, file| {
                     let _until_written = writing;
-                    shard.objects.write_part(file, offset, Vec::from_iter(pieces.iter().map(B::as_ref))).await
+                    let pieces = Vec::from_iter(pieces.iter().map(B::as_ref));
+                    shard.objects.write_part(file, offset, pieces, reach).await
                 })
             };
             with_room(&upload.0.shard, write).await?;
@@ -132,14 +147,16 @@ impl Upload {
     /// # Errors
     /// `Refused` if a part is not written. `Disk`.
     pub fn content(&self, parts: &[Range<u64>]) -> Reply<Content, ChangeError> {
-        let (upload, parts) = (self.clone(), Arc::<[Range<u64>]>::from(parts));
+        let upload = self.clone();
+        let parts = Arc::<[Range<u64>]>::from(parts);
         Reply::of(async move {
             let is_whole = upload.close(&parts)?;
             let crc = upload.crc_of(&parts).await?;
+            let reach = upload.0.reach;
             let join = || {
                 let parts = Arc::clone(&parts);
                 upload.ask(async move |shard, file| {
-                    shard.objects.join_parts(file, (!is_whole).then_some(&parts)).await
+                    shard.objects.join_parts(file, (!is_whole).then_some(&parts), reach).await
                 })
             };
             let mut file = with_room(&upload.0.shard, join).await?;
@@ -307,7 +324,9 @@ mod tests {
     #[test]
     fn ranges_cover_and_overlap_what_a_bitmap_does() {
         for seed in 1..=50_u32 {
-            let (mut ranges, mut bits, mut state) = (Ranges::default(), [false; 80], seed);
+            let mut ranges = Ranges::default();
+            let mut bits = [false; 80];
+            let mut state = seed;
             let mut draw = || {
                 state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                 let start = (state >> 8) as usize % 70;
@@ -315,7 +334,8 @@ mod tests {
             };
             let wide = |range: &Range<usize>| range.start as u64..range.end as u64;
             for _ in 0..30 {
-                let (added, asked) = (draw(), draw());
+                let added = draw();
+                let asked = draw();
                 ranges.insert(wide(&added));
                 bits[added].fill(true);
                 let found = (ranges.covers(&wide(&asked)), ranges.overlaps(&wide(&asked)));

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use crc32fast::Hasher;
 
-use crate::limits::CHUNK_BYTES;
+use crate::base::limits::CHUNK_BYTES;
 
 /// Bytes of one write, at most a chunk of them, with their CRC-32.
 #[derive(Clone, Debug)]

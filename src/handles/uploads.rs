@@ -3,16 +3,16 @@
 use super::put_stream::PutStream;
 use super::repeat::{repeat, with_room};
 use super::shard::Shard;
-use crate::ids::SegmentId;
-use crate::limits::{INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
+use crate::base::ids::SegmentId;
+use crate::base::limits::{INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::node::calls::find::info_of;
 use crate::node::calls::read::enter;
 use crate::shard;
-use crate::types::change::ChangeError;
-use crate::types::content::Content;
-use crate::types::error::LocateError;
-use crate::types::lookup::{SegmentInfo, SegmentRef};
-use crate::types::upload_record::UploadRecord;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::content::Content;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::lookup::{SegmentInfo, SegmentRef};
+use crate::shard::types::upload_record::UploadRecord;
 
 /// Uploads of a shard. Each look-up is as current as a `get` by that handle, and has its errors.
 #[derive(Clone, Copy, Debug)]
@@ -31,12 +31,12 @@ pub enum Joined {
 impl Uploads<'_> {
     /// Returns whether the cluster has the level for uploads. None may begin before.
     pub async fn are_possible(self) -> Result<bool, LocateError> {
-        self.look(|shard| shard.proposals.has_streams()).await
+        look(self.0, |shard| shard.proposals.has_streams()).await
     }
 
     /// Returns an upload if it is open.
     pub async fn find(self, name: String) -> Result<Option<UploadRecord>, LocateError> {
-        self.look(move |shard| shard.uploads.find(&name)).await
+        look(self.0, move |shard| shard.uploads.find(&name)).await
     }
 
     /// Returns up to `count` open uploads of an owner, sorted by key and name, from these on. A page has at most 1,000.
@@ -47,7 +47,7 @@ impl Uploads<'_> {
         name: String,
         count: usize,
     ) -> Result<Vec<UploadRecord>, LocateError> {
-        self.look(move |shard| shard.uploads.list(owner, key, name, count.min(PAGE_ENTRIES_MAX))).await
+        look(self.0, move |shard| shard.uploads.list(owner, key, name, count.min(PAGE_ENTRIES_MAX))).await
     }
 
     /// Returns up to `count` parts after a number, with their numbers. Returns `None` unless the upload is open.
@@ -62,7 +62,7 @@ impl Uploads<'_> {
             let name = name.to_owned();
             let after = all.last().map_or(after, |(number, _)| *number);
             let wanted = PAGE_ENTRIES_MAX.min(count - all.len());
-            let page = self.look(move |shard| {
+            let page = look(self.0, move |shard| {
                 let parts = shard.uploads.parts(&name, after, wanted)?;
                 Some(Vec::from_iter(parts.iter().map(|(number, entry)| (*number, info_of(shard, entry)))))
             });
@@ -101,18 +101,6 @@ impl Uploads<'_> {
     async fn read(self, which: SegmentRef) -> Result<Vec<u8>, LocateError> {
         repeat(self.0, |_| async { self.0.get(which.clone()).await?.read(..).await }).await
     }
-
-    async fn look<T: Send + 'static>(
-        self,
-        read: impl FnOnce(&shard::Shard) -> T + Clone + Send + 'static,
-    ) -> Result<T, LocateError> {
-        let ask = move || {
-            let scope = self.0.scope();
-            let read = read.clone();
-            self.0.ask(async move |shard| enter(shard, &scope).await.map(|_| read(shard)))
-        };
-        with_room(self.0, ask).await
-    }
 }
 
 impl Joined {
@@ -124,4 +112,17 @@ impl Joined {
             Self::Drafts(stream) => stream.content(),
         }
     }
+}
+
+/// Reads a shard's state, which is then as current as for a `get` by that handle.
+pub(super) async fn look<T: Send + 'static>(
+    handle: &Shard,
+    read: impl FnOnce(&shard::Shard) -> T + Clone + Send + 'static,
+) -> Result<T, LocateError> {
+    let ask = move || {
+        let scope = handle.scope();
+        let read = read.clone();
+        handle.ask(async move |shard| enter(shard, &scope).await.map(|_| read(shard)))
+    };
+    with_room(handle, ask).await
 }

@@ -9,19 +9,19 @@ use super::listing::Listing;
 use super::object::Object;
 use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
-use crate::host::cached::CachedPart;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::FRAME_BODY_BYTES_MAX;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::FRAME_BODY_BYTES_MAX;
 use crate::node::calls::find::Located;
 use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
 use crate::node::calls::read::Scope;
 use crate::node::state::request::from_now;
 use crate::shard::HeldVersion;
-use crate::types::absence::AbsentFile;
-use crate::types::error::{LocateError, ViewError};
-use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
-use crate::types::reply::Reply;
-use crate::types::tail::GrowingEnd;
+use crate::shard::types::absence::AbsentFile;
+use crate::shard::types::error::{LocateError, ViewError};
+use crate::shard::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
+use crate::shard::types::reply::Reply;
+use crate::shard::types::tail::GrowingEnd;
+use crate::store::blocking::cached::CachedPart;
 use crate::uring::open_files_max;
 
 /// Time in which a leader has to tell a backup what is committed. It covers an election.
@@ -167,9 +167,12 @@ impl View {
     /// The version does not have the segment, the view has ended, or the file is absent or cannot be opened.
     #[doc(hidden)]
     pub fn open(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
-        let (shard, version, which) = (self.shard.clone(), Arc::clone(&self.version), which.into());
+        let shard = self.shard.clone();
+        let version = Arc::clone(&self.version);
+        let which = which.into();
         self.shard.open_located(move || {
-            let (version, which) = (Arc::clone(&version), which.clone());
+            let version = Arc::clone(&version);
+            let which = which.clone();
             shard.ask(async move |shard| {
                 find_replaced(shard).await;
                 locate_in(shard, &version, &which)
@@ -205,7 +208,8 @@ fn locate_fitting(view: &View, ids: Vec<SegmentId>, used: usize) -> Vec<Located>
     if ids.is_empty() {
         return Vec::new();
     }
-    let (version, mut room) = (Arc::clone(&view.version), APPENDED_BYTES_MAX.saturating_sub(used) as u64);
+    let version = Arc::clone(&view.version);
+    let mut room = APPENDED_BYTES_MAX.saturating_sub(used) as u64;
     let located = view.shard.ask(async move |shard| {
         find_replaced(shard).await;
         let fitting = ids.into_iter().take(APPENDED_SEGMENTS_MAX).map_while(|id| {

@@ -3,10 +3,10 @@
 use super::shard::Shard;
 use crate::node::calls::change::{admit_change, spawn_change};
 use crate::node::state::request::Need;
-use crate::types::batch::Batch;
-use crate::types::change::{ChangeError, Committed};
-use crate::types::content::{Content, NewFile};
-use crate::types::reply::Reply;
+use crate::shard::types::batch::Batch;
+use crate::shard::types::change::{ChangeError, Committed};
+use crate::shard::types::content::{Content, NewFile};
+use crate::shard::types::reply::Reply;
 
 impl Shard {
     /// Creates a private file on the shard's disk, for content that should not be held in memory. Write it, and pass

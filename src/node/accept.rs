@@ -6,16 +6,17 @@ use std::sync::Arc;
 use super::control::cluster_rpc;
 use super::generation::answer as answer_generation;
 use super::leader::transfer_leader;
-use crate::config::{Direction, Work};
-use crate::ids::GroupId;
+use crate::base::config::{Direction, Work};
+use crate::base::ids::GroupId;
+use crate::base::wire::Purpose;
+use crate::net::transfer::{Holdings, serve};
+use crate::net::transport::{Incoming, Stream};
 use crate::node::control::cluster_rpc::HandOver;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::ask_core;
+use crate::node::state::request::{ask_core, read_core};
+use crate::shard::Pass;
 use crate::shard::Shard;
-use crate::transfer::{Holdings, serve};
-use crate::transport::{Incoming, Stream};
 use crate::uring::{Core, Priority};
-use crate::wire::Purpose;
 
 /// Accepts streams until the transport is shut down.
 pub(super) async fn accept_forever(node: Rc<CoreNode>) {
@@ -27,6 +28,11 @@ pub(super) async fn accept_forever(node: Rc<CoreNode>) {
 
 /// Passes a peer's stream to the group or shard that it is for.
 fn accept(node: Rc<CoreNode>, incoming: Incoming) {
+    // The transport lets only puts reach another core than that of their group.
+    if node.parts.config.core_of(incoming.group) != node.parts.index {
+        drop(Core::current().spawn(Priority::Bulk, receive_beside(node, incoming)));
+        return;
+    }
     let shard = incoming.group.shard().and_then(|id| node.shards.get(&id));
     if shard.as_ref().is_some_and(|shard| !shard.replica.transport.takes(&incoming)) {
         tracing::debug!(group = %incoming.group, "a peer called a shard whose generation may be another one");
@@ -66,7 +72,8 @@ fn accept(node: Rc<CoreNode>, incoming: Incoming) {
         tracing::warn!(%peer, %group, "a peer called a group that this core does not run");
         return;
     };
-    let (id, urgent) = (shard.id(), Priority::Urgent);
+    let id = shard.id();
+    let urgent = Priority::Urgent;
     match purpose {
         Purpose::Raft => {
             node.shards.serve(id, urgent, async move { shard.group().serve(stream).await });
@@ -82,8 +89,31 @@ fn accept(node: Rc<CoreNode>, incoming: Incoming) {
     }
 }
 
+/// Serves the stream of a put for a shard of another core, if that shard would take it.
+async fn receive_beside(node: Rc<CoreNode>, incoming: Incoming) {
+    let Incoming { peer, group, generation, stream, .. } = incoming;
+    let Some((peer, id)) = peer.node.zip(group.shard()) else { return };
+    let asked = read_core(node.parts.core_of(group), move |owner| {
+        let shard = owner.shards.get(&id)?;
+        let transport = &shard.replica.transport;
+        if transport.is_silent() || transport.generation() != generation {
+            return None;
+        }
+        let (pass, serving) = Pass::of(&shard.streams);
+        owner.shards.serve(id, Priority::Urgent, serving);
+        Some(pass)
+    });
+    match asked.await {
+        Ok(Some(pass)) => pass.receive(&node.shards.stream_helper, &node.transport, peer, stream).await,
+        Ok(None) | Err(_) => {
+            tracing::debug!(%peer, %group, "a peer sent a put that its shard does not take now")
+        }
+    }
+}
+
 fn hand_over(node: &CoreNode) -> HandOver {
-    let (config, cores) = (Arc::clone(&node.parts.config), node.parts.cores.clone());
+    let config = Arc::clone(&node.parts.config);
+    let cores = node.parts.cores.clone();
     Box::new(move |group, to| {
         let core = &cores[usize::from(config.core_of(group))];
         ask_core(core, async move |node| transfer_leader(node, group, to).await)
@@ -92,8 +122,8 @@ fn hand_over(node: &CoreNode) -> HandOver {
 
 fn serve_transfer(node: &CoreNode, shard: &Shard, stream: Stream, work: Work) {
     let pace = node.parts.limits.pacer(shard.id(), Direction::Serve).of(work);
-    let (holdings, serve_limiter) =
-        (Holdings::Store(Rc::clone(shard.store())), Rc::clone(&node.serve_limiter));
+    let holdings = Holdings::Store(Rc::clone(shard.store()));
+    let serve_limiter = Rc::clone(&node.serve_limiter);
     let serving = serve(stream, holdings, None, serve_limiter, pace, Rc::clone(shard.stats()));
     node.shards.serve(shard.id(), Priority::Bulk, serving);
 }

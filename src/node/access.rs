@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::auth::{CertificateRole, SecretSet, Tls};
-use crate::config::TlsMode;
-use crate::ids::{Nanos, NodeId};
-use crate::journal::{open_existing, read_start, replace};
+use crate::base::config::TlsMode;
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::net::auth::{CertificateRole, SecretSet, Tls};
+use crate::net::transport::Transport;
 use crate::node::state::core_node::CoreNode;
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
-use crate::transport::Transport;
-use crate::types::access::{AccessStatus, PlainConnection};
+use crate::shard::types::access::{AccessStatus, PlainConnection};
+use crate::store::records::{open_existing, read_start, replace};
 use crate::uring::{Core, Dir, Errno, Priority};
 
 /// File in the data root with the numbers of the nodes that have used TLS, one a line.
@@ -22,7 +22,8 @@ pub(crate) fn set_secrets(node: &CoreNode, secrets: &SecretSet) {
     let before = node.transport.tls();
     node.transport.replace_secrets(secrets);
     if before.is_none() && node.control.is_some() {
-        let (root, transport) = (node.generation.root.clone(), node.transport.clone());
+        let root = node.generation.root.clone();
+        let transport = node.transport.clone();
         let remember = async move { remember_tls_peers(&root, &transport).await };
         drop(Core::current().spawn(Priority::Urgent, remember));
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use super::own_problems::LOST_AFTER;
 use super::status_report::{log_not_ready, outside_of_cluster};
-use crate::cluster::{LeaseId, Role};
-use crate::ids::{GroupId, NodeId, ShardId};
+use crate::base::ids::{GroupId, NodeId, ShardId};
+use crate::base::problems::ProblemKind;
 use crate::node::state::core_node::CoreNode;
-use crate::problems::ProblemKind;
 use crate::raft::{Group, Machine};
 use crate::shard::Shard;
+use crate::state::cluster::{LeaseId, Role};
 use crate::uring::Core;
 
 /// Fact about a node's fitness for clients.

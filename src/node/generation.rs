@@ -8,25 +8,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::cluster::{Generation, Lineage, Relation, Standing};
-use crate::ids::{ClusterId, GroupId, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
-use crate::limits::CHUNK_BYTES;
+use super::later_generation::{ANSWER_TIMEOUT, Later, Unanswered};
+use crate::base::ids::{ClusterId, GroupId, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
+use crate::base::limits::CHUNK_BYTES;
+use crate::base::wire::{Body, ProposeReply};
+use crate::net::transport::{Peer, Stream, Transport};
+use crate::node::offline::generation::query::{
+    COPIES, FOUNDING, NoStanding, PIECE, TAKEN, ask, ask_founding, ask_growing, asking_transport,
+};
+use crate::node::offline::generation::taken::{Extent, Taken};
+use crate::node::offline::growing::StoppedShard;
+use crate::node::root::other_founding;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{Request, read_core};
-use crate::offline::generation::query::{
-    COPIES, FOUNDING, NoStanding, PIECE, TAKEN, ask, ask_founding, ask_growing, asking_transport,
-};
-use crate::offline::generation::taken::{Extent, Taken};
-use crate::offline::growing::StoppedShard;
 use crate::raft::GroupRole;
-use crate::replica::Attempt;
-use crate::root::generation::{Phase, RootGeneration};
-use crate::root::other_founding;
-use crate::transport::{Peer, Stream, Transport};
-use crate::types::recovery::{LeftBehind, list};
-use crate::uring::{Core, sleep};
-use crate::wire::{Body, ProposeReply};
+use crate::shard::replica::Attempt;
+use crate::shard::types::recovery::{LeftBehind, list};
+use crate::state::cluster::{Relation, Standing};
+use crate::uring::Core;
 
 /// Interval between two looks.
 const LOOK_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -36,13 +36,16 @@ const QUERY_AFTER: Nanos = Nanos::from_secs(2);
 const QUERY_TIMEOUT: Nanos = Nanos::from_millis(700);
 
 /// Asks members that are not heard, until the cluster group stops or this node is left behind.
-pub(crate) async fn watch(node: Rc<CoreNode>) {
+pub(crate) async fn watch(node: Rc<CoreNode>, mut unanswered: Unanswered) {
     let Some(control) = &node.control else { return };
     let transport = asking_transport(node.transport.secrets());
     let mut unheard: BTreeMap<NodeId, Nanos> = BTreeMap::new();
     let mut is_noted = other_founding::load(&node.generation.root).await.is_ok_and(|note| note.is_some());
     while control.group.watermarks().role != GroupRole::Stopped && node.generation.left_behind().is_none() {
-        sleep(LOOK_INTERVAL).await;
+        if let Some(later) = unanswered.ask_for(LOOK_INTERVAL, &node.transport).await {
+            leave(&node, &later).await;
+            continue;
+        }
         let now = Core::current().now();
         let connected: BTreeSet<NodeId> =
             node.transport.connections().into_iter().filter_map(|info| info.peer.node).collect();
@@ -96,7 +99,8 @@ fn own_founding(node: &CoreNode) -> Option<ClusterId> {
 }
 
 async fn judge(node: &Rc<CoreNode>, member: NodeId, transport: &Transport, peer: Peer, standing: Standing) {
-    let (generation, cluster) = (&node.generation, node.parts.config.cluster);
+    let generation = &node.generation;
+    let cluster = node.parts.config.cluster;
     if standing.cluster != cluster {
         return;
     }
@@ -128,12 +132,8 @@ async fn judge(node: &Rc<CoreNode>, member: NodeId, transport: &Transport, peer:
             return;
         }
         Relation::Later(next) => {
-            // Without the list, the node does not join by itself if it has any bytes of a growing file.
-            let until = Core::current().now().plus(QUERY_AFTER);
-            if let Some(taken) = ask_growing(transport, peer, TAKEN, until).await {
-                let _reported_by_the_next_start = taken.store(&generation.root).await;
-            }
-            return leave(node, member, &next, standing.lineage).await;
+            let taken = ask_growing(transport, peer, TAKEN, Core::current().now().plus(ANSWER_TIMEOUT)).await;
+            return leave(node, &Later { member, next, lineage: standing.lineage, taken }).await;
         }
         Relation::Earlier => {
             "that node still runs as before the cluster was recovered; it stops when it hears of the recovery"
@@ -158,19 +158,14 @@ fn is_outside(node: &CoreNode) -> bool {
 }
 
 /// Stops serving, and has the next start join the later generation.
-async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: Lineage) {
+async fn leave(node: &Rc<CoreNode>, later: &Later) {
     let current = &node.generation;
-    let told = LeftBehind { generation: lineage.number(), node: next.node };
-    let stored = RootGeneration {
-        phase: Phase::Next,
-        incarnation: node.identity.incarnation,
-        logs: current.lineage.wire_id(node.parts.config.cluster),
-        lineage,
-    };
-    if let Err(errno) = stored.store(&current.root).await {
+    let told = LeftBehind { generation: later.lineage.number(), node: later.next.node };
+    let logs = current.lineage.wire_id(node.parts.config.cluster);
+    if let Err(errno) = later.store(&current.root, node.identity.incarnation, logs).await {
         let told =
             format!("that node knows of a recovery, which this node cannot store in its root: {errno}");
-        current.others.borrow_mut().insert(member, told);
+        current.others.borrow_mut().insert(later.member, told);
         return;
     }
     tracing::warn!(
@@ -223,7 +218,8 @@ async fn growing(node: &CoreNode, question: &[u8]) -> Option<Taken> {
     if question == TAKEN {
         return Taken::load(&node.generation.root).await.ok();
     }
-    let (config, mut copies) = (&node.parts.config, Vec::new());
+    let config = &node.parts.config;
+    let mut copies = Vec::new();
     for shard in (0..config.shards).map(ShardId) {
         let found = StoppedShard::own(config, shard).copies().await.ok()?;
         copies.extend(found.iter().map(|copy| Extent::of(shard, copy)));

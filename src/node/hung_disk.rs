@@ -5,9 +5,9 @@
 use std::rc::Rc;
 
 use super::leader::give_leads_away;
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
+use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::node::state::core_node::CoreNode;
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::uring::{Core, DiskWatch, Priority};
 
 /// Interval between two attempts to hand the groups over. An attempt is shorter.

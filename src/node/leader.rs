@@ -2,14 +2,14 @@
 
 use futures_util::future::{join, join_all};
 
-use crate::ids::{GroupId, Nanos, NodeId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::ids::{GroupId, Nanos, NodeId};
+use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::node::control::cluster_rpc::hand_over;
 use crate::node::control::placing::leaders::tell_chosen;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::Request;
 use crate::raft::{Group, GroupRole, Machine, TransferError};
-use crate::types::error::TransferLeaderError;
+use crate::shard::types::error::TransferLeaderError;
 use crate::uring::{Core, sleep};
 
 /// Time in which a successor has to answer, and the interval of the looks for one.

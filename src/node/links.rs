@@ -3,18 +3,23 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::cluster::Lineage;
-use crate::config::CONGESTION_AUTO;
-use crate::ids::ShardId;
+use crate::base::broken::{self, Broken};
+use crate::base::config::CONGESTION_AUTO;
+use crate::base::ids::ShardId;
+use crate::base::limits::LEND_CORES_MAX;
+use crate::net::transfer::{HelpRequest, Helpers, LocalShards};
+use crate::net::transport::{Caps, Transport, TransportOptions};
+use crate::node::root::identity::Identity;
 use crate::node::state::admission::PeerAdmission;
 use crate::node::state::core_parts::{CoreParts, congestion};
 use crate::node::state::request::Request;
 use crate::node::state::test_hooks::Hooks;
-use crate::root::identity::Identity;
-use crate::transfer::{HelpRequest, Helpers, LocalShards};
-use crate::transport::{Caps, Transport, TransportOptions};
-use crate::uring::{Core, SendError, SocketOptions};
+use crate::shard::StreamCores;
+use crate::state::cluster::Lineage;
+use crate::uring::{Core, Priority, SendError, SocketOptions};
+
+/// Size from which on the stream of a put runs on another core. It then takes about twenty messages between the two.
+const STREAM_BESIDE_BYTES_MIN: u64 = 512 << 10;
 
 /// Returns the transport of a core.
 pub(crate) fn transport(
@@ -37,7 +42,8 @@ pub(crate) fn transport(
     options.caps = Caps::of_node(config.cores.count, config.shards, Core::current().descriptors_max());
     options.socket = SocketOptions { congestion: congestion(config) };
     options.suits_distance = config.transfer.congestion == Some(CONGESTION_AUTO);
-    let (admission, noting) = (Rc::clone(admission), Rc::clone(admission));
+    let noting = Rc::clone(admission);
+    let admission = Rc::clone(admission);
     options.other_life = Rc::new(move |peer, address| noting.found_other_life(peer, address));
     options.admit = Rc::new(move |peer| admission.admit(peer));
     let cores = parts.cores.clone();
@@ -57,7 +63,9 @@ pub(crate) fn transport(
 
 /// Returns the node's other cores, which help to fetch large segments, or `None` if the node has a single core.
 pub(crate) fn helpers(parts: &CoreParts) -> Option<Rc<Helpers>> {
-    let (cores, own, others) = (parts.cores.clone(), parts.index, parts.config.cores.count - 1);
+    let cores = parts.cores.clone();
+    let own = parts.index;
+    let others = parts.config.cores.count - 1;
     let ask = move |place: u32, loan: Box<HelpRequest>| {
         let core = (usize::from(own) + 1 + place as usize) % cores.len();
         if let Err(SendError::Full(_) | SendError::Closed(_)) = cores[core].try_send(Request::Lend(loan)) {
@@ -65,6 +73,23 @@ pub(crate) fn helpers(parts: &CoreParts) -> Option<Rc<Helpers>> {
         }
     };
     (others > 0).then(|| Rc::new(Helpers::new(others, ask)))
+}
+
+/// Returns the cores that run the streams of a shard's large puts: those that help with its fetches too.
+pub(crate) fn stream_cores(parts: &CoreParts) -> StreamCores {
+    let cores = parts.cores.clone();
+    let own = usize::from(parts.index);
+    let others = (parts.config.cores.count - 1).min(LEND_CORES_MAX);
+    // The simulator's contents are small.
+    let bytes_min = if parts.is_simulated() { 0 } else { STREAM_BESIDE_BYTES_MIN };
+    StreamCores::new(others.into(), bytes_min, move |place, order| {
+        let request = Request::call(|node| {
+            let propose = order(&node.shards.stream_helper, &node.transport);
+            drop(Core::current().spawn(Priority::Bulk, propose));
+        });
+        // The shard's own core runs a stream that another one has no time for.
+        drop(cores[(own + 1 + place) % cores.len()].try_send(request));
+    })
 }
 
 /// Returns the cores that run the node's other shards. The shard's own core is among them if it runs another shard,

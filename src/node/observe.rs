@@ -8,15 +8,15 @@ use super::access::{plain_traffic, store_tls_peers};
 use super::hung_disk::HungDisk;
 use super::one_way::bridge;
 use super::own_problems::{LOST_AFTER, look_for_problems};
-use crate::ids::{GroupId, Nanos, NodeId, ShardId};
+use crate::base::ids::{GroupId, Nanos, NodeId, ShardId};
+use crate::base::problems::{Problem, ProblemChange};
 use crate::node::control::placing::waits::{placement_problems, removal_problem};
 use crate::node::shards::place::emptied;
 use crate::node::state::control::{Control, Presence};
 use crate::node::state::core_node::CoreNode;
-use crate::problems::{Problem, ProblemChange};
 use crate::raft::{Group, GroupRole, Machine};
 use crate::shard::Shard;
-use crate::types::members::HeardStatus;
+use crate::shard::types::members::HeardStatus;
 use crate::uring::{Core, sleep};
 
 /// Interval between two observations.
@@ -48,10 +48,13 @@ struct Observer {
 /// Observes the groups, shards and members of a core until its node stops.
 pub(crate) async fn observe(node: Rc<CoreNode>) {
     let mut observer = Observer::default();
-    let (placement, mut placement_due) = (node.parts.problems.reporter(), Nanos(0));
+    let placement = node.parts.problems.reporter();
+    let mut placement_due = Nanos(0);
     let records = node.parts.problems.reporter();
-    let (plain, mut had_tls) = (node.parts.problems.reporter(), false);
-    let (groups, removal) = (node.parts.problems.reporter(), node.parts.problems.reporter());
+    let plain = node.parts.problems.reporter();
+    let mut had_tls = false;
+    let groups = node.parts.problems.reporter();
+    let removal = node.parts.problems.reporter();
     let mut disks = HungDisk::new(&node);
     loop {
         sleep(LOOK_INTERVAL).await;
@@ -122,7 +125,8 @@ fn log(change: &ProblemChange) {
 impl Observer {
     fn look_at_group<M: Machine>(&mut self, node: &Rc<CoreNode>, group: &Group<M>, now: Nanos) {
         bridge(node, group);
-        let (id, seen) = (group.id(), self.groups.entry(group.id()).or_default());
+        let id = group.id();
+        let seen = self.groups.entry(group.id()).or_default();
         let voters: BTreeSet<NodeId> = group.voter_sets().into_iter().flatten().collect();
         if voters.is_empty() {
             return;

@@ -3,11 +3,11 @@
 
 use std::rc::Rc;
 
-use crate::cluster::Level;
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::cluster_rpc::hand_over;
 use crate::node::state::core_node::CoreNode;
-use crate::problems::{Problem, ProblemKind};
 use crate::raft::{Group, Machine};
+use crate::state::cluster::Level;
 use crate::uring::{Core, Priority};
 
 /// Returns a problem for each member that this core cannot dial, and that calls back.
@@ -31,7 +31,8 @@ pub(super) fn bridge<M: Machine>(node: &Rc<CoreNode>, group: &Group<M>) {
     if !group.has_unled_voter() || !has_level() {
         return;
     }
-    let (node, group) = (Rc::clone(node), group.clone());
+    let node = Rc::clone(node);
+    let group = group.clone();
     drop(Core::current().spawn(Priority::Urgent, async move {
         let Some(leader) = group.leader_to_relieve().await else { return };
         let outcome = hand_over(&node.transport, &node.addresses, leader, group.id(), group.node()).await;

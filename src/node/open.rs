@@ -11,18 +11,22 @@ use super::accept::accept_forever;
 use super::access::remember_tls_peers;
 use super::control::cluster_rpc;
 use super::generation::watch;
+use super::later_generation::Unanswered;
 use super::links::transport;
 use super::observe::{observe, observe_disks};
 use super::sleeping::look_after_sleep;
-use super::trash_keeper::{keep_trash, open_trash};
-use crate::cluster::Lineage;
-use crate::config::NodeConfig;
-use crate::host::capabilities;
+use super::trash_keeper::{close_trash, keep_trash, open_trash};
+use crate::base::config::NodeConfig;
+use crate::net::transfer::{Helper, ServeLimiter};
 use crate::node::calls::change::perform;
 use crate::node::control::cluster_group::open_control;
 use crate::node::control::membership::moved::follow_moves;
 use crate::node::control::placing::assignments::request_assignments;
 use crate::node::control::placing::oversee::oversee_placement;
+use crate::node::host::capabilities;
+use crate::node::offline::generation::join::enter;
+use crate::node::root::identity::{Identity, IdentityError};
+use crate::node::root::layout::text;
 use crate::node::shards::follow::follow_placement;
 use crate::node::shards::open::{Shared, open_shards, release_after_large_start};
 use crate::node::shards::place::{confirm_placement, place};
@@ -35,14 +39,11 @@ use crate::node::state::generation_guard::GenerationGuard;
 use crate::node::state::open_shards::OpenShards;
 use crate::node::state::request::Request;
 use crate::node::state::test_hooks::Hooks;
-use crate::offline::generation::join::enter;
-use crate::replica::Addresses;
-use crate::root::identity::{Identity, IdentityError};
-use crate::root::layout::text;
-use crate::segment::take_lock;
-use crate::transfer::{Helper, ServeLimiter};
-use crate::types::error::OpenError;
-use crate::types::reply::Replier;
+use crate::shard::replica::Addresses;
+use crate::shard::types::error::OpenError;
+use crate::shard::types::reply::Replier;
+use crate::state::cluster::Lineage;
+use crate::store::segment::take_lock;
 use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority};
 
 /// Result of opening a core.
@@ -70,9 +71,10 @@ pub(crate) async fn run_watched(
     opened: Replier<Result<Opened, OpenError>>,
 ) {
     // A process may run several nodes, and a log may contain those of a whole cluster.
-    let (node, core) = (parts.config.node.0, parts.index);
+    let node = parts.config.node.0;
+    let core = parts.index;
     Core::current().tell_within(tracing::error_span!("node", node, core));
-    let (node, address) = match open(parts, &hooks).await {
+    let (node, address, unanswered) = match open(parts, &hooks).await {
         Ok(open) => open,
         Err(error) => return opened.answer(Err(error)),
     };
@@ -87,7 +89,7 @@ pub(crate) async fn run_watched(
     if !node.parts.is_simulated() {
         drop(Core::current().spawn(Priority::Urgent, observe_disks(Rc::clone(&node))));
     }
-    drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node))));
+    drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node), unanswered)));
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, confirm_placement(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
@@ -108,13 +110,17 @@ pub(crate) async fn run_watched(
             Request::Placement(placement) => place(&node, &placement),
             Request::Stop(replier) => {
                 node.stop().await;
+                Box::pin(close_trash(&node)).await;
                 return replier.answer(Ok(()));
             }
         }
     }
 }
 
-async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<SocketAddr>), OpenError> {
+async fn open(
+    parts: CoreParts,
+    hooks: &Hooks,
+) -> Result<(CoreNode, Option<SocketAddr>, Unanswered), OpenError> {
     let config = Arc::clone(&parts.config);
     capabilities::tell(&Core::current().probe(), parts.index, congestion(&config));
     let root = Dir::open_root(&text(&config.root)?).await;
@@ -125,6 +131,8 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
     let lock = lock_root(&parts, &root).await?;
+    let (identity, lineage, unanswered) =
+        Box::pin(follow_recovery(&parts, &root, identity, lineage, is_root_new)).await?;
     let addresses: Addresses = Rc::new(RefCell::new(config.members.clone()));
     let admission = Rc::new(PeerAdmission::new(config.members.keys().copied().collect()));
     let transport = transport(&parts, &identity, &lineage, &admission, hooks);
@@ -173,7 +181,33 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         address = Some(listen(node.control.insert(control)).await?);
         drop(Core::current().spawn(Priority::Bulk, ballast.renew()));
     }
-    Ok((node, address))
+    Ok((node, address, unanswered))
+}
+
+/// Asks the members on the first core whether the cluster was recovered without this node, and joins it then. Returns
+/// the root's identity and generation afterwards, and the members that have not answered.
+async fn follow_recovery(
+    parts: &CoreParts,
+    root: &Dir,
+    identity: Identity,
+    lineage: Lineage,
+    is_root_new: bool,
+) -> Result<(Identity, Lineage, Unanswered), OpenError> {
+    let config = &parts.config;
+    // A new root has no vote. Further operations would change a simulated run, and with it the recorded seeds.
+    if parts.index > 0 || is_root_new || parts.is_simulated() {
+        return Ok((identity, lineage, Unanswered::default()));
+    }
+    let mut unanswered = Unanswered::all(config, root, &lineage).await;
+    let Some(later) = unanswered.ask_first(parts.secrets.clone()).await else {
+        return Ok((identity, lineage, unanswered));
+    };
+    later.store(root, identity.incarnation, lineage.wire_id(config.cluster)).await.map_err(|errno| {
+        let why = format!("the cluster was recovered without this node, which cannot store that: {errno}");
+        OpenError::root(&config.root, errno.is_disk_full(), &why)
+    })?;
+    let (identity, lineage) = enter(config, root, identity).await?;
+    Ok((identity, lineage, Unanswered::default()))
 }
 
 /// Begins to listen, and returns the address.

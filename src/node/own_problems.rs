@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use super::access::certificate_problem;
 use super::one_way::undialled;
 use super::status_report::other_shards;
-use crate::cluster::{LeaseId, Role};
-use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::base::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::duties::vacancy::vacancies;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
-use crate::problems::{Problem, ProblemKind};
 use crate::raft::{Group, Machine, MemberState};
 use crate::shard::Shard;
+use crate::state::cluster::{LeaseId, Role};
 use crate::uring::Core;
 
 /// Remedy for a cluster group without a majority.
@@ -203,8 +203,9 @@ fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {
     let is_writer = || node.parts.duties.held(LeaseId::writer(shard.id())).is_some();
     shard.replication.full_problem(is_writer).into_iter().for_each(&mut add);
     shard.replication.draft_problem().into_iter().for_each(&mut add);
+    shard.replication.removal_problems().into_iter().for_each(&mut add);
     shard.replication.owner_problem().into_iter().for_each(&mut add);
-    if let Err(full) = shard.store().check_pins_have_room() {
+    if let Err(full) = shard.store().registration.check_pins_have_room() {
         add(Problem::new(ProblemKind::TooManyFiles, full.to_string(), ""));
     }
 }

@@ -9,13 +9,13 @@ use super::state::control::Control;
 use super::state::core_node::CoreNode;
 use super::state::level_keeper::ANSWER_TIMEOUT;
 use super::state::request::from_now;
-use crate::cluster::Level;
-use crate::ids::{Nanos, ShardId};
+use crate::base::ids::{Nanos, ShardId};
+use crate::net::transport::{Peer, RefusedCode};
 use crate::raft::GroupRole;
-use crate::transport::{Peer, RefusedCode};
-use crate::types::error::{BootstrapError, OpenError};
-use crate::types::members::LevelError;
-use crate::types::reply::NODE_STOPPED;
+use crate::shard::types::error::{BootstrapError, OpenError};
+use crate::shard::types::members::LevelError;
+use crate::shard::types::reply::NODE_STOPPED;
+use crate::state::cluster::Level;
 use crate::uring::{Core, sleep, timeout};
 
 /// Pause between two attempts.
@@ -25,7 +25,8 @@ const SHARDS_TIME: Nanos = Nanos::from_secs(10);
 
 /// Founds or finds the cluster. Returns its present level, and the time that is left.
 pub(crate) async fn reach_cluster(control: &Rc<Control>, within: Nanos) -> Result<(Level, Nanos), OpenError> {
-    let (until, machine) = (from_now(within), control.group.machine());
+    let until = from_now(within);
+    let machine = control.group.machine();
     let config = &control.parts.config;
     if config.members.keys().next() == Some(&config.node) && needs_founding(control, until).await? {
         match bootstrap(control, left(until)).await {
@@ -51,7 +52,8 @@ pub(crate) async fn reach_cluster(control: &Rc<Control>, within: Nanos) -> Resul
 /// Waits until the shards on this core know the level and have leaders. A shard that stays without one has its own
 /// problem and fails its own calls, so it does not fail the start of the others.
 pub(crate) async fn reach_shards(node: &CoreNode, level: Level, within: Nanos) {
-    let (config, until) = (&node.parts.config, from_now(within.min(SHARDS_TIME)));
+    let config = &node.parts.config;
+    let until = from_now(within.min(SHARDS_TIME));
     let has_level = || node.admission.placement().is_some_and(|placement| placement.level >= level);
     for id in (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == node.parts.index) {
         let is_opening = || node.shards.get(&id).is_none() && node.holders_of(id).is_opening();

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::cluster::Level;
 use crate::node::state::core_node::CoreNode;
+use crate::state::cluster::Level;
 use crate::uring::{Core, Priority, sleep};
 
 /// Number of looks at a sleeping group for each look at one that is awake.

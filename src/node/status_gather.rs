@@ -5,13 +5,13 @@ use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::config::NodeConfig;
-use crate::root::identity::Identity;
-use crate::types::reply::{NoAnswer, Reply, reply};
-use crate::types::status::{
+use crate::base::config::NodeConfig;
+use crate::node::root::identity::Identity;
+use crate::shard::types::reply::{NoAnswer, Reply, reply};
+use crate::shard::types::status::{
     ConnectionStatus, CoreStatus, GroupStatus, MemberStatus, NodeStatus, ShardStatus,
 };
-use crate::types::status_counters::RateStatus;
+use crate::shard::types::status_counters::RateStatus;
 
 /// State of a core and of everything that it runs.
 #[derive(Debug)]

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::status_gather::CoreReport;
-use crate::ids::{GroupId, Incarnation, LogIndex, Nanos, NodeId};
-use crate::limits::UNAVAILABLE_SHOWN_MAX;
+use crate::base::ids::{GroupId, Incarnation, LogIndex, Nanos, NodeId};
+use crate::base::limits::UNAVAILABLE_SHOWN_MAX;
+use crate::base::problems::ProblemKind;
+use crate::net::transport::{ConnectionInfo, SendPath};
 use crate::node::state::core_node::CoreNode;
-use crate::problems::ProblemKind;
 use crate::raft::{Group, GroupRole, Machine, Member, bridge};
 use crate::shard::Shard;
-use crate::transport::{ConnectionInfo, SendPath};
-use crate::types::status::{
+use crate::shard::types::status::{
     ConnectionStatus, CoreStatus, FindingStatus, GroupStatus, MemberStatus, SeatStatus, ShardStatus,
     UnavailableStatus,
 };
-use crate::types::status_counters::{
+use crate::shard::types::status_counters::{
     LagStatus, ProposalStatus, RateStatus, TransferStatus, TransportStatus, millis,
 };
 use crate::uring::{Core, REGISTERED_BUFFERS};
@@ -146,12 +146,13 @@ fn group<M: Machine>(id: GroupId, group: &Group<M>) -> GroupStatus {
 fn shard_status(shard: &Shard) -> ShardStatus {
     let at = shard.watermarks();
     let machine = shard.group().machine();
-    let (segments, bytes) = (machine.borrow().len() as u64, machine.borrow().bytes_total());
+    let segments = machine.borrow().len() as u64;
+    let bytes = machine.borrow().bytes_total();
     let sessions = machine.borrow().sessions().count() as u64;
     let now = Core::current().now();
     let transfers = shard.replication.transfers(UNAVAILABLE_SHOWN_MAX);
     let stats = shard.stats();
-    let paths = shard.store().paths();
+    let paths = shard.store().disk.paths();
     let lag = LagStatus::new(at.committed.0 - at.installed.0, &transfers, now);
     let mut counted = TransferStatus::new(stats, &transfers, now);
     for peer in &mut counted.peers {
@@ -201,7 +202,8 @@ fn shard_status(shard: &Shard) -> ShardStatus {
 
 /// Returns a message if the cluster has another number of shards than this node is configured for.
 pub(super) fn other_shards(node: &CoreNode) -> Option<String> {
-    let (found, configured) = (node.admission.placement()?.shards, node.parts.config.shards);
+    let found = node.admission.placement()?.shards;
+    let configured = node.parts.config.shards;
     (found != configured).then(|| {
         format!("the cluster has {found} shards, this node is configured for {configured}; start it empty")
     })
@@ -270,7 +272,8 @@ fn members(node: &CoreNode) -> Vec<MemberStatus> {
     let mut members: BTreeMap<NodeId, MemberStatus> = match node.admission.placement() {
         Some(placement) => {
             let placed = placement.nodes.iter().map(|(id, placed)| {
-                let (address, life) = (placed.address.to_string(), placed.life.to_string());
+                let address = placed.address.to_string();
+                let life = placed.life.to_string();
                 (*id, member(*id, address, life, placed.role.to_string()))
             });
             placed.collect()
@@ -303,14 +306,16 @@ fn seats<M: Machine>(
     group: &Group<M>,
     installed: impl Fn(NodeId) -> Option<u64>,
 ) -> Vec<(NodeId, Incarnation, SeatStatus)> {
-    let (voters, figures) = (group.voters(), group.figures());
+    let voters = group.voters();
+    let figures = group.figures();
     let first = LogIndex(figures.purged.index.0 + 1);
     let way = |id: &NodeId| {
         let matched = figures.matched.get(id).filter(|_| figures.watermarks.role == GroupRole::Leader)?;
         Some(bridge(*matched, first, figures.last.index).name().to_owned())
     };
     let seat = |(id, known): (NodeId, Member)| {
-        let (voter, way) = (voters.contains_key(&id), way(&id));
+        let voter = voters.contains_key(&id);
+        let way = way(&id);
         (id, known.incarnation, SeatStatus { group: group.id().0, voter, installed: installed(id), way })
     };
     group.agreed_members().into_iter().map(seat).collect()

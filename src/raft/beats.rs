@@ -8,8 +8,8 @@ use std::cell::{Cell, RefCell};
 
 use openraft_rt::WatchReceiver;
 
-use crate::broken::{self, Broken};
-use crate::ids::Nanos;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::Nanos;
 use crate::uring::Core;
 
 use super::group::MetricsReceiver;

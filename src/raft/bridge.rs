@@ -1,6 +1,6 @@
 //! Decides how a member catches up with its leader: from the log, or from a snapshot. Pure.
 
-use crate::ids::LogIndex;
+use crate::base::ids::LogIndex;
 
 /// Way in which a member catches up with its leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -62,7 +62,8 @@ mod tests {
 
     #[test]
     fn one_voter_comes_and_goes_through_a_joint_configuration() {
-        let (three, four) = (&[1, 2, 3][..], &[1, 2, 3, 4][..]);
+        let three = &[1, 2, 3][..];
+        let four = &[1, 2, 3, 4][..];
         let add = |before| Step(ChangeMembers::AddVoterIds(ids(&[4]))).apply(&before, true).expect("known");
         assert_eq!(add(members(&[three], four)), members(&[three, four], four));
         assert_eq!(add(members(&[three, four], four)), members(&[four], four));

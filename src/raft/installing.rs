@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use crate::wire::CodecError;
+use crate::base::wire::CodecError;
 
 use super::plausible::check_history;
 use super::snapshot::SnapshotFault;
@@ -45,7 +45,7 @@ impl Drop for Install<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LogIndex, Term};
+    use crate::base::ids::{LogIndex, Term};
 
     fn point(term: u64, index: u64) -> LogPosition {
         LogPosition { term: Term(term), index: LogIndex(index) }
@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn one_snapshot_is_installed_at_a_time_and_a_refused_one_does_not_end_it() {
-        let (installing, committed) = (Installing::default(), point(1, 9));
+        let installing = Installing::default();
+        let committed = point(1, 9);
         let first = installing.begin(point(2, 4)).expect("the first");
         assert_eq!(installing.begin(point(2, 5)).err(), Some(SnapshotFault::Busy { other: point(2, 4) }));
         assert!(installing.check(committed).is_err(), "of another history at entry 4");

@@ -5,10 +5,10 @@ use std::fmt;
 
 use rkyv::util::AlignedVec;
 
-use crate::cluster::{self, ClusterState};
-use crate::ids::LogIndex;
-use crate::limits::{ENTRY_BYTES_MAX, SNAPSHOT_BYTES_MAX};
-use crate::manifest::{self, Installer, Replaced, SnapshotWriter, State};
+use crate::base::ids::LogIndex;
+use crate::base::limits::{ENTRY_BYTES_MAX, SNAPSHOT_BYTES_MAX};
+use crate::state::cluster::{self, ClusterState};
+use crate::state::manifest::{self, Installer, Replaced, SnapshotWriter, State};
 
 use super::payload::{CommandBytes, CommandFormat};
 

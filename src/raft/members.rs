@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 #[cfg(test)]
-use crate::ids::NodeId;
-use crate::ids::{Incarnation, LogIndex, Term};
-use crate::limits::{ENTRY_BYTES_MAX, NODE_TEXT_BYTES_MAX, NODES_MAX};
-use crate::wire::{CodecError, Reader, Writer};
+use crate::base::ids::NodeId;
+use crate::base::ids::{Incarnation, LogIndex, Term};
+use crate::base::limits::{ENTRY_BYTES_MAX, NODE_TEXT_BYTES_MAX, NODES_MAX};
+use crate::base::wire::{CodecError, Reader, Writer};
 
 use super::own_log::OwnLog;
 use super::types::{LogId, LogPosition, Member, Membership, RaftId, StoredMembership};

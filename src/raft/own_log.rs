@@ -11,9 +11,9 @@ use std::cell::Cell;
 use std::fmt;
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::ids::{GroupId, Incarnation, LogIndex, NodeId};
-use crate::journal::LogMark;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{GroupId, Incarnation, LogIndex, NodeId};
+use crate::store::records::LogMark;
 use crate::uring::{Core, Dir, Errno, Semaphore};
 
 use super::group::OpenError;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use rkyv::util::AlignedVec;
 
-use crate::ids::UnixNanos;
+use crate::base::ids::UnixNanos;
 use crate::uring::Mapping;
 
 /// Size of the end of a dated command: the leader's time, and the number of the command's format.

@@ -1,8 +1,8 @@
 //! Sanity checks on messages of faulty members. openraft assumes these invariants: a message that breaks one would stop
 //! this node, or end the group for good.
 
-use crate::limits::TERM_LEAP_MAX;
-use crate::wire::CodecError;
+use crate::base::limits::TERM_LEAP_MAX;
+use crate::base::wire::CodecError;
 
 use super::types::{Entry, LogId, LogPosition, Vote};
 
@@ -51,7 +51,8 @@ pub(super) fn check_leap(vote: &Vote, known: u64) -> Result<(), CodecError> {
 /// term is at most `TERM_LEAP_MAX` ahead of the caller's. A term beyond that is not an error: the caller has to catch
 /// up with a member that was led so far ahead, in several steps.
 pub(super) fn believed(answered: Vote, asked_by: Vote) -> Vote {
-    let (theirs, ours) = (answered.leader_id, asked_by.leader_id);
+    let theirs = answered.leader_id;
+    let ours = asked_by.leader_id;
     if answered == asked_by || theirs.term <= ours.term {
         return answered;
     }
@@ -68,7 +69,7 @@ pub(super) fn check_history(snapshot: LogPosition, committed: LogPosition) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LogIndex, Term};
+    use crate::base::ids::{LogIndex, Term};
     use crate::raft::types::RaftId;
 
     #[test]
@@ -97,7 +98,8 @@ mod tests {
             Vote::new(5, RaftId::of(1)),
             "nobody has elected the asker"
         );
-        let (far, mut steps) = (Vote::new(3 * TERM_LEAP_MAX, RaftId::of(2)), vec![ours.leader_id.term]);
+        let far = Vote::new(3 * TERM_LEAP_MAX, RaftId::of(2));
+        let mut steps = vec![ours.leader_id.term];
         while *steps.last().expect("one") < far.leader_id.term {
             steps.push(believed(far, Vote::new(steps[steps.len() - 1], RaftId::of(1))).leader_id.term);
         }

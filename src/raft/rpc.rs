@@ -9,9 +9,9 @@ use openraft::raft::{
 };
 use rkyv::util::AlignedVec;
 
-use crate::ids::GroupId;
-use crate::limits::{APPEND_ENTRIES_MAX, SNAPSHOT_PIECE_BYTES_MAX};
-use crate::wire::{CodecError, Reader, Writer};
+use crate::base::ids::GroupId;
+use crate::base::limits::{APPEND_ENTRIES_MAX, SNAPSHOT_PIECE_BYTES_MAX};
+use crate::base::wire::{CodecError, Reader, Writer};
 
 use super::log::record::{HEADER_BYTES, Record, Stamp, record_bytes};
 use super::log::{Shape, entry_of};
@@ -31,6 +31,14 @@ const _: () = assert!(APPEND_BYTES.is_multiple_of(16));
 
 /// Refusal of a node that is silent in the group. A leader knows by this text that the node's log is lost.
 pub(super) const LOG_LOST: &str = "this node has lost its log of the group";
+
+/// State of a follower that asks for the short barrier.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(super) struct Allegiance {
+    pub(super) vote: Vote,
+    /// Entry of the membership.
+    pub(super) members: LogPosition,
+}
 
 /// A leader's word on the log of the node that it calls.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -69,7 +77,8 @@ pub(super) fn write_vote(writer: &mut Writer<'_>, vote: &Vote) {
 }
 
 pub(super) fn read_vote(reader: &mut Reader<'_>) -> Result<Vote, CodecError> {
-    let (term, node) = (reader.u64()?, RaftId::of(reader.u64()?));
+    let term = reader.u64()?;
+    let node = RaftId::of(reader.u64()?);
     let committed = truth(reader)?;
     reader.zeros(7)?;
     Ok(if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
@@ -321,6 +330,25 @@ pub(super) fn read_one_vote(bytes: &[u8]) -> Result<Vote, CodecError> {
     Ok(vote)
 }
 
+pub(super) fn write_allegiance(allegiance: &Allegiance) -> Vec<u8> {
+    let mut out = Vec::new();
+    let mut writer = Writer::new(&mut out);
+    write_vote(&mut writer, &allegiance.vote);
+    write_point(&mut writer, allegiance.members);
+    out
+}
+
+/// Reads the argument of a barrier. A member that asks for the long one sends none.
+pub(super) fn read_allegiance(bytes: &[u8]) -> Result<Option<Allegiance>, CodecError> {
+    if bytes.is_empty() {
+        return Ok(None);
+    }
+    let mut reader = Reader::new(bytes);
+    let allegiance = Allegiance { vote: read_vote(&mut reader)?, members: read_point(&mut reader)? };
+    reader.finish()?;
+    Ok(Some(allegiance))
+}
+
 pub(super) fn write_verdict(verdict: &LogVerdict) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out);
@@ -347,7 +375,8 @@ pub(super) fn write_log_state(lost: Option<Challenge>) -> Vec<u8> {
 
 pub(super) fn read_log_state(bytes: &[u8]) -> Result<Option<Challenge>, CodecError> {
     let mut reader = Reader::new(bytes);
-    let (is_lost, challenge) = (truth(&mut reader)?, reader.array()?);
+    let is_lost = truth(&mut reader)?;
+    let challenge = reader.array()?;
     reader.finish()?;
     Ok(is_lost.then_some(challenge))
 }
@@ -360,7 +389,7 @@ mod tests {
     use openraft::entry::RaftEntry;
 
     use super::*;
-    use crate::ids::{Incarnation, LogIndex, Term};
+    use crate::base::ids::{Incarnation, LogIndex, Term};
     use crate::raft::types::{LogId, Member, Membership, StoredMembership};
 
     const GROUP: GroupId = GroupId(4);

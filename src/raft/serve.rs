@@ -14,16 +14,16 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::storage::Snapshot;
 use rkyv::util::AlignedVec;
 
-use crate::broken::{self, Broken};
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
-use crate::limits::RAFT_CALLS_MAX;
-use crate::stats::LogThrottle;
-use crate::transport::{Stream, StreamSender};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{GroupId, LogIndex, Nanos, NodeId};
+use crate::base::limits::RAFT_CALLS_MAX;
+use crate::base::stats::LogThrottle;
+use crate::base::wire::{Body, CodecError, RaftResponse};
+use crate::net::transport::{Stream, StreamSender};
 use crate::uring::{Core, Priority, Semaphore, timeout};
-use crate::wire::{Body, CodecError, RaftResponse};
 
 use super::call::Call;
-use super::group::{NodeCalls, Sleep, Unled, leader_barrier};
+use super::group::{NodeCalls, Sleep, Unled, leader_barrier, short_barrier};
 use super::installing::Installing;
 use super::log::Log;
 use super::machine::Machine;
@@ -138,13 +138,15 @@ impl<M: Machine> Server<M> {
                 tracing::warn!(group = self.0.group.0, kind = %message.kind, "a peer's stream carried no call");
                 return;
             };
-            let (id, number) = (request.id, request.rpc);
+            let id = request.id;
+            let number = request.rpc;
             // The argument is the body's last field.
             let start = message.body.len() - request.bytes.len();
             let argument =
                 Argument { range: start..message.body.len(), memory: Rc::new(message.body.into_memory()) };
             let server = self.clone();
-            let (sender, place) = (Rc::clone(&sender), running.take());
+            let sender = Rc::clone(&sender);
+            let place = running.take();
             // Tasks start in the order in which they are spawned, so calls reach openraft in the order in which they
             // arrived.
             drop(Core::current().spawn(Priority::Urgent, async move {
@@ -164,7 +166,8 @@ impl<M: Machine> Server<M> {
     ) -> Result<Vec<u8>, String> {
         let call = Call::of_number(number).ok_or_else(|| format!("there is no call {number}"))?;
         self.check_log(call).await?;
-        let (raft, sleep) = (&self.0.raft, &self.0.sleep);
+        let raft = &self.0.raft;
+        let sleep = &self.0.sleep;
         if call.is_news() {
             sleep.wake();
         }
@@ -212,7 +215,7 @@ impl<M: Machine> Server<M> {
                 let from = own(&offer.vote)?;
                 self.end(from, offer).await.map(|vote| rpc::write_one_vote(&vote))
             }
-            Call::Barrier => leader_barrier(raft).await.map(|index| rpc::write_number(index.0)).map_err(text),
+            Call::Barrier => self.barrier(peer, argument.bytes()).await,
             Call::LogState | Call::Address | Call::Level | Call::Facts | Call::Query | Call::Sign => {
                 self.answer_for_node(call, peer, argument.bytes()).await
             }
@@ -225,6 +228,16 @@ impl<M: Machine> Server<M> {
                 self.take_verdict(call, verdict).await.map(|()| Vec::new())
             }
         }
+    }
+
+    /// Returns the index that a peer's reads have to wait for.
+    async fn barrier(&self, peer: Option<NodeId>, argument: &[u8]) -> Result<Vec<u8>, String> {
+        if let Some((follower, told)) = peer.zip(rpc::read_allegiance(argument).map_err(misread)?)
+            && let Some(index) = short_barrier(&self.0.raft, follower, told).await
+        {
+            return Ok(rpc::write_number(index.0));
+        }
+        leader_barrier(&self.0.raft).await.map(|index| rpc::write_number(index.0)).map_err(text)
     }
 
     /// Answers a call that is about the node and not about the group's log.
@@ -349,10 +362,14 @@ impl<M: Machine> Server<M> {
         let before = self.0.incoming.borrow().as_ref().map_or(0, Incoming::received);
         let available = space.available.saturating_add(before);
         // The snapshot may bring the deletions that free the disk.
-        match bytes <= available || Core::current().ballast().release(bytes - available).await {
-            true => Ok(()),
-            false => Err(SnapshotFault::NoRoom { bytes, available }),
+        let core = Core::current();
+        if bytes <= available || core.ballast().release(bytes - available).await {
+            return Ok(());
         }
+        self.0.stall.snapshot_refused_at.set(Some(core.now()));
+        // The trash gives way, if that makes enough room.
+        core.disk_full().set_for(bytes - before);
+        Err(SnapshotFault::NoRoom { bytes, available })
     }
 
     async fn piece(&self, peer: Option<NodeId>, bytes: &[u8]) -> Result<Vec<u8>, String> {
@@ -378,7 +395,8 @@ impl<M: Machine> Server<M> {
         let is_it = |incoming: &mut Incoming| incoming.is_of(from, offer.head.point, offer.bytes);
         let incoming = self.0.incoming.borrow_mut().take_if(is_it);
         let incoming = incoming.ok_or("no snapshot was announced")?;
-        let (state_store, (file, name)) = (&self.0.state_store, incoming.file());
+        let state_store = &self.0.state_store;
+        let (file, name) = incoming.file();
         let arrived = match incoming.check_whole() {
             Ok(()) => state_store.arrive(file, &name, &offer.head).await,
             Err(fault) => Err(fault),
@@ -412,7 +430,8 @@ impl<M: Machine> Server<M> {
 
     /// Lets the group's owner save what it needs of the log, if the snapshot that has arrived will replace the log.
     async fn save_replaced(&self, snapshot: LogPosition) -> Result<(), String> {
-        let (log, save) = (&self.0.log, self.0.before_replacing_log.borrow().clone());
+        let log = &self.0.log;
+        let save = self.0.before_replacing_log.borrow().clone();
         let mut saved_to = None;
         // Entries may arrive meanwhile.
         while !log.contains(snapshot)
@@ -495,7 +514,8 @@ impl<M: Machine> Server<M> {
 
     /// Takes the verdict of the group's leader on this node's log.
     async fn take_verdict(&self, call: Call, verdict: LogVerdict) -> Result<(), String> {
-        let (inner, LogVerdict { vote, position, challenge }) = (&self.0, verdict);
+        let inner = &self.0;
+        let LogVerdict { vote, position, challenge } = verdict;
         if call == Call::Reverted {
             if inner.own.is_new() {
                 tracing::info!(group = %inner.group, %position, "the log is new; the node votes from this entry on");

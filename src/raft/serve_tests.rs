@@ -10,11 +10,11 @@ use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use rkyv::util::AlignedVec;
 
-use crate::auth::{Secret, SecretSet};
-use crate::ids::{ClusterId, GroupId, Incarnation, LogIndex, NodeId, Term};
-use crate::limits::SNAPSHOT_BYTES_MAX;
-use crate::manifest::State;
-use crate::transport::{Transport, TransportOptions};
+use crate::base::ids::{ClusterId, GroupId, Incarnation, LogIndex, NodeId, Term};
+use crate::base::limits::SNAPSHOT_BYTES_MAX;
+use crate::net::auth::{Secret, SecretSet};
+use crate::net::transport::{Transport, TransportOptions};
+use crate::state::manifest::State;
 use crate::uring::{Dir, OpenOptions, WriteScheduler};
 
 use super::call::Call;
@@ -36,7 +36,8 @@ async fn group(dir: Dir) -> Group<State> {
 async fn group_behind(dir: Dir, scheduler: Option<WriteScheduler>) -> Group<State> {
     let random: [u8; 32] = std::array::from_fn(|place| place as u8 ^ 9);
     let secrets = SecretSet::new(Secret::generate(&mut { random }).expect("not weak"), None);
-    let (cluster, node) = (Some(ClusterId([3; 16])), NodeId(1));
+    let cluster = Some(ClusterId([3; 16]));
+    let node = NodeId(1);
     let transport = Transport::new(TransportOptions::new(cluster, Some(node), Incarnation([1; 16]), secrets));
     let config = GroupConfig::default();
     let options = GroupOptions {
@@ -180,7 +181,8 @@ fn every_call_that_speaks_for_a_node_is_refused_to_all_but_that_node() {
         let server = group.server();
         let (_, offer) = snapshot(7).await;
         let transfer = TransferLeaderRequest::new(offer.vote, RaftId::of(1), None);
-        let (transfer, offered) = (rpc::write_transfer(&transfer), rpc::write_offer(&offer));
+        let transfer = rpc::write_transfer(&transfer);
+        let offered = rpc::write_offer(&offer);
         let calls =
             [(Call::Transfer, &transfer), (Call::SnapshotBegin, &offered), (Call::SnapshotEnd, &offered)];
         for (refused, (call_of, argument)) in (1..).zip(calls) {
@@ -258,7 +260,8 @@ fn a_snapshot_that_began_meanwhile_stays_and_an_older_one_replaces_no_newer_one(
         let scheduler = WriteScheduler::new();
         let group = group_behind(open(&folder).await, Some(scheduler.clone())).await;
         let server = group.server();
-        let ((older, offer_older), (newer, offer_newer)) = (snapshot(7).await, snapshot(9).await);
+        let (older, offer_older) = snapshot(7).await;
+        let (newer, offer_newer) = snapshot(9).await;
         call(server, PEER, Call::SnapshotBegin, &rpc::write_offer(&offer_older)).await.expect("announced");
         // The scheduler has no free permit, so the piece waits until the other snapshot has begun.
         let mut held: Vec<_> = std::iter::from_fn(|| scheduler.bulk(1).now_or_never()).collect();
@@ -289,7 +292,8 @@ fn a_snapshot_is_offered_continued_and_ended_by_one_peer_in_its_own_name() {
         let group = group(open(&folder).await).await;
         let server = group.server();
         let (bytes, offer) = snapshot(7).await;
-        let (offered, other) = (rpc::write_offer(&offer), NodeId(3));
+        let offered = rpc::write_offer(&offer);
+        let other = NodeId(3);
         for call_of in [Call::SnapshotBegin, Call::SnapshotEnd] {
             let refused = call(server, other, call_of, &offered).await.expect_err("another's name");
             assert_eq!(refused, "node 3 speaks in the name of node 2");
@@ -343,7 +347,8 @@ fn a_snapshot_of_another_history_an_overflowing_piece_and_the_highest_term_are_r
 /// openraft assumes that a snapshot never contradicts committed entries, and stops if one does.
 #[test]
 fn entries_that_come_while_a_snapshot_is_taken_in_commit_nothing_that_contradicts_it() {
-    let (folder, other) = (scratch(), scratch());
+    let folder = scratch();
+    let other = scratch();
     on_core(async {
         let group = group(open(&folder).await).await;
         let server = group.server();
@@ -362,7 +367,8 @@ fn entries_that_come_while_a_snapshot_is_taken_in_commit_nothing_that_contradict
 
 #[test]
 fn a_snapshot_is_checked_after_the_entries_that_arrived_before_it() {
-    let (folder, other) = (scratch(), scratch());
+    let folder = scratch();
+    let other = scratch();
     on_core(async {
         let group = group(open(&folder).await).await;
         let server = group.server();
@@ -383,7 +389,8 @@ fn a_snapshot_is_checked_after_the_entries_that_arrived_before_it() {
 #[test]
 fn of_two_snapshots_at_once_that_contradict_each_other_one_is_refused() {
     for points in [[(1, 9), (2, 5)], [(2, 5), (1, 9)]] {
-        let (folder, other) = (scratch(), scratch());
+        let folder = scratch();
+        let other = scratch();
         on_core(async {
             let group = group(open(&folder).await).await;
             let server = group.server();
@@ -392,8 +399,8 @@ fn of_two_snapshots_at_once_that_contradict_each_other_one_is_refused() {
             let (other_offer, other_file) = arrived(&other, second).await;
             // Both snapshots come from the same leader.
             let vote = Vote::new_committed(2, RaftId::of(PEER.0));
-            let (offer, other_offer) =
-                (SnapshotOffer { vote, ..offer }, SnapshotOffer { vote, ..other_offer });
+            let offer = SnapshotOffer { vote, ..offer };
+            let other_offer = SnapshotOffer { vote, ..other_offer };
             let (taken, refused) =
                 join(server.install(offer, file), server.install(other_offer, other_file)).await;
             taken.expect("the first");

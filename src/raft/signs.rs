@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use crate::config::RaftConfig;
-use crate::ids::{Nanos, NodeId};
+use crate::base::config::RaftConfig;
+use crate::base::ids::{Nanos, NodeId};
 use crate::uring::Core;
 
 /// Number that a process draws at its start.
@@ -158,7 +158,8 @@ mod tests {
     fn a_node_counts_as_running_while_it_sends_keepalives_and_sends_none_while_a_core_hangs() {
         let times = RaftConfig::default();
         let signs = Arc::new(NodeSigns::new(2, &times, Nanos::from_secs(5)));
-        let (start, silence) = (Nanos::from_secs(100), signs.silence());
+        let start = Nanos::from_secs(100);
+        let silence = signs.silence();
         assert_eq!(signs.own(start), None, "sleeps are off");
         signs.session.get_or_init(|| [7; 16]);
         signs.core_runs(0, start);
@@ -170,7 +171,8 @@ mod tests {
         signs.heard(node, [3; 16], start);
         assert_eq!(signs.running(node, start, silence), Some([3; 16]));
         assert_eq!(signs.running(node, start.plus(silence), silence), None);
-        let (one, two) = (signs.watch(vec![node]), signs.watch(vec![node, NodeId(4)]));
+        let one = signs.watch(vec![node]);
+        let two = signs.watch(vec![node, NodeId(4)]);
         drop(one);
         assert_eq!(signs.lock().watched, BTreeMap::from([(node, 1), (NodeId(4), 1)]));
         drop(two);

@@ -8,9 +8,9 @@
 
 use std::cell::Cell;
 
-use crate::broken::{self, Broken};
-use crate::ids::Nanos;
-use crate::limits::{ELECTION_MIN_DEFAULT, VOTE_TIMEOUT};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::Nanos;
+use crate::base::limits::{ELECTION_MIN_DEFAULT, VOTE_TIMEOUT};
 
 /// Duration of a vote up to which an election ends within the default times.
 const QUICK: Nanos = Nanos(ELECTION_MIN_DEFAULT.0 / 2);

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 
-use crate::ids::{LogIndex, Nanos};
+use crate::base::ids::{LogIndex, Nanos};
 use crate::uring::Core;
 
 /// Appends that wait for the log.
@@ -16,6 +16,8 @@ pub(super) struct Stall {
     moved: Cell<Nanos>,
     /// Whether the node has found a disk hanging. A log without new entries would not notice.
     pub(super) disk_hangs: Cell<bool>,
+    /// Last time at which the disk had no room for a snapshot from the leader.
+    pub(super) snapshot_refused_at: Cell<Option<Nanos>>,
     /// Commit index in the leader's last call. Heartbeats bring it also while no entries arrive.
     pub(super) leader_committed: Cell<LogIndex>,
 }

@@ -11,9 +11,9 @@ use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
-use crate::broken::{self, Broken};
-use crate::ids::{GroupId, NodeId};
-use crate::limits::APPEND_ENTRIES_MAX;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{GroupId, NodeId};
+use crate::base::limits::APPEND_ENTRIES_MAX;
 use crate::uring::{Core, Dir, File, Notify, Priority, WriteScheduler, yield_now};
 
 use super::log::Log;

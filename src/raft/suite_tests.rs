@@ -5,9 +5,9 @@ use std::rc::Rc;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
-use crate::ids::GroupId;
-use crate::limits::LOG_FILE_BYTES;
-use crate::manifest::State;
+use crate::base::ids::GroupId;
+use crate::base::limits::LOG_FILE_BYTES;
+use crate::state::manifest::State;
 use crate::uring::Notify;
 
 use super::log::Log;
@@ -21,7 +21,8 @@ struct Stores;
 impl StoreBuilder<Types, Log, StateMachineStore<State>, tempfile::TempDir> for Stores {
     async fn build(&self) -> Result<(tempfile::TempDir, Log, StateMachineStore<State>), StorageError<Types>> {
         let folder = scratch();
-        let (group, changed) = (GroupId(1), Rc::new(Notify::default()));
+        let group = GroupId(1);
+        let changed = Rc::new(Notify::default());
         let log = Log::open(open(&folder).await, group, LOG_FILE_BYTES).await.expect("an empty directory");
         let state_store = StateMachineStore::open(group, OwnLog::NOBODY, open(&folder).await, None, changed);
         Ok((folder, log, state_store.await.expect("an empty directory")))

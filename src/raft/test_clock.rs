@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::ids::{Nanos, UnixNanos};
+use crate::base::ids::{Nanos, UnixNanos};
 use crate::uring::{Completion, KernelRing, Op, Probe, Ring, Slab, Unpark};
 
 /// Ring that passes operations to the kernel and has a clock of its own.
@@ -66,7 +66,8 @@ impl Ring for SimulatedClock {
             return self.reap(completions);
         }
         let wait = deadline.map(|at| if self.in_flight == 0 { Nanos(0) } else { at.since(self.now) });
-        let (before, until) = (completions.len(), wait.map(|wait| self.ring.now().plus(wait)));
+        let before = completions.len();
+        let until = wait.map(|wait| self.ring.now().plus(wait));
         self.ring.park(until, completions);
         self.count_ended(&completions[before..]);
         if let Some((deadline, until)) = deadline.zip(until)

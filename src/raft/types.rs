@@ -9,7 +9,7 @@ use openraft::impls::leader_id_std;
 use openraft::vote::RaftLeaderId;
 use openraft::{EntryPayload, RaftTypeConfig};
 
-use crate::ids::{GroupId, Incarnation, LogIndex, NodeId, Term};
+use crate::base::ids::{GroupId, Incarnation, LogIndex, NodeId, Term};
 
 use super::edit::Step;
 use super::payload::{CommandBytes, OutcomeBytes};

@@ -5,12 +5,12 @@
 //! moment.
 
 use super::parts::Shard;
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::wire::{Announce, Body, Class, Purpose};
+use crate::net::transfer::{Announced, Driver};
+use crate::net::transport::Stream;
 use crate::shard::replication::{LOAD_FULL, LOAD_IMPATIENT};
-use crate::transfer::{Announced, Driver};
-use crate::transport::Stream;
 use crate::uring::{Core, Priority, Task, sleep, timeout};
-use crate::wire::{Announce, Body, Class, Purpose};
 
 /// Longest time between two announcements.
 const INTERVAL: Nanos = Nanos::from_secs(1);
@@ -113,7 +113,9 @@ impl Shard {
     /// Sends announcements until the stream breaks. The interval counts from the last one, because the peer's own
     /// announcements wake this task. A node that does not know this member yet drops the first ones.
     async fn send_announcements(&self, node: NodeId, stream: &Stream) {
-        let (mut last, mut compared, mut due) = (None::<Announce>, None, Nanos(0));
+        let mut last = None::<Announce>;
+        let mut compared = None;
+        let mut due = Nanos(0);
         while !self.replica.is_stopped() {
             let changed = self.replica.changed.notified();
             let hidden_landed = self.replication.hidden_landed.notified();

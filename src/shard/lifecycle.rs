@@ -14,24 +14,24 @@ use std::rc::{Rc, Weak};
 
 use super::options::{ShardOptions, StartError};
 use super::parts::{Parts, Shard};
-use crate::cluster::Level;
-use crate::growing::Tails;
-use crate::journal::Queue;
-use crate::manifest::State;
 use crate::raft::{Group, Hook};
-use crate::replica::{CONDITIONS_LEVEL, Proposals, Replica, Reserves};
 use crate::shard::buckets::Buckets;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::{Events, open_events};
+use crate::shard::growing::Tails;
 use crate::shard::health::{Health, load_times};
 use crate::shard::join::Joiner;
 use crate::shard::objects::Objects;
 use crate::shard::readers::{Readers, open_readable};
 use crate::shard::registrar::Registrar;
+use crate::shard::replica::{CONDITIONS_LEVEL, Proposals, Replica, Reserves};
 use crate::shard::replication::{LeftPins, Replication, ReplicationEvent, ReplicationOptions};
 use crate::shard::streams::Streams;
 use crate::shard::uploads::Uploads;
+use crate::state::cluster::Level;
+use crate::state::manifest::State;
+use crate::store::records::Queue;
 use crate::uring::{Notify, Priority, Reserve};
 
 impl Shard {
@@ -54,7 +54,7 @@ impl Shard {
         let versions = open_readable(&journal, &store).await.map_err(StartError::Segments)?;
         let was_readable = versions.is_some();
         let versions = versions.unwrap_or_default();
-        let reserves = Reserves { files: store.keep_reserve(), log: Reserve::on(journal.clone()) };
+        let reserves = Reserves { files: store.space.keep_reserve(), log: Reserve::on(journal.clone()) };
         let replica = Rc::new(Replica {
             id,
             node,
@@ -71,7 +71,8 @@ impl Shard {
             running: Default::default(),
         });
         Ok(Self(Rc::new_cyclic(|shard: &Weak<Parts>| {
-            let (proposals, weak) = (Rc::new(Proposals::new(&replica)), Weak::clone(shard));
+            let proposals = Rc::new(Proposals::new(&replica));
+            let weak = Weak::clone(shard);
             let on_sealed = Box::new(move |entry| with(&weak, |shard| shard.sealed(&entry)));
             let tails =
                 Rc::new(Tails::new(&replica, &proposals, receiving.clone(), serving.clone(), on_sealed));
@@ -145,6 +146,7 @@ impl Shard {
         self.tails.load().await.map_err(StartError::Segments)?;
         replication.create_driver();
         self.uploads.follow(&replica.manifest());
+        self.uploads.answer_store();
         events.log().manifest_is_at(replica.manifest().applied());
         events.report_held(&replica.manifest());
         events.report_held_back();
@@ -156,7 +158,7 @@ impl Shard {
         replica.spawn(Priority::Bulk, self.clone().review_forever());
         self.health.begin_tasks();
         replica.spawn(Priority::Urgent, Rc::clone(&self.tails).keep_forever());
-        if !replica.store.knows_pins() {
+        if !replica.store.pins.knows_pins() {
             replica.spawn(Priority::Bulk, Rc::clone(replication).remove_left_pins());
         }
         replica.spawn(Priority::Urgent, Rc::clone(self.registrar()).register_forever());
@@ -187,7 +189,7 @@ impl Shard {
         self.replication.stop();
         self.tails.wake();
         self.health.stop().await;
-        self.replica.store.write_records().await;
+        self.replica.store.pins.write_records().await;
         if let Some(registrar) = self.registrar.get() {
             registrar.close().await;
         }
@@ -197,7 +199,7 @@ impl Shard {
         }
         self.replica.changed.notify();
         // The node may give the shard up, with its log.
-        self.replica.store.save_history().await;
+        self.replica.store.trash.save_history().await;
         self.events.close().await;
     }
 
@@ -224,11 +226,13 @@ impl Shard {
                 replica.look_at_reserves().await;
             }
             self.replication.look_at_stuck();
+            self.copies.look_for_deleted();
             self.readers.review().await;
-            replica.store.discard_useless().await;
+            replica.store.staging.discard_useless().await;
             let is_listed = |path: &str| replica.manifest().by_path(path).is_some();
             replica
                 .store
+                .pins
                 .drop_put_drafts(|path| !self.objects.hidden.is_claimed(path) && !is_listed(path))
                 .await;
         }

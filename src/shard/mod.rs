@@ -6,6 +6,9 @@
 //!
 //! | part | job |
 //! |---|---|
+//! | `types` | no part: the options, results and errors of the calls |
+//! | `replica` | has the group, the store and the tasks, and brings batches into the log |
+//! | `growing` | replicates files while an engine appends to them |
 //! | `replication` | compares the manifest with the files, fetches what is missing, and removes what is deleted |
 //! | `events` | records what happened to the segments |
 //! | `health` | finds and repairs damage |
@@ -28,6 +31,7 @@ mod buckets;
 mod commits;
 mod copies;
 mod events;
+pub(crate) mod growing;
 mod health;
 mod hidden;
 mod join;
@@ -38,8 +42,10 @@ mod parts;
 mod reactions;
 mod readers;
 mod registrar;
+pub(crate) mod replica;
 mod replication;
 mod streams;
+pub(crate) mod types;
 mod uploads;
 
 pub use commits::Captured;
@@ -49,8 +55,10 @@ pub use health::{HealthOptions, OwnDataHook};
 pub(crate) use objects::StreamSource;
 pub use options::ShardOptions;
 pub use parts::Shard;
+pub(crate) use readers::ReadHelper;
 pub use readers::{
     ChunkCache, HeldVersion, ObjectVersion, Unread, VersionPage, decode_readable, encode_readable,
 };
-pub(crate) use replication::land_logged_files;
 pub use replication::{LeftPins, Pin};
+pub(crate) use replication::{land_logged_files, logged_contents};
+pub(crate) use streams::{Pass, StreamCores, StreamHelper};

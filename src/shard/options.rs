@@ -3,17 +3,17 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::config::Spread;
-use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
-use crate::journal::{QueueFileError, SessionFileError};
-use crate::manifest::State;
-use crate::problems::Problems;
-use crate::replica::Addresses;
-use crate::segment::{DiskError, Store};
+use crate::base::config::Spread;
+use crate::base::ids::{Incarnation, Nanos, NodeId, ShardId};
+use crate::base::problems::Problems;
+use crate::net::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter};
+use crate::net::transport::Transport;
 use crate::shard::health::HealthOptions;
 use crate::shard::readers::ChunkCache;
-use crate::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter};
-use crate::transport::Transport;
+use crate::shard::replica::Addresses;
+use crate::state::manifest::State;
+use crate::store::records::{QueueFileError, SessionFileError};
+use crate::store::segment::{DiskError, Store};
 use crate::uring::{Dir, Errno, WriteScheduler};
 
 /// Values that a shard is built from.

@@ -6,26 +6,26 @@ use std::fmt;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use crate::growing::{TAIL_LABEL, Tails};
-use crate::ids::{LogIndex, SegmentId, ShardId};
-use crate::manifest::State;
-use crate::problems::Problem;
+use crate::base::ids::{LogIndex, SegmentId, ShardId};
+use crate::base::problems::Problem;
+use crate::base::stats::TransferStats;
 use crate::raft::Group;
-use crate::replica::{Proposals, Replica};
-use crate::segment::Store;
 use crate::shard::buckets::Buckets;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::events::Events;
+use crate::shard::growing::{TAIL_LABEL, Tails};
 use crate::shard::health::Health;
 use crate::shard::join::Joiner;
 use crate::shard::objects::Objects;
 use crate::shard::readers::Readers;
 use crate::shard::registrar::Registrar;
+use crate::shard::replica::{Proposals, Replica};
 use crate::shard::replication::{Replication, Watermarks};
 use crate::shard::streams::Streams;
 use crate::shard::uploads::Uploads;
-use crate::stats::TransferStats;
+use crate::state::manifest::State;
+use crate::store::segment::Store;
 use crate::uring::{Priority, WriteScheduler};
 
 /// One shard on its core. Clones are the same shard.

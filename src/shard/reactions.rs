@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::parts::Shard;
-use crate::config::Work;
-use crate::ids::{LogIndex, SegmentId};
-use crate::manifest::{Change, Effect, Entry, State};
+use crate::base::config::Work;
+use crate::base::ids::{LogIndex, SegmentId};
+use crate::net::transfer::Failure;
 use crate::raft::Applied;
 use crate::shard::events::Local;
 use crate::shard::replication::ReplicationEvent;
-use crate::transfer::Failure;
-use crate::types::event::EventKind;
+use crate::shard::types::event::EventKind;
+use crate::state::manifest::{Change, Effect, Entry, State};
 
 impl Shard {
     /// Reacts to an entry or a snapshot that the group has applied.

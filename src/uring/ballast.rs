@@ -13,8 +13,8 @@ use super::file::Dir;
 use super::op::Space;
 use super::task::Priority;
 use super::timer::sleep;
-use crate::broken::{self, Broken};
-use crate::ids::Nanos;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::Nanos;
 
 /// Name of the folder in the data root.
 const FOLDER: &str = "ballast";
@@ -155,9 +155,12 @@ impl Ballast {
     /// Makes as many of the missing files as there is room for. Returns whether all exist.
     async fn fill(&self) -> Result<bool, Errno> {
         let pool = self.pool().await?;
-        let (space, groups) = (pool.space().await?, self.root.get().map_or(0, |(_, groups)| *groups));
+        let space = pool.space().await?;
+        let groups = self.root.get().map_or(0, |(_, groups)| *groups);
         let count = (FILES_MIN + FILES_EACH_GROUP * groups).min(space.total / PART_MAX / Self::FILE_BYTES);
-        let (mut room, mut made, mut missing) = (space.available.saturating_sub(LEFT_FREE), false, 0);
+        let mut room = space.available.saturating_sub(LEFT_FREE);
+        let mut made = false;
+        let mut missing = 0;
         for size in [Size::Block, Size::Large] {
             for _ in size.names_in(&pool).await?.len() as u64..count {
                 let Some(left) = room.checked_sub(size.bytes()) else {

@@ -1,4 +1,5 @@
-//! I/O buffers. They are page-aligned and always initialised, and either a task or the kernel owns them.
+//! I/O buffers. They are page-aligned and always initialised, and either a task or the kernel owns them. Only
+//! one that was made of a vector has no alignment.
 //!
 //! A buffer is passed by value: into an operation, and back with its completion. While the kernel uses a buffer, the
 //! table of operations in flight owns it, so that it can neither move nor be freed.
@@ -13,7 +14,7 @@ use std::ops::{Range, RangeInclusive};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
+use crate::base::limits::{CHUNK_BYTES, IO_ALIGNMENT};
 
 use super::arena::Arena;
 use super::buffer_parts::{FreeParts, Run};
@@ -44,6 +45,7 @@ pub struct Buffer {
 
 enum Memory {
     Own(Box<[Page]>),
+    Vector(Vec<u8>),
     /// A buffer of a slab, or some parts of it. Each is lent at most once, so that nothing else refers to its memory.
     Lent {
         slot: u16,
@@ -93,6 +95,18 @@ impl Buffer {
         buffer
     }
 
+    /// Returns a buffer whose memory is the content of a vector. It does not serve direct I/O.
+    pub(crate) fn of_vector(bytes: Vec<u8>) -> Self {
+        Self { filled: bytes.len(), memory: Memory::Vector(bytes) }
+    }
+
+    /// Returns the content, which is not copied if the buffer was made of a vector.
+    pub(crate) fn into_vector(mut self) -> Vec<u8> {
+        let Memory::Vector(bytes) = &mut self.memory else { return self.filled().to_vec() };
+        bytes.truncate(self.filled);
+        std::mem::take(bytes)
+    }
+
     /// Appends to the content.
     ///
     /// # Panics
@@ -120,7 +134,7 @@ impl Buffer {
     pub(crate) fn share(&mut self) -> Self {
         let whole = match &self.memory {
             Memory::Shared(whole) => Rc::clone(whole),
-            Memory::Own(_) | Memory::Lent { .. } => {
+            Memory::Own(_) | Memory::Vector(_) | Memory::Lent { .. } => {
                 let memory = std::mem::replace(&mut self.memory, Memory::Own(Box::default()));
                 Rc::new(Self { memory, filled: self.filled })
             }
@@ -133,6 +147,7 @@ impl Buffer {
         match &self.memory {
             Memory::Shared(whole) => whole.start(),
             Memory::Own(pages) => pages.as_ptr().cast(),
+            Memory::Vector(bytes) => bytes.as_ptr(),
             Memory::Lent { slot, part, home } => home.start(*slot, *part),
         }
     }
@@ -145,6 +160,7 @@ impl Buffer {
         let bytes = self.capacity();
         let start = match &mut self.memory {
             Memory::Own(pages) => pages.as_mut_ptr().cast(),
+            Memory::Vector(bytes) => return bytes,
             Memory::Lent { slot, part, home } => home.start(*slot, *part).cast_mut(),
             Memory::Shared(_) => panic!("a shared buffer is read-only"),
         };
@@ -167,11 +183,12 @@ impl Buffer {
         unsafe { std::slice::from_raw_parts(self.start(), self.capacity()) }
     }
 
-    /// Returns the size of the memory in bytes, a multiple of `IO_ALIGNMENT`.
+    /// Returns the size of the memory in bytes: a multiple of `IO_ALIGNMENT`, unless it is a vector's.
     #[must_use]
     pub fn capacity(&self) -> usize {
         match &self.memory {
             Memory::Own(pages) => pages.len() * IO_ALIGNMENT,
+            Memory::Vector(bytes) => bytes.len(),
             Memory::Lent { part: None, home, .. } => home.arena.buffer_bytes(),
             Memory::Lent { part: Some(run), .. } => run.bytes(),
             Memory::Shared(whole) => whole.capacity(),
@@ -182,7 +199,7 @@ impl Buffer {
     #[must_use]
     pub fn slot(&self) -> Option<u16> {
         match &self.memory {
-            Memory::Own(_) => None,
+            Memory::Own(_) | Memory::Vector(_) => None,
             Memory::Lent { slot, .. } => Some(*slot),
             Memory::Shared(whole) => whole.slot(),
         }

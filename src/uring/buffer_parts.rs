@@ -1,6 +1,6 @@
 //! Division of slab buffers into parts, which serve as small buffers without memory of their own.
 
-use crate::limits::LEAF_BYTES;
+use crate::base::limits::LEAF_BYTES;
 
 /// Size of a part in bytes.
 const PART_BYTES: usize = LEAF_BYTES;

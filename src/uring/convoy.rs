@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 
 use super::core::Core;
 use super::task_channels::Notify;
@@ -53,7 +53,8 @@ impl Convoy {
 impl Member {
     /// Waits for the other members of the round, as long as they keep coming.
     pub(crate) async fn arrive(self) {
-        let (round, now) = (Rc::clone(&self.0), Core::current().now());
+        let round = Rc::clone(&self.0);
+        let now = Core::current().now();
         let waiting = round.arrivals.get().filter(|arrivals| now < end_of(*arrivals));
         let first = waiting.map_or(now, |(first, _)| first);
         round.arrivals.set(Some((first, now)));
@@ -95,23 +96,28 @@ mod tests {
 
     #[test]
     fn a_member_waits_for_those_of_its_round_and_for_no_other() {
-        let ((core, ..), convoy) = (core(), Convoy::default());
+        let (core, ..) = core();
+        let convoy = Convoy::default();
         assert!(arrive(&core, convoy.join([1])).is_ended(), "it is alone");
         let [first, second, third] = [1; 3].map(|bytes| convoy.join([bytes]));
-        let (first, _late, second) = (arrive(&core, first), convoy.join([1]), arrive(&core, second));
+        let first = arrive(&core, first);
+        let _late = convoy.join([1]);
+        let second = arrive(&core, second);
         assert!(!first.is_ended() && !second.is_ended());
         core.enter(|| drop(third));
         settle(&core);
         assert!(first.is_ended() && second.is_ended());
         let convoy = Convoy::default();
-        let (full, _next) = (convoy.join([0; 512]), convoy.join([1]));
+        let full = convoy.join([0; 512]);
+        let _next = convoy.join([1]);
         assert!(arrive(&core, full).is_ended());
     }
 
     #[test]
     fn members_go_on_after_a_pause_and_in_any_case_after_the_patience() {
         for (step, waited) in [(60, 60), (40, 280)] {
-            let ((core, script, _), convoy) = (core(), Convoy::default());
+            let (core, script, _) = core();
+            let convoy = Convoy::default();
             let mut members = Vec::from_iter((0..20).map(|_| convoy.join([1]))).into_iter();
             let first = arrive(&core, members.next().expect("there are twenty"));
             let mut millis = 0;

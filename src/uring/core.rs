@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
-use crate::ids::{Nanos, UnixNanos};
-use crate::limits::{ROUND_BULK_TIME_MAX, SEND_GRACE, TURN_BULK_POLLS_MAX, TURN_POLLS_MAX};
+use crate::base::ids::{Nanos, UnixNanos};
+use crate::base::limits::{ROUND_BULK_TIME_MAX, SEND_GRACE, TURN_BULK_POLLS_MAX, TURN_POLLS_MAX};
 
 use super::ballast::Ballast;
 use super::buffer::Slab;
@@ -332,6 +332,14 @@ impl Core {
 
     pub(crate) fn suit_distance(&self, raw: i32) {
         self.0.ring.borrow().suit_distance(raw);
+    }
+
+    pub(super) fn has_true_direct_io(&self, raw: i32) -> bool {
+        self.0.ring.borrow().has_true_direct_io(raw)
+    }
+
+    pub(super) fn drop_cached(&self, raw: i32, offset: u64, bytes: u64) {
+        self.0.ring.borrow().drop_cached(raw, offset, bytes);
     }
 
     pub(super) fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {

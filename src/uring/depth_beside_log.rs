@@ -8,8 +8,8 @@
 //! So the depth starts at one, and the search tries a neighbouring depth from time to time. It moves up only for a
 //! clear gain, and down unless that costs throughput. The code is pure: time and bytes are arguments.
 
-use crate::ids::Nanos;
-use crate::limits::{BULK_DEPTH_MAX, BULK_REST_BYTES, BULK_WINDOW_BYTES, BULK_WINDOW_TIME_MAX};
+use crate::base::ids::Nanos;
+use crate::base::limits::{BULK_DEPTH_MAX, BULK_REST_BYTES, BULK_WINDOW_BYTES, BULK_WINDOW_TIME_MAX};
 
 /// Rate that a larger depth has to reach, in percent of the rate before it.
 const UP_PERCENT: u64 = 110;
@@ -130,7 +130,8 @@ mod tests {
     /// Runs writes of 1 MiB on a device that does `rates[n - 1]` MiB a second at depth `n`. Returns the last depth, and
     /// the number of writes at each depth.
     fn climb(rates: [u64; BULK_DEPTH_MAX], mib: u64) -> (usize, Vec<u64>) {
-        let (mut climb, mut now) = (ContendedDepth::new(), Nanos(0));
+        let mut climb = ContendedDepth::new();
+        let mut now = Nanos(0);
         let mut at = vec![0; BULK_DEPTH_MAX];
         for _ in 0..mib {
             let busy = Nanos(Nanos::SECOND.0 / rates[climb.depth() - 1]);

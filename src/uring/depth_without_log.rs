@@ -7,8 +7,8 @@
 //! If the source is slower than the device, every depth has the same rate, and the depth stays. The code is pure: time
 //! and bytes are arguments.
 
-use crate::ids::Nanos;
-use crate::limits::{
+use crate::base::ids::Nanos;
+use crate::base::limits::{
     BULK_ALONE_DEPTH_FIRST, BULK_ALONE_DEPTH_MAX, BULK_GAP, BULK_REST_BYTES, BULK_WINDOW_BYTES,
 };
 
@@ -136,7 +136,9 @@ mod tests {
     /// Runs `gib` GiB of writes of 1 MiB. Depth `RUNGS[n]` completes `rates[n]` writes a second, give or take `noise`
     /// percent. Returns the number of writes at each depth.
     fn run(rates: [u64; 6], noise: u64, gib: u64) -> [u64; 6] {
-        let (mut race, mut now, mut random) = (IdleDepth::new(), Nanos(0), 7_u64);
+        let mut race = IdleDepth::new();
+        let mut now = Nanos(0);
+        let mut random = 7_u64;
         let mut at = [0; 6];
         for _ in 0..gib * 1024 {
             let rung = RUNGS.iter().position(|depth| *depth == race.depth()).expect("on a rung");
@@ -172,7 +174,8 @@ mod tests {
 
     #[test]
     fn a_pause_does_not_count_in_the_measured_rate() {
-        let (mut race, mut now) = (IdleDepth::new(), Nanos(0));
+        let mut race = IdleDepth::new();
+        let mut now = Nanos(0);
         for write in 0..20 * 1024_u64 {
             race.begin(now);
             let rate = if race.depth() == BULK_ALONE_DEPTH_FIRST { 1000 } else { 500 };

@@ -9,6 +9,8 @@ use super::task_channels::Notify;
 pub struct DiskFull {
     is_set: Cell<bool>,
     was_set: Notify,
+    /// Size of the largest file that the data root had no room for.
+    refused: Cell<Option<u64>>,
 }
 
 impl DiskFull {
@@ -16,6 +18,17 @@ impl DiskFull {
     pub fn set(&self) {
         self.is_set.set(true);
         self.was_set.notify();
+    }
+
+    /// Sets the signal for a file of this size in the data root.
+    pub(crate) fn set_for(&self, bytes: u64) {
+        self.refused.set(self.refused.get().max(Some(bytes)));
+        self.set();
+    }
+
+    /// Returns the largest size of `set_for` since the last call.
+    pub(crate) fn take_refused(&self) -> Option<u64> {
+        self.refused.take()
     }
 
     /// Clears the signal.

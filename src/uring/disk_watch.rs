@@ -5,7 +5,7 @@
 
 use super::core::Core;
 use super::op::Op;
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 
 /// Time without progress after which a disk hangs. It is twenty flushes of a very slow disk.
 const BOUNDED_TIME: Nanos = Nanos::from_secs(10);

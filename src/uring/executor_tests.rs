@@ -5,8 +5,8 @@ use std::future::{Future, pending};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 
-use crate::ids::{Nanos, UnixNanos};
-use crate::limits::{OPERATIONS_IN_FLIGHT_MAX, ROUND_BULK_TIME_MAX, TURN_POLLS_MAX};
+use crate::base::ids::{Nanos, UnixNanos};
+use crate::base::limits::{OPERATIONS_IN_FLIGHT_MAX, ROUND_BULK_TIME_MAX, TURN_POLLS_MAX};
 
 use super::buffer::Buffer;
 use super::core::{Core, Turn};
@@ -110,13 +110,16 @@ fn a_bulk_task_that_takes_long_yields_to_the_ring_and_to_urgent_tasks() {
     let (core, script, _) = core();
     let log = Log::default();
     let waits = Rc::new(Notify::default());
-    let (woken, told) = (Rc::clone(&waits), Rc::clone(&log));
+    let woken = Rc::clone(&waits);
+    let told = Rc::clone(&log);
     let _urgent = core.spawn(Priority::Urgent, async move {
         woken.notified().await;
         told.borrow_mut().push("urgent");
     });
     for name in ["long", "next"] {
-        let (script, log, waits) = (Rc::clone(&script), Rc::clone(&log), Rc::clone(&waits));
+        let script = Rc::clone(&script);
+        let log = Rc::clone(&log);
+        let waits = Rc::clone(&waits);
         let _bulk = core.spawn(Priority::Bulk, async move {
             log.borrow_mut().push(name);
             waits.notify();
@@ -320,7 +323,8 @@ fn waiters_get_buffers_in_order_and_newcomers_do_not_overtake() {
     let log = Log::default();
     let taken = [core.slab().try_take(), core.slab().try_take()];
     for name in ["one", "two"] {
-        let (log, inner) = (Rc::clone(&log), core.clone());
+        let log = Rc::clone(&log);
+        let inner = core.clone();
         let _task = core.spawn(Priority::Bulk, async move {
             let buffer = inner.slab().take().await;
             log.borrow_mut().push(name);

@@ -17,7 +17,7 @@ use super::op::{
     CName, FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SmallRead, Space, Stat, Taken,
 };
 use super::operation::Operation;
-use crate::broken::{self, Broken};
+use crate::base::broken::{self, Broken};
 
 /// Folder with a link for each open descriptor of this process (proc(5)).
 pub const DESCRIPTORS: &str = "/proc/self/fd/";
@@ -149,6 +149,26 @@ impl File {
         matches!(ask(Op::Unwritten { file: Rc::clone(&self.0) }).await, Ok(Outcome::Count(0)))
     }
 
+    /// Returns whether every read of this descriptor is known to reach the disk.
+    pub(crate) fn bypasses_cache(&self) -> bool {
+        self.is_direct() && Core::current().has_true_direct_io(self.0.raw())
+    }
+
+    /// Lets the next reads of the first `bytes` reach the disk. Without direct I/O, it flushes the file and drops its
+    /// pages from the page cache.
+    pub(crate) async fn leave_cache(&self, bytes: u64) {
+        /// Bytes that the core drops in one turn. A larger page than that would stay.
+        const STEP_BYTES: usize = 32 << 20;
+        if self.bypasses_cache() {
+            return;
+        }
+        let _the_reads_show_a_loss = self.sync_segment().await;
+        for offset in (0..bytes).step_by(STEP_BYTES) {
+            Core::current().drop_cached(self.0.raw(), offset, STEP_BYTES as u64);
+            super::yield_now().await;
+        }
+    }
+
     pub(super) fn handle(&self) -> &Rc<Handle> {
         &self.0
     }
@@ -214,7 +234,8 @@ impl File {
         let mut count = 0;
         while count < span.len() {
             let rest = span.start + count..span.end;
-            let (file, offset) = (Rc::clone(&self.0), offset + count as u64);
+            let file = Rc::clone(&self.0);
+            let offset = offset + count as u64;
             let op = Op::Write { file, buffer, span: rest, offset, flushed };
             let (result, back) = counted(op).await;
             buffer = back;
@@ -325,7 +346,8 @@ impl File {
     /// # Errors
     /// The errors of `Dir::link`. `NOT_FOUND` if the file has no name any more.
     pub async fn link(&self, to_dir: &Dir, to: &str) -> Result<(), Errno> {
-        let (from, to) = (CName::default(), component(to)?);
+        let from = CName::default();
+        let to = component(to)?;
         done(Op::Link { from_dir: Rc::clone(&self.0), from, to_dir: Rc::clone(&to_dir.0), to }).await
     }
 
@@ -499,6 +521,14 @@ impl Dir {
         self.make_dir_with_mode(name, 0o700).await
     }
 
+    /// Creates a directory as `make_dir` does. Also returns whether it is new.
+    pub(crate) async fn make_dir_and_tell(&self, name: &str) -> Result<(Self, bool), Errno> {
+        match done(Op::MakeDir { dir: Rc::clone(&self.0), name: component(name)?, mode: 0o700 }).await {
+            made @ (Ok(()) | Err(Errno::EXISTS)) => Ok((self.open_dir(name).await?, made.is_ok())),
+            Err(errno) => Err(errno),
+        }
+    }
+
     /// Creates a directory as `make_dir` does, with these permission bits less the umask.
     pub(crate) async fn make_dir_with_mode(&self, name: &str, mode: u32) -> Result<Self, Errno> {
         match done(Op::MakeDir { dir: Rc::clone(&self.0), name: component(name)?, mode }).await {
@@ -565,7 +595,8 @@ impl Dir {
     }
 
     async fn rename_as(&self, from: &str, to_dir: &Self, to: &str, taken: Taken) -> Result<(), Errno> {
-        let (from, to) = (component(from)?, component(to)?);
+        let from = component(from)?;
+        let to = component(to)?;
         done(Op::Rename { from_dir: Rc::clone(&self.0), from, to_dir: Rc::clone(&to_dir.0), to, taken }).await
     }
 
@@ -574,7 +605,8 @@ impl Dir {
     /// # Errors
     /// `EXISTS`, `CROSSES`, `TOO_MANY_LINKS`, or the kernel's error.
     pub async fn link(&self, from: &str, to_dir: &Self, to: &str) -> Result<(), Errno> {
-        let (from, to) = (component(from)?, component(to)?);
+        let from = component(from)?;
+        let to = component(to)?;
         done(Op::Link { from_dir: Rc::clone(&self.0), from, to_dir: Rc::clone(&to_dir.0), to }).await
     }
 

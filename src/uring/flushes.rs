@@ -5,8 +5,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::ids::Nanos;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::Nanos;
 
 use super::core::Core;
 use super::errno::Errno;
@@ -123,7 +123,7 @@ fn learn_device(file: &Rc<Handle>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::UnixNanos;
+    use crate::base::ids::UnixNanos;
     use crate::uring::op::{FileKind, Stat};
     use crate::uring::test_ring::{TestRing, core, settle};
 
@@ -141,7 +141,8 @@ mod tests {
 
     fn folder_on(device: u64) -> Stat {
         let (bytes, inode, links, mode, owner, group) = Default::default();
-        let (modified, changed) = (UnixNanos(0), UnixNanos(0));
+        let modified = UnixNanos(0);
+        let changed = UnixNanos(0);
         Stat {
             kind: FileKind::Directory,
             bytes,
@@ -164,7 +165,8 @@ mod tests {
         let begin = |device: u64| {
             script.borrow_mut().stat = (!is_device_known).then(|| folder_on(device));
             let tasks = Vec::from_iter((0..8).map(|_| {
-                let (flushes, file) = (Rc::clone(&flushes), Rc::new(Handle::new(&core, 70)));
+                let flushes = Rc::clone(&flushes);
+                let file = Rc::new(Handle::new(&core, 70));
                 file.device.set(is_device_known.then_some(device));
                 core.spawn(Priority::Urgent, async move { flushes.flush(&file, true).await })
             }));

@@ -135,7 +135,8 @@ impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             // The process has to end also if nobody reads its standard error, so another thread writes the line.
-            let (core, (done, written)) = (self.0, std::sync::mpsc::channel::<()>());
+            let core = self.0;
+            let (done, written) = std::sync::mpsc::channel::<()>();
             let _ends_all_the_same = Builder::new().spawn(move || {
                 eprintln!("ringway: core {core} panicked; the process ends, a restart recovers from disk");
                 drop(done);

@@ -9,7 +9,9 @@ const GROUP: usize = 30;
 /// Returns the results of all futures, in their order. Neighbours share an allocation and a waker, which suits futures
 /// that become ready together.
 pub async fn join_in_groups<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let (mut futures, mut groups, mut count) = (futures.into_iter().peekable(), Vec::new(), 0);
+    let mut futures = futures.into_iter().peekable();
+    let mut groups = Vec::new();
+    let mut count = 0;
     while futures.peek().is_some() {
         groups.push(join_all(futures.by_ref().take(GROUP).inspect(|_| count += 1)));
     }

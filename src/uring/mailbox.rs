@@ -168,7 +168,8 @@ impl<T> Drop for MailReceiver<T> {
     fn drop(&mut self) {
         let mut state = self.0.lock();
         state.closed = true;
-        let (queue, senders) = (std::mem::take(&mut state.queue), std::mem::take(&mut state.senders));
+        let queue = std::mem::take(&mut state.queue);
+        let senders = std::mem::take(&mut state.senders);
         drop(state);
         senders.into_iter().for_each(Waker::wake);
         drop(queue);

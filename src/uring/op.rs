@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::ids::UnixNanos;
-use crate::limits::SEGMENT_BYTES_DIRECT_MIN;
+use crate::base::ids::UnixNanos;
+use crate::base::limits::SEGMENT_BYTES_DIRECT_MIN;
 
 use super::buffer::{Buffer, Span};
 use super::errno::Errno;

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use crate::limits::OPERATIONS_IN_FLIGHT_MAX;
+use crate::base::limits::OPERATIONS_IN_FLIGHT_MAX;
 
 use super::buffer::Buffer;
 use super::core::{Core, WeakCore};

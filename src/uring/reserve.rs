@@ -9,8 +9,8 @@ use super::core::Core;
 use super::file::Dir;
 use super::op::Space;
 use super::semaphore::Semaphore;
-use crate::broken::{self, Broken};
-use crate::ids::Nanos;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::Nanos;
 
 /// Part of a file system that is reserved, and the limits of that in bytes.
 const BYTES_PART: u64 = 64;
@@ -37,7 +37,10 @@ pub struct Room {
 
 /// How far a write may go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(clippy::enum_variant_names, reason = "each names its place beside the reserve")]
 pub enum Reach {
+    /// Up to twice the reserve. This is for the parts of uploads, to which no kept cut or version gives way.
+    BeforeReserve,
     /// Up to the reserve. This is for new data.
     ToReserve,
     /// Into the first half of the reserve. This is for data that was promised already.
@@ -115,6 +118,7 @@ impl Space {
     pub fn room(self, reach: Reach) -> Room {
         let kept = match reach {
             _ if broken::is(Broken::ReserveIgnored) => Room::default(),
+            Reach::BeforeReserve => self.left_by_parts(),
             Reach::ToReserve => self.reserve(),
             Reach::IntoReserve => self.reserve().part(2),
         };
@@ -125,6 +129,12 @@ impl Space {
     #[must_use]
     pub fn lack(self) -> Room {
         self.reserve().plus(MARGIN).plus(MARGIN).less(self.free())
+    }
+
+    /// Returns the room that the parts of uploads leave free. Kept data goes a whole reserve later, so that the growth
+    /// of the logs does not cost it.
+    pub(crate) fn left_by_parts(self) -> Room {
+        self.reserve().plus(self.reserve()).plus(MARGIN).plus(MARGIN)
     }
 
     /// Returns a share of the file system. A file system that tells no size, or no inodes, has a share of 0.
@@ -154,7 +164,7 @@ impl Reserve {
 
     /// Grants room, or returns `None` if a new look shows that there is none.
     pub async fn grant(&self, need: Room, reach: Reach) -> Option<Grant<'_>> {
-        if self.is_look_due(need) {
+        if self.is_look_due(need) || (reach == Reach::BeforeReserve && !self.has_room(need, reach)) {
             Box::pin(self.look()).await;
         }
         self.has_room(need, reach).then(|| {
@@ -204,7 +214,8 @@ impl Reserve {
         let _turn = self.looking.take();
         if self.looks.get() == before {
             self.looks.set(before + 1);
-            let (used, space) = (self.used.get(), self.dir.space().await.ok());
+            let used = self.used.get();
+            let space = self.dir.space().await.ok();
             self.used.set(self.used.get().less(used));
             // Some file systems in user space give no size.
             self.seen.set(Some((Core::current().now(), space.filter(|space| space.total > 0))));

@@ -7,7 +7,7 @@
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use crate::ids::{Nanos, UnixNanos};
+use crate::base::ids::{Nanos, UnixNanos};
 
 use super::buffer::Slab;
 use super::errno::Errno;
@@ -114,6 +114,14 @@ pub trait Ring {
 
     /// Gives a connection the congestion control that suits its round trip, if the ring has any.
     fn suit_distance(&self, _raw: i32) {}
+
+    /// Returns whether every direct read of a file is known to reach the disk.
+    fn has_true_direct_io(&self, _raw: i32) -> bool {
+        true
+    }
+
+    /// Drops the clean pages of a file's range from the page cache, if the ring can.
+    fn drop_cached(&self, _raw: i32, _offset: u64, _bytes: u64) {}
 
     /// Runs a long computation on another thread if the ring has threads, and otherwise at once.
     fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {

@@ -30,7 +30,8 @@ impl Semaphore {
     /// Creates a semaphore with `most` permits.
     #[must_use]
     pub fn new(most: usize) -> Self {
-        let (taken, freed) = (Cell::new(0), Rc::default());
+        let taken = Cell::new(0);
+        let freed = Rc::default();
         Self(Rc::new(Inner { most, least: 0, taken, whole: None, freed }))
     }
 
@@ -38,7 +39,8 @@ impl Semaphore {
     /// of the whole are taken, and then exceed its number.
     #[must_use]
     pub fn share(&self, most: usize, least: usize) -> Self {
-        let (taken, freed) = (Cell::new(0), Rc::clone(&self.0.freed));
+        let taken = Cell::new(0);
+        let freed = Rc::clone(&self.0.freed);
         Self(Rc::new(Inner { most, least, taken, whole: Some(self.clone()), freed }))
     }
 
@@ -153,7 +155,8 @@ mod tests {
     #[test]
     fn no_holder_exceeds_its_quota_and_each_gets_its_first_permit() {
         let shares = QuotaPool::new(8, 5);
-        let (first, second) = (shares.of("first"), shares.of("second"));
+        let first = shares.of("first");
+        let second = shares.of("second");
         let line = first.share(2, 0);
         let on_the_line = all(&line);
         assert_eq!(on_the_line.len(), 2, "the line's own bound");
@@ -173,8 +176,10 @@ mod tests {
     fn a_waiter_is_woken_when_a_permit_is_free_for_it_in_any_quota() {
         let (core, ..) = core();
         let shares = QuotaPool::new(2, 2);
-        let (one, two) = (shares.of("one"), shares.of("two"));
-        let (mut of_one, _on_top) = (all(&one), two.take());
+        let one = shares.of("one");
+        let two = shares.of("two");
+        let mut of_one = all(&one);
+        let _on_top = two.take();
         let waiting = two.clone();
         let waits = core.spawn(Priority::Bulk, async move { waiting.room().await });
         for is_free in [false, true] {

@@ -154,7 +154,8 @@ impl Socket {
     /// Sends the whole of `buffer[span]`, without copying where the route supports it. Returns the buffer when the
     /// kernel no longer uses it, and true if the kernel copied a part after all (kernel-notes/send-zerocopy.md).
     pub async fn send_zero_copy(&self, mut buffer: Buffer, span: Span) -> (Result<bool, Errno>, Buffer) {
-        let (mut count, mut any_copied) = (0, false);
+        let mut count = 0;
+        let mut any_copied = false;
         while count < span.len() {
             let rest = span.start + count..span.end;
             let (result, back) = self.start_zero_copy(buffer, rest).finish().await;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::ids::{Nanos, UnixNanos};
+use crate::base::ids::{Nanos, UnixNanos};
 
 use super::buffer::Slab;
 use super::core::{Core, Turn};
@@ -49,7 +49,8 @@ impl Unpark for Unparks {
 
 /// Returns a core with a test ring and two buffers of one page.
 pub(crate) fn core() -> (Core, Rc<RefCell<Script>>, Arc<Unparks>) {
-    let (script, unparks) = (Rc::<RefCell<Script>>::default(), Arc::<Unparks>::default());
+    let script = Rc::<RefCell<Script>>::default();
+    let unparks = Arc::<Unparks>::default();
     let ring =
         TestRing { script: Rc::clone(&script), unparks: Arc::clone(&unparks), probe: Probe::default() };
     (Core::new(Box::new(ring), 2, 4096), script, unparks)

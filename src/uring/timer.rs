@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 
 use pin_project_lite::pin_project;
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 
 use super::core::{Core, WeakCore};
 

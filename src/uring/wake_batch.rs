@@ -4,7 +4,7 @@
 use std::cell::{Cell, RefCell};
 use std::task::Waker;
 
-use crate::limits::OUTSIDE_WAKES_MAX;
+use crate::base::limits::OUTSIDE_WAKES_MAX;
 
 #[derive(Default)]
 pub(crate) struct WakeBatch {
@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn wakes_are_batched_and_none_is_lost() {
-        let (outside, count) = (WakeBatch::default(), Arc::new(Count::default()));
+        let outside = WakeBatch::default();
+        let count = Arc::new(Count::default());
         let woken = || count.0.load(Ordering::Relaxed);
         let wake = || outside.wake(Waker::from(Arc::clone(&count)));
         wake();

@@ -5,9 +5,9 @@
 //! - A bulk write starts when the depth allows it, all bulk writes before it have started, and no urgent write runs.
 //! - A bulk write waits for urgent ones for at most `BULK_PATIENCE`, so that endless commits do not starve it.
 //!
-//! Two searches find the depth while writes run. `climb.rs` serves a device that has seen an urgent write recently.
-//! Without one for `BULK_ALONE_AFTER`, no flush would suffer from a deeper queue, and `race.rs` finds the fastest
-//! depth.
+//! Two searches find the depth while writes run. `depth_beside_log.rs` serves a device that has seen an urgent write
+//! recently. Without one for `BULK_ALONE_AFTER`, no flush would suffer from a deeper queue, and `depth_without_log.rs`
+//! finds the fastest depth.
 //!
 //! All cores of the process share the device, and so they share its scheduler. Beside mailboxes, cores share little
 //! else.
@@ -19,8 +19,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
-use crate::ids::Nanos;
-use crate::limits::{BULK_ALONE_AFTER, BULK_PATIENCE};
+use crate::base::ids::Nanos;
+use crate::base::limits::{BULK_ALONE_AFTER, BULK_PATIENCE};
 
 use super::core::Core;
 use super::depth_beside_log::ContendedDepth;
@@ -321,7 +321,7 @@ impl fmt::Debug for Bulk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::BULK_ALONE_DEPTH_FIRST;
+    use crate::base::limits::BULK_ALONE_DEPTH_FIRST;
 
     fn starts(state: &mut Admission, ticket: Option<u64>, now: u64) -> bool {
         matches!(state.try_start(ticket, Nanos(now)), Verdict::Start)
@@ -358,7 +358,8 @@ mod tests {
     fn bulk_beyond_the_depth_waits_and_starts_in_the_order_of_arrival() {
         let mut state = shared();
         assert!(starts(&mut state, None, 1));
-        let (first, second) = (enqueue(&mut state), enqueue(&mut state));
+        let first = enqueue(&mut state);
+        let second = enqueue(&mut state);
         assert!(!starts(&mut state, first, 2), "the one place is taken");
         state.end_bulk(Some(Nanos(3)), 1);
         assert!(!starts(&mut state, second, 3) && !starts(&mut state, None, 3), "not its turn");
@@ -395,7 +396,8 @@ mod tests {
             let scheduler = scheduler.clone();
             core.spawn(crate::uring::Priority::Bulk, async move { scheduler.bulk(1).await })
         };
-        let (first, second) = (start(&one), start(&two));
+        let first = start(&one);
+        let second = start(&two);
         assert_eq!(one.turn(), crate::uring::Turn::Park(Some(BULK_PATIENCE)));
         two.turn();
         assert_eq!(scheduler.figures().waiting, 2);
@@ -415,7 +417,8 @@ mod tests {
     fn a_cancelled_waiter_lets_the_next_one_start() {
         let mut state = shared();
         assert!(starts(&mut state, None, 1));
-        let (first, second) = (enqueue(&mut state), enqueue(&mut state));
+        let first = enqueue(&mut state);
+        let second = enqueue(&mut state);
         state.leave(first.expect("it waits"));
         state.end_bulk(None, 1);
         assert!(starts(&mut state, second, 2));

@@ -95,7 +95,9 @@ def read(engine, journal, node, is_light):
 
 
 def main(role, name, work, node, *flags):
-    signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
+    # The preset of PostgreSQL stops its engine with SIGINT.
+    for stop in signal.SIGTERM, signal.SIGINT:
+        signal.signal(stop, lambda number, _: signals.append(number))
     scratch = Path(tempfile.mkdtemp(prefix=f"{role}-{node}-", dir=work))
     with closing(ENGINES[name](Path(os.environ["RINGWAY_DIRECTORY"]), scratch)) as engine:
         {"write": write, "read": read}[role](engine, Journal(Path(work)), int(node), "--light" in flags)

@@ -103,6 +103,38 @@ def read_families(directory):
     return [sorted(database.get_column_family(name).keys()) for name in FAMILIES]
 
 
+def flushes_and_compactions(directory):
+    import rocksdict
+
+    database = rocksdict.Rdict(str(directory))
+    for step in range(12):
+        for flush in range(step % 3 + 1):
+            database.put(f"{step}-{flush}", step)
+            database.flush()
+        database.delete(f"{step - 2}-0")
+        if step % 4 == 3:
+            database.compact_range(None, None)
+        # The last key is in the log only.
+        database.put(f"{step}-last", step)
+        yield
+
+
+SECONDARIES = {}
+
+
+def read_secondary(directory):
+    """Reads a replica by one secondary instance, which holds its `MANIFEST` open. Reads the writer's directory anew."""
+    import rocksdict
+
+    if directory.parent.name.endswith("1"):
+        return dict(rocksdict.Rdict(str(directory), access_type=rocksdict.AccessType.read_only()).items())
+    if directory not in SECONDARIES:
+        access = rocksdict.AccessType.secondary(str(directory.parent / "secondary"))
+        SECONDARIES[directory] = rocksdict.Rdict(str(directory), access_type=access)
+    SECONDARIES[directory].try_catch_up_with_primary()
+    return dict(SECONDARIES[directory].items())
+
+
 def marker_names_log(directory):
     for number in range(8, 18):
         log = directory / f"{number // 2}.wal"
@@ -125,6 +157,7 @@ CASES = {
     "a table that is made again": (DELTA, table_made_again, read_tables),
     "a checkpoint beside its commit": (DELTA, checkpoints, read_checkpoints),
     "column families": (['engine = "rocksdb"'], column_families, read_families),
+    "a secondary instance": (['engine = "rocksdb"'], flushes_and_compactions, read_secondary),
     "a marker that names a log": (['markers = ["HEAD"]', 'appended = ["*.wal"]'], marker_names_log, read_named_log),
 }
 

@@ -2,8 +2,8 @@
 
 #![no_main]
 
-#[expect(dead_code, reason = "the fuzzer writes no answers")]
-#[path = "../../src/daemon/s3/wire/mod.rs"]
+#[expect(dead_code, unused_imports, reason = "the fuzzer writes no answers")]
+#[path = "../../src/bin/ringway/s3/wire/mod.rs"]
 mod wire;
 
 use hyper::HeaderMap;

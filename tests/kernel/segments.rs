@@ -52,7 +52,7 @@ async fn open(root: &Path, ownership: Ownership) -> Store {
 }
 
 async fn land(store: &Store, want: &Want, chunks: &VerifiedChunks, bytes: &[u8]) {
-    let landing = store.begin(want.clone(), chunks.clone()).await.expect("it is missing");
+    let landing = store.lander.begin(want.clone(), chunks.clone()).await.expect("it is missing");
     for index in landing.missing().flatten() {
         let piece = bytes.chunks(CHUNK_BYTES).nth(index as usize).expect("a chunk of it");
         landing.write_chunk(index, Buffer::from_bytes(piece)).await.0.expect("a sound disk");
@@ -62,7 +62,7 @@ async fn land(store: &Store, want: &Want, chunks: &VerifiedChunks, bytes: &[u8])
 }
 
 async fn read(store: &Store, id: SegmentId) -> Vec<u8> {
-    let reader = store.open_segment(id).await.expect("it is held");
+    let reader = store.files.open_segment(id).await.expect("it is held");
     let mut all = Vec::new();
     for index in 0..reader.chunk_count() {
         let (count, buffer) = reader.read_chunk(index, Buffer::heap(CHUNK_BYTES)).await;
@@ -87,9 +87,9 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
             land(&store, &want, &chunks, &bytes).await;
             assert_eq!(std::fs::read(root.join("segments").join(&name)).expect("it landed"), bytes, "{len}");
             assert_eq!(read(&store, want.id).await, bytes);
-            assert_eq!(store.verify(want.id).await, Ok(Health::Sound));
+            assert_eq!(store.healing.verify(want.id).await, Ok(Health::Sound));
         }
-        if !store.paths().direct {
+        if !store.disk.paths().direct {
             skip("O_DIRECT on the build's file system");
         }
         assert_eq!(std::fs::read_dir(root.join(".ringway/staging")).expect("it is there").count(), 0);
@@ -97,10 +97,10 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
     let root = folder.path().to_owned();
     on_core(|_| async move {
         let store = open(&root, Ownership::Ours).await;
-        assert_eq!(store.held().count(), sizes.len(), "records and statx agree");
+        assert_eq!(store.inventory.held().count(), sizes.len(), "records and statx agree");
         let bytes = content(2 * CHUNK_BYTES + 4097, 6);
         let (again, _) = segment(100, "b/again.seg", &bytes);
-        let sharing = store.link_existing(&again).await.expect("a sound disk").expect("it is held");
+        let sharing = store.reuse.link_existing(&again).await.expect("a sound disk").expect("it is held");
         let Sharing::Staged(landing, shared) = sharing else { panic!("another name: {sharing:?}") };
         assert!(matches!(shared, Shared::Linked | Shared::Reflinked), "{shared:?}");
         landing.land().await.expect("a sound disk");
@@ -108,7 +108,7 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
         let (newer, chunks) = segment(101, "b/again.seg", &bytes);
         land(&store, &newer, &chunks, &bytes).await;
         assert_eq!(read(&store, newer.id).await, bytes);
-        assert_eq!(store.remove(newer.id).await, Ok(Gone::File));
+        assert_eq!(store.removal.remove(newer.id).await, Ok(Gone::File));
         assert!(!root.join("segments/b/again.seg").exists());
     });
 }
@@ -130,11 +130,14 @@ fn an_imported_file_is_not_read_for_its_digest_unless_it_has_changed() {
     writer.leave_list(&root.join("segments")).expect("room for it");
     on_core(|_| async move {
         let (store, (want, chunks)) = (open(&root, Ownership::Engine).await, segment(1, "x", &bytes));
-        assert_eq!(store.digest_file(&want.path).await.expect("it is sealed").chunks, chunks);
+        assert_eq!(store.registration.digest_file(&want.path).await.expect("it is sealed").chunks, chunks);
         let (_, read) = segment(1, "x", &std::fs::read(root.join("segments/x")).expect("it is there"));
-        assert_eq!(store.digest_with(&want.path, true).await.expect("it is sealed").chunks, read);
+        assert_eq!(
+            store.registration.digest_with(&want.path, true).await.expect("it is sealed").chunks,
+            read
+        );
         file.set_modified(std::time::UNIX_EPOCH).expect("it is ours");
-        assert_eq!(store.digest_file(&want.path).await.expect("it is sealed").chunks, read);
+        assert_eq!(store.registration.digest_file(&want.path).await.expect("it is sealed").chunks, read);
     });
 }
 
@@ -149,13 +152,13 @@ fn an_engines_file_is_pinned_by_a_link_and_outlives_its_name() {
     on_core(|_| async move {
         let store = open(&root, Ownership::Engine).await;
         let (want, chunks) = segment(1, "x.sst", &bytes);
-        let digested = store.digest_file(&want.path).await.expect("it is sealed");
+        let digested = store.registration.digest_file(&want.path).await.expect("it is sealed");
         assert_eq!((digested.root, digested.chunks), (want.root, chunks));
-        store.pin(&want).await.expect("it has not changed");
+        store.registration.pin(&want).await.expect("it has not changed");
         assert_eq!(std::fs::metadata(&file).expect("it is there").nlink(), 2);
         std::fs::remove_file(&file).expect("the engine may");
         assert_eq!(read(&store, want.id).await, bytes);
-        assert_eq!(store.remove(want.id).await, Ok(Gone::Record));
+        assert_eq!(store.removal.remove(want.id).await, Ok(Gone::Record));
         assert_eq!(std::fs::read_dir(root.join(".ringway/pins")).expect("it is there").count(), 0);
     });
 }
@@ -184,10 +187,32 @@ fn a_segment_of_the_longest_path_is_read_and_found_again() {
             let (want, chunks) = segment(1, &name, &bytes);
             match life {
                 0 => land(&store, &want, &chunks, &bytes).await,
-                _ => drop(store.reconcile([want.clone()]).await.expect("a sound disk")),
+                _ => drop(store.reconciler.reconcile([want.clone()]).await.expect("a sound disk")),
             }
             assert!(store.is_held(want.id, want.root));
             assert_eq!(read(&store, want.id).await, bytes);
         });
     }
+}
+
+/// After the deletion of a bucket, its folders went while a landing read them. The landing failed with a warning.
+#[test]
+fn a_name_is_freed_although_its_empty_folders_go_meanwhile() {
+    let folder = scratch();
+    let lake = folder.path().join("segments/lake");
+    let inner = Vec::from_iter((0..300).map(|number| lake.join(format!("{number:03}"))));
+    std::fs::create_dir(folder.path().join("segments")).expect("an empty folder");
+    let root = folder.path().to_owned();
+    on_core(|_| async move {
+        let store = open(&root, Ownership::Ours).await;
+        for _ in 0..5 {
+            inner.iter().for_each(|path| std::fs::create_dir_all(path).expect("made"));
+            let going = inner.clone();
+            let remover =
+                std::thread::spawn(move || going.iter().rev().for_each(|path| _ = std::fs::remove_dir(path)));
+            let freed = store.lander.free_name(&RelativePath::parse("lake").expect("a safe path")).await;
+            remover.join().expect("it ends");
+            assert_eq!((freed, lake.exists()), (Ok(()), false));
+        }
+    });
 }

@@ -38,16 +38,16 @@ fn only_small_new_files_with_the_right_content_are_staged_whole() {
     with_store(async |store, root, first| {
         let all = || (1..=20).map(|at| whole(at, &format!("a/{at}"), &[at as u8; 4097])).collect();
         if first == FirstName::Final {
-            drop(store.stage_whole(all()).await);
+            drop(store.lander.stage_whole(all()).await);
         }
-        let (landings, rest) = store.stage_whole(all()).await;
+        let (landings, rest) = store.lander.stage_whole(all()).await;
         assert_eq!(
             (landings.len(), rest.len(), staged(root)),
             (20, 0, if first == FirstName::Final { 0 } else { 20 })
         );
         // The trash once got no labels of a file that was deleted during such a landing.
-        assert!(landings.iter().all(|one| store.partial(one.want().id, one.want().root).is_some()));
-        assert!(store.land_all(landings).await.iter().all(Result::is_ok));
+        assert!(landings.iter().all(|one| store.staging.partial(one.want().id, one.want().root).is_some()));
+        assert!(store.lander.land_all(landings).await.iter().all(Result::is_ok));
         for at in 1..=20 {
             let path = root.join(format!("segments/a/{at}"));
             assert_eq!(fs::read(&path).expect("it has landed"), [at; 4097]);
@@ -55,7 +55,7 @@ fn only_small_new_files_with_the_right_content_are_staged_whole() {
         }
         let damaged = WholeSegment { digest: whole(1, "x", b"b").digest, ..whole(23, "damaged", b"a") };
         let others = vec![whole(21, "a/1", b"an update"), whole(22, "large", &vec![1; 1 << 16]), damaged];
-        let (landings, rest) = store.stage_whole(others).await;
+        let (landings, rest) = store.lander.stage_whole(others).await;
         assert_eq!((landings.len(), rest.len()), (0, 3));
     });
 }
@@ -63,7 +63,7 @@ fn only_small_new_files_with_the_right_content_are_staged_whole() {
 #[test]
 fn a_file_that_takes_the_name_meanwhile_goes_to_the_quarantine() {
     with_store(async |store, root, _| {
-        let (mut landings, _) = store.stage_whole(vec![whole(1, "a", b"ours")]).await;
+        let (mut landings, _) = store.lander.stage_whole(vec![whole(1, "a", b"ours")]).await;
         fs::write(root.join("segments/a"), "theirs").expect("room for it");
         landings.remove(0).land().await.expect("a sound disk");
         assert_eq!(fs::read(root.join("segments/a")).expect("it has landed"), b"ours");

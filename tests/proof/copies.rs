@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ringway::engine::{Backups, RestoreOptions};
+use ringway::growing_rules::{LOG_HEADER_BYTES, Records, first_log_record, parse_log_path};
 use ringway::manifest::{PUTS_FOLDER, UPLOADS_PREFIX};
-use ringway::tail::{LOG_HEADER_BYTES, Records, first_log_record, parse_log_path};
 use support::binary::files;
 
 use crate::history::{Evidence, History};

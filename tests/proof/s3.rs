@@ -84,6 +84,12 @@ impl Version {
     }
 }
 
+/// Returns whether a request copies from another bucket, which may be in another shard.
+fn copies_between_buckets(message: &Message) -> bool {
+    let source = message.headers.iter().find(|(name, _)| *name == "x-amz-copy-source");
+    source.is_some_and(|(_, source)| source.split('/').nth(1) != message.line.split('/').nth(1))
+}
+
 impl<'a> Client<'a> {
     /// Returns the client with a number below 10.
     pub fn new(endpoints: &'a Endpoints<'a>, number: u64, seed: u64) -> Self {
@@ -272,6 +278,7 @@ impl Client<'_> {
         }
         let began = now();
         let outcome = self.send_change(&mut message, has_token);
+        let was_repeated = !self.doubts.is_empty();
         let (from, to) = (expected.map(|version| version.value), new.value);
         // Each attempt is a write of its own, but the attempts with one token take effect once.
         if has_token {
@@ -303,8 +310,12 @@ impl Client<'_> {
         };
         self.note(key, began, op);
         let Outcome::Done(reply) = outcome else { return None };
-        if unquoted(reply.header("etag").unwrap_or(&reply.all("ETag").concat())) != new.tag {
-            return self.wrong(&message, "its answer has another ETag");
+        let in_body = reply.all("ETag").concat();
+        let tag = unquoted(reply.header("etag").unwrap_or(&in_body));
+        // A repetition cannot know the tag of a replaced copy from another shard (docs/reference/s3.md).
+        let may_lack_tag = was_repeated && copies_between_buckets(&message);
+        if tag != new.tag && !(tag.is_empty() && may_lack_tag) {
+            return self.wrong(&message, &format!("its answer has the ETag {tag:?}, and not {:?}", new.tag));
         }
         if to != 0 {
             self.endpoints.history.lock().applied_at.insert(self.node, began);

@@ -49,6 +49,13 @@ def check_bodies(cluster, s3):
     expect("range", s3.get_object(Bucket=BUCKET, Key="parted", Range="bytes=-9")["Body"].read(), content[-9:])
 
 
+def check_refusals(s3):
+    """A node closes the connection of a put that it refuses before the body. HAProxy did not tell the client."""
+    for _ in range(10):
+        error = refusal(s3.exceptions.ClientError, s3.put_object, Bucket="No_Such", Key="a", Body=b"a" * 1000)
+        expect("error of a put to a wrong name", error.response["Error"]["Code"], "InvalidBucketName")
+
+
 def check_heads(name, cluster, s3):
     metadata = {"file_name": "a  b", "with.dot": "c", "long": "d" * 1900}
     # Go's server changes the case of every header, as the guide warns.
@@ -121,8 +128,9 @@ def run_proxy(name, cluster):
         s3 = cluster.connect_to(address, signature_version="s3v4", retries={"total_max_attempts": 1})
         s3.create_bucket(Bucket=BUCKET)
         check_bodies(cluster, s3)
+        check_refusals(s3)
         check_heads(name, cluster, s3)
-        print(f"{name}: ok: large and streamed puts, parts, metadata, odd keys and presigned URLs")
+        print(f"{name}: ok: large, streamed and refused puts, parts, metadata, odd keys and presigned URLs")
         check_failover(cluster, s3)
         print(f"{name}: ok: no request fails after a stop, a drain or a kill")
 

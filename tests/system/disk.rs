@@ -8,12 +8,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use support::binary::succeeds;
+use support::binary::{flip_bit, succeeds};
 
 /// Mounted file system that is removed with its test.
 pub struct Disk {
     at: PathBuf,
-    _image: Option<tempfile::TempPath>,
+    image: Option<tempfile::TempPath>,
 }
 
 impl Disk {
@@ -24,6 +24,16 @@ impl Disk {
 
     /// Mounts a disk as `mount` does, whose sparse image is in the folder `below`.
     pub fn mount_from(below: &Path, at: &Path, mib: u64) -> Option<Self> {
+        // Without a journal and a reserve, the test can use nearly the whole disk.
+        Self::ext4(below, at, mib, "^has_journal", "loop")
+    }
+
+    /// Mounts a disk as `mount` does, which accepts O_DIRECT and reads through the page cache all the same.
+    pub fn with_journalled_data(at: &Path, mib: u64) -> Option<Self> {
+        Self::ext4(Path::new(env!("CARGO_TARGET_TMPDIR")), at, mib, "has_journal", "loop,data=journal")
+    }
+
+    fn ext4(below: &Path, at: &Path, mib: u64, features: &str, mounted: &str) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
         let Ok(image) = tempfile::NamedTempFile::new_in(below) else {
             support::skip("the right to write to the target folder, for a small disk");
@@ -31,22 +41,30 @@ impl Disk {
         };
         let image = image.into_temp_path();
         File::options().write(true).open(&image).and_then(|file| file.set_len(mib << 20)).expect("sparse");
-        // Without a journal and a reserve, the test can use nearly the whole disk.
-        let options = ["-q", "-F", "-m", "0", "-O", "^has_journal"];
+        let options = ["-q", "-F", "-m", "0", "-O", features];
         let made = succeeds(Command::new("mkfs.ext4").args(options).arg(&image));
-        let is_mounted = made && succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at));
+        let is_mounted = made && succeeds(Command::new("mount").args(["-o", mounted]).arg(&image).arg(at));
         Self::or_skip(is_mounted, at, Some(image), "mkfs.ext4 and mount -o loop, for a small disk")
     }
 
     /// Mounts an empty XFS, whose folders can have projects, at `at`. Returns `None` as `mount` does.
     pub fn with_projects(at: &Path) -> Option<Self> {
+        Self::made_by("mkfs.xfs", at, "mkfs.xfs and mount -o loop, for a disk with projects")
+    }
+
+    /// Mounts an empty btrfs at `at`. Returns `None` as `mount` does.
+    pub fn copying_on_write(at: &Path) -> Option<Self> {
+        Self::made_by("mkfs.btrfs", at, "mkfs.btrfs and mount -o loop, for a disk that copies on write")
+    }
+
+    fn made_by(mkfs: &str, at: &Path, lacks: &str) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
         let image = tempfile::NamedTempFile::new().expect("made");
         image.as_file().set_len(300 << 20).expect("sparse");
         let image = image.into_temp_path();
-        let made = succeeds(Command::new("mkfs.xfs").args(["-q", "-f"]).arg(&image));
+        let made = succeeds(Command::new(mkfs).args(["-q", "-f"]).arg(&image));
         let is_mounted = made && succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at));
-        Self::or_skip(is_mounted, at, Some(image), "mkfs.xfs and mount -o loop, for a disk with projects")
+        Self::or_skip(is_mounted, at, Some(image), lacks)
     }
 
     /// Mounts an empty disk in memory at `at`, with `kib` KiB and at most `names` files. Returns `None` as `mount`
@@ -97,7 +115,7 @@ impl Disk {
         if !is_mounted {
             support::skip(lacks);
         }
-        is_mounted.then(|| Self { at: at.to_owned(), _image: image })
+        is_mounted.then(|| Self { at: at.to_owned(), image })
     }
 
     /// Uses all space except `mib` MiB.
@@ -147,6 +165,25 @@ impl Disk {
         let output = Command::new("df").args(["--output=avail", "-B1M"]).arg(&self.at).output().expect("df");
         let text = String::from_utf8_lossy(&output.stdout);
         text.lines().nth(1).and_then(|line| line.trim().parse().ok()).unwrap_or_else(|| panic!("df: {text}"))
+    }
+
+    /// Changes a byte of a file on the disk, while the page cache keeps the right one. The file's first bytes have to
+    /// be those of no other file.
+    #[track_caller]
+    pub fn spoil_beneath_cache(&self, path: &Path) {
+        // A freeze also writes the journal's blocks to their places.
+        for option in ["--freeze", "--unfreeze"] {
+            assert!(succeeds(Command::new("fsfreeze").arg(option).arg(&self.at)), "fsfreeze {option}");
+        }
+        let cached = fs::read(path).expect("there");
+        let image = self.image.as_ref().expect("the disk is in a file");
+        let blocks = fs::read(image).expect("there");
+        for (at, _) in
+            (0..).step_by(1024).zip(blocks.chunks(1024)).filter(|(_, one)| one[..64] == cached[..64])
+        {
+            flip_bit(image, at + 7);
+        }
+        assert!(fs::read(path).expect("there") == cached);
     }
 
     /// Makes the disk read-only.

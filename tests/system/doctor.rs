@@ -39,6 +39,19 @@ fn a_host_is_checked_and_nothing_is_left_in_the_directory() {
 }
 
 #[test]
+fn the_cores_of_a_new_configuration_are_compared_with_the_processors() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let init = ["config", "init", ".", "--member", "127.0.0.1:7400", "--cores", "256"];
+    succeeded(&ringway().current_dir(dir.path()).args(init).output().expect("the binary runs"));
+    let doctor = ["doctor", "--config", "node-1.toml", "-o", "json"];
+    let report = json(&ringway().current_dir(dir.path()).args(doctor).output().expect("the binary runs"));
+    let cores = report["checks"].as_array().and_then(|checks| checks.last()).expect("a list");
+    assert!(cores["found"].as_str().is_some_and(|found| found.contains("has 256 cores")), "{cores}");
+    let processors = std::thread::available_parallelism().expect("Linux tells it").get();
+    assert_eq!(cores["standing"], if processors < 128 { "slower" } else { "good" });
+}
+
+#[test]
 fn a_path_that_is_no_directory_is_an_error_that_names_it() {
     let done = ringway().args(["doctor", "/nowhere/at/all"]).output().expect("the binary runs");
     assert_eq!(done.status.code(), Some(1));

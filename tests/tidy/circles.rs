@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::layers::layers;
 use super::source::{Source, close, inline_modules, name_at, words};
-use super::{none, product, read, rooms};
+use super::{none, product, read};
 
-/// Largest number of files in a circle, from the room `types` up to `engine`.
+/// Largest number of files in a circle, from `shard` up to `api`.
 const CIRCLE_FILES_MAX: usize = 8;
 
 /// Path of a module or an item, from the crate root.
@@ -15,7 +16,7 @@ type Path<'a> = Vec<&'a str>;
 type Graph<'a> = BTreeMap<Path<'a>, BTreeSet<Path<'a>>>;
 
 /// Returns the paths that begin a text. `a::{b, c::d}` has two.
-fn expand(text: &str) -> Vec<Path<'_>> {
+pub fn expand(text: &str) -> Vec<Path<'_>> {
     let text = text.trim_start();
     if text.starts_with('{') {
         let mut depth = 0;
@@ -34,6 +35,8 @@ fn expand(text: &str) -> Vec<Path<'_>> {
 fn named(source: &Source) -> (Path<'_>, BTreeSet<Path<'_>>) {
     let file = source.path.trim_start_matches("src/").trim_end_matches(".rs").trim_end_matches("/mod");
     let (module, code): (Path<'_>, _) = (file.split('/').collect(), &source.code);
+    // The program is a crate of its own, in `bin/ringway`.
+    let root = if module[0] == "bin" { 2 } else { 0 };
     let starts =
         words(code, "use").map(|at| at + 3).chain(words(code, "crate::")).chain(words(code, "super::"));
     let counts = |at: &usize| {
@@ -43,7 +46,7 @@ fn named(source: &Source) -> (Path<'_>, BTreeSet<Path<'_>>) {
         let mut absolute = module.clone();
         for name in path {
             match name {
-                "crate" => absolute.clear(),
+                "crate" => absolute.truncate(root),
                 "super" => _ = absolute.pop(),
                 "self" | "" => {}
                 name => absolute.push(name),
@@ -112,10 +115,11 @@ fn no_folders_import_each_other_in_a_circle() {
 }
 
 #[test]
-fn circles_of_files_are_small_from_the_types_up() {
-    let (rooms, mut sources) = (rooms(&read("docs/internals/architecture.md")), product());
-    let rows = rooms["types"].0..=rooms["engine"].0;
-    sources.retain(|source| rooms.get(source.room()).is_some_and(|place| rows.contains(&place.0)));
+fn circles_of_files_are_small_from_the_shard_up() {
+    let layers = layers(&read("docs/internals/architecture.md"));
+    let upper = layers["shard"]..=layers["api"];
+    let mut sources = product();
+    sources.retain(|source| layers.get(source.folder()).is_some_and(|place| upper.contains(place)));
     none(circles(&imports(&sources), CIRCLE_FILES_MAX));
 }
 

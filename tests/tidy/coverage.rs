@@ -8,14 +8,16 @@ fn named(page: &str) -> impl Iterator<Item = &str> {
     cells.flat_map(|cell| cell.split('`').skip(1).step_by(2))
 }
 
-/// Returns whether `name` is a path of the tree, or a module below `src/` or `tests/`.
+/// Returns whether `name` is a path of the tree, or a module of the library, the program or the tests.
 fn exists(name: &str) -> bool {
     if name.contains('/') {
         return root().join(name).exists();
     }
     let module = name.replace("::", "/");
     let is_file = |top, end| root().join(format!("{top}/{module}{end}")).is_file();
-    [".rs", "/mod.rs", "/main.rs"].into_iter().any(|end| is_file("src", end) || is_file("tests", end))
+    [".rs", "/mod.rs", "/main.rs"]
+        .into_iter()
+        .any(|end| ["src", "src/bin/ringway", "tests"].into_iter().any(|top| is_file(top, end)))
 }
 
 #[test]
@@ -28,8 +30,7 @@ fn every_named_module_exists() {
 
 #[test]
 fn a_missing_module_or_file_is_found() {
-    let page =
-        "`prose`\n| `a command` | `tidy::coverage`, `tidy::gone`, `wire`, `src/lib.rs`, `src/gone.rs` |\n";
+    let page = "`prose`\n| `a command` | `tidy::coverage`, `tidy::gone`, `base::wire`, `src/lib.rs`, `src/gone.rs` |\n";
     let missing: Vec<_> = named(page).filter(|name| !exists(name)).collect();
     assert_eq!(missing, ["tidy::gone", "src/gone.rs"]);
 }

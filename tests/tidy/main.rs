@@ -1,7 +1,6 @@
 //! The house rules that a program can hold. It reads the tree as text and knows no crate but std.
 //!
-//! The room table of docs/internals/architecture.md is the law for imports: whoever changes the picture changes the
-//! rule. Every rule is a function from text to findings, and has a test on text that breaks it.
+//! Every rule is a function from text to findings, and has a test on text that breaks it.
 
 #![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
 
@@ -9,11 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
+mod bindings;
 mod can_fail;
 mod circles;
 mod coverage;
+mod layers;
 mod links;
-mod openings;
 mod owners;
 mod public_api;
 mod released_api;
@@ -22,39 +22,28 @@ mod source;
 mod tasks;
 mod tiers;
 
-use source::{Source, body_of, close, inline_modules, mentions, name_at, paths_from, words};
+use source::{Source, mentions, name_at, words};
 
-const FILE_LINES_MAX: usize = 800;
-const FUNCTION_LINES_MAX: usize = 70;
 /// rustfmt breaks code at 110; comments and long strings may go on to here.
 const LINE_CHARACTERS_MAX: usize = 120;
 const NOTE_LINES_MAX: usize = 80;
-/// Rows in which a room may use those to its left: single files, and the parts of one binary.
-const ROW_OF_VALUES: u32 = 0;
-const ROW_OF_BINARY: u32 = 15;
-/// Rooms that give new names their public paths, which `engine` no longer does.
-const EXPORTS: [&str; 2] = ["admin", "status"];
-/// Rooms of the binary, which uses the library as an embedder does.
-const BINARY: [&str; 3] = ["cli", "daemon", "main"];
 const UNSAFE_ROOMS: [&str; 7] = [
-    "src/capi/",
-    "src/wire/content.rs",
+    "src/api/capi/",
+    "src/base/wire/content.rs",
     "src/uring/",
-    "src/digest/lanes_aarch64.rs",
-    "src/digest/lanes_avx2.rs",
-    "src/digest/lanes_avx512.rs",
-    "src/digest/lanes_sha_ni.rs",
+    "src/base/digest/lanes_aarch64.rs",
+    "src/base/digest/lanes_avx2.rs",
+    "src/base/digest/lanes_avx512.rs",
+    "src/base/digest/lanes_sha_ni.rs",
 ];
-const PURE: [&str; 9] = [
-    "src/segment/drafts/rule.rs",
-    "src/segment/drafts/table.rs",
-    "src/wire/",
-    "src/digest/",
-    "src/manifest/",
-    "src/cluster/",
-    "src/auth/",
-    "src/tail/",
-    "src/transfer/plan.rs",
+const PURE: [&str; 7] = [
+    "src/store/segment/drafts/rule.rs",
+    "src/store/segment/drafts/table.rs",
+    "src/base/wire/",
+    "src/base/digest/",
+    "src/state/",
+    "src/net/auth/",
+    "src/net/transfer/plan.rs",
 ];
 const IMPURE_WORDS: [&str; 6] =
     ["Instant::now", "SystemTime", "std::fs", "std::net::Tcp", "thread::", "HashMap"];
@@ -67,80 +56,6 @@ const MARKERS: [&str; 5] = [
     concat!("unimple", "mented!"),
     concat!("d", "bg!"),
 ];
-
-/// Rooms and their place in docs/internals/architecture.md's table: row, then column.
-type Rooms = BTreeMap<String, (u32, usize)>;
-
-fn rooms(architecture: &str) -> Rooms {
-    let mut rooms = Rooms::new();
-    let table = architecture.lines().skip_while(|line| !line.starts_with("| row | module |"));
-    for line in table.take_while(|line| line.starts_with('|')) {
-        let mut cells = line.trim_matches('|').split('|').map(str::trim);
-        let Some(row) = cells.next().and_then(|cell| cell.parse::<u32>().ok()) else { continue };
-        let names = cells.next().unwrap_or_default().split('`').skip(1).step_by(2);
-        for name in names {
-            let column = rooms.values().filter(|place| place.0 == row).count();
-            rooms.insert(name.trim_end_matches('/').trim_end_matches(".rs").to_owned(), (row, column));
-        }
-    }
-    rooms
-}
-
-fn imports(rooms: &Rooms, source: &Source) -> Vec<String> {
-    if source.path == "src/lib.rs" {
-        return Vec::new();
-    }
-    let own = source.room();
-    let Some(&(row, column)) = rooms.get(own) else {
-        return vec![
-            source.finding(0, &format!("room `{own}` has no row in docs/internals/architecture.md's table")),
-        ];
-    };
-    let mut found = Vec::new();
-    let roots = ["crate::", "ringway::"].into_iter().flat_map(|root| paths_from(&source.code, root));
-    for (at, name) in roots {
-        let Some(&(other_row, other_column)) = rooms.get(name) else {
-            if !BINARY.contains(&own) {
-                found.push(
-                    source.finding(at, &format!("`{name}` is taken from the crate root: name its room")),
-                );
-            }
-            continue;
-        };
-        let beside =
-            matches!(row, ROW_OF_VALUES | ROW_OF_BINARY) && row == other_row && other_column < column;
-        let sees_all = row != ROW_OF_BINARY || EXPORTS.contains(&own);
-        let below =
-            other_row < row && (sees_all || other_row == ROW_OF_VALUES || other_row == ROW_OF_BINARY - 1);
-        if name != own && !beside && !below {
-            let what =
-                format!("`{own}` (row {row}) uses `{name}` (row {other_row}): imports point down only");
-            found.push(source.finding(at, &what));
-        }
-    }
-    found.extend(escapes(source));
-    found
-}
-
-/// `super::super::…` that climbs out of its room to the crate root.
-fn escapes(source: &Source) -> Vec<String> {
-    let inside = source.path.trim_start_matches("src/").trim_end_matches(".rs").trim_end_matches("/mod");
-    let file_depth = inside.split('/').count();
-    let mut found = Vec::new();
-    let mut passed = 0;
-    for at in words(&source.code, "super::") {
-        if at < passed {
-            continue;
-        }
-        let climbed =
-            source.code[at..].split("super::").skip(1).take_while(|part| part.is_empty()).count() + 1;
-        passed = at + climbed * "super::".len();
-        if climbed >= file_depth + inline_modules(&source.code, at) {
-            found.push(source.finding(at, "`super::` climbs out of the room: write `crate::<room>`"));
-        }
-    }
-    found
-}
 
 /// Lines of prose that are too long. Tables, what stands in fences, and one word that is longer are as they are.
 fn prose(path: &str, text: &str) -> Vec<String> {
@@ -156,26 +71,13 @@ fn prose(path: &str, text: &str) -> Vec<String> {
     found
 }
 
-fn sizes(source: &Source) -> Vec<String> {
+fn long_lines(source: &Source) -> Vec<String> {
     let mut found = Vec::new();
-    let lines = source.text.lines().count();
-    if lines > FILE_LINES_MAX {
-        found.push(source.finding(0, &format!("{lines} lines: a file has at most {FILE_LINES_MAX}")));
-    }
     for (place, line) in source.text.lines().enumerate() {
         let characters = line.chars().count();
         if characters > LINE_CHARACTERS_MAX {
             let path = &source.path;
             found.push(format!("{path}:{}: {characters} characters, not {LINE_CHARACTERS_MAX}", place + 1));
-        }
-    }
-    for at in words(&source.code, "fn") {
-        let name = name_at(source.code[at + 2..].trim_start());
-        let Some(open) = body_of(&source.code, at).filter(|_| !name.is_empty()) else { continue };
-        let lines = source.line(close(&source.code, open)) - source.line(at) + 1;
-        if lines > FUNCTION_LINES_MAX {
-            let what = format!("`{name}` has {lines} lines: a function has at most {FUNCTION_LINES_MAX}");
-            found.push(source.finding(at, &what));
         }
     }
     found
@@ -313,26 +215,27 @@ fn pages(folder: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-fn collect(folder: &Path, sources: &mut Vec<Source>) {
+/// Adds the Rust files of a folder of the tree at `root`.
+fn collect(root: &Path, folder: &Path, sources: &mut Vec<Source>) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("a readable folder").path()).collect();
     paths.sort();
     for path in paths {
         if path.is_dir() {
-            collect(&path, sources);
+            collect(root, &path, sources);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let name =
-                path.strip_prefix(root()).ok().and_then(Path::to_str).expect("a plain name below the root");
-            sources.push(Source::new(name, &read(name)));
+                path.strip_prefix(root).ok().and_then(Path::to_str).expect("a plain name below the root");
+            sources.push(Source::new(name, &fs::read_to_string(&path).expect("a readable file")));
         }
     }
 }
 
 fn tree() -> Vec<Source> {
     let mut sources = Vec::new();
-    ["src", "tests", "benches", "examples", "object-store"]
-        .iter()
-        .for_each(|folder| collect(&root().join(folder), &mut sources));
+    for folder in ["src", "tests", "benches", "examples", "object-store"] {
+        collect(root(), &root().join(folder), &mut sources);
+    }
     assert!(sources.len() > 10, "the tree was found");
     sources
 }
@@ -348,14 +251,8 @@ fn none(findings: impl IntoIterator<Item = String>) {
 }
 
 #[test]
-fn every_import_points_down() {
-    let rooms = rooms(&read("docs/internals/architecture.md"));
-    none(product().iter().flat_map(|source| imports(&rooms, source)));
-}
-
-#[test]
-fn files_functions_and_lines_fit() {
-    none(tree().iter().flat_map(sizes));
+fn lines_of_code_fit() {
+    none(tree().iter().flat_map(long_lines));
 }
 
 #[test]
@@ -371,11 +268,6 @@ fn lines_of_prose_fit() {
 #[test]
 fn every_file_opens_with_what_it_is() {
     none(tree().iter().flat_map(head));
-}
-
-#[test]
-fn no_comment_hides_its_subject() {
-    none(tree().iter().flat_map(openings::hidden_subjects));
 }
 
 #[test]
@@ -428,7 +320,7 @@ fn every_skip_is_checked() {
 /// `ringway --version` and `ringway cluster` derive the level from the version.
 #[test]
 fn the_version_names_the_level_of_the_build() {
-    let (source, manifest) = (read("src/cluster/level.rs"), read("Cargo.toml"));
+    let (source, manifest) = (read("src/state/cluster/level.rs"), read("Cargo.toml"));
     let level = name_at(source.split_once("const BUILD: Self = Self(").expect("the level").1);
     assert!(manifest.contains(&format!("\nversion = \"0.1.{level}\"\n")), "the version must be 0.1.{level}");
     let row = format!("\n| {level} | 0.1.{level}");

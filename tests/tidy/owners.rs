@@ -7,16 +7,14 @@ use super::source::{Source, body_of, name_at, words};
 use super::{none, product};
 
 /// Types that may have methods outside of their folder, each with the beginnings of those other paths.
-const SHARED: [(&[&str], &[&str]); 3] = [
+const SHARED: [(&[&str], &[&str]); 2] = [
     // Released calls of the handles, which need a higher layer or are no longer used.
     (
         &["Engine", "EngineAdmin", "Shard", "ShardAdmin"],
-        &["src/backup/", "src/engine/", "src/handles/legacy/", "src/trash/"],
+        &["src/flows/backup/", "src/api/engine/", "src/handles/legacy/", "src/flows/undelete/"],
     ),
     // Released builders, one of which needs a module of its type's own layer.
-    (&["NewSegment"], &["src/types/"]),
-    // All work of the store locks the same names and changes the same inventory.
-    (&["Store", "Inner"], &["src/segment/"]),
+    (&["NewSegment"], &["src/shard/types/"]),
 ];
 
 fn folder(source: &Source) -> &str {
@@ -63,14 +61,17 @@ fn strays(sources: &[Source]) -> Vec<String> {
     found
 }
 
-/// Finds the parts of the shard that name the whole, through which they could call any other part.
+/// Finds the parts of the shard or the store that name their whole, through which they could call any other part.
 fn wholes(source: &Source) -> Vec<String> {
-    let is_part = folder(source).starts_with("src/shard/");
-    let places =
-        ["Shard", "Parts"].into_iter().flat_map(|name| words(&source.code, name)).filter(|_| is_part);
-    places
-        .map(|at| source.finding(at, "a part names the whole shard: hold a lower part, or tell an event"))
-        .collect()
+    let whole = match folder(source) {
+        _ if source.path.starts_with("src/shard/types/") => return Vec::new(),
+        part if part.starts_with("src/shard/") => "Shard",
+        part if part.starts_with("src/store/segment/") => "Store",
+        _ => return Vec::new(),
+    };
+    let places = [whole, "Parts"].into_iter().flat_map(|name| words(&source.code, name));
+    let advice = format!("a part names the whole `{whole}`: hold a lower part, or tell an event");
+    places.map(|at| source.finding(at, &advice)).collect()
 }
 
 /// Finds the parameters that take a tuple apart, which only hides arguments.
@@ -93,7 +94,7 @@ fn a_type_has_methods_only_in_its_own_folder() {
 }
 
 #[test]
-fn no_part_of_the_shard_knows_the_whole() {
+fn no_part_of_the_shard_or_the_store_knows_the_whole() {
     none(product().iter().flat_map(wholes));
 }
 
@@ -124,6 +125,13 @@ fn a_part_that_holds_the_shard_is_found() {
         2
     );
     assert!(wholes(&Source::new("src/shard/reactions.rs", "impl Shard {}")).is_empty());
+}
+
+#[test]
+fn a_part_that_holds_the_store_is_found() {
+    let found = |path| wholes(&Source::new(path, "struct A(Weak<Parts>, Store, StoreOptions);")).len();
+    assert_eq!(found("src/store/segment/pins/state.rs"), 2);
+    assert_eq!(found("src/store/segment/open.rs"), 0);
 }
 
 #[test]

@@ -15,7 +15,8 @@ impl Source {
         Self { path: path.to_owned(), text: text.to_owned(), code: code_of(text) }
     }
 
-    pub fn room(&self) -> &str {
+    /// Returns the folder of `src` that the file is in.
+    pub fn folder(&self) -> &str {
         let below = self.path.strip_prefix("src/").unwrap_or_default();
         below.split('/').next().unwrap_or_default().trim_end_matches(".rs")
     }
@@ -155,34 +156,6 @@ pub fn mentions<'a>(text: &'a str, prefix: &'a str, suffix: &'a str) -> BTreeSet
         name.find(suffix).map(|at| &name[..at + suffix.len()])
     };
     starts.filter_map(name).collect()
-}
-
-/// Names after `root::` in each path that begins so: one name, or each of a braced list.
-pub fn paths_from<'a>(code: &'a str, root: &'a str) -> Vec<(usize, &'a str)> {
-    let mut found = Vec::new();
-    for at in words(code, root) {
-        let rest = &code[at + root.len()..];
-        if !rest.starts_with('{') {
-            found.push((at, name_at(rest)));
-            continue;
-        }
-        let (mut depth, mut fresh) = (0, false);
-        for (place, byte) in rest[..=close(rest, 0)].bytes().enumerate() {
-            match byte {
-                b'{' => (depth, fresh) = (depth + 1, true),
-                b'}' => (depth, fresh) = (depth - 1, false),
-                b',' => fresh = true,
-                _ if byte.is_ascii_whitespace() => (),
-                _ => {
-                    if fresh && depth == 1 {
-                        found.push((at, name_at(&rest[place..])));
-                    }
-                    fresh = false;
-                }
-            }
-        }
-    }
-    found
 }
 
 /// How many `mod name { … }` of its own file a place stands in.

@@ -2,12 +2,12 @@
 
 use crate::source::Source;
 
-/// Folders with the parts of a shard.
-const PARTS: [&str; 3] = ["src/shard/", "src/replica/", "src/growing/"];
+/// Files that begin tasks: the replica's own, and the lanes on another core, which has no replica.
+const BEGINNERS: [&str; 2] = ["src/shard/replica/tasks.rs", "src/shard/streams/site.rs"];
 
 /// Returns the calls of `spawn` on anything but a replica.
 pub fn begun_on_the_core(source: &Source) -> Vec<String> {
-    if source.path == "src/replica/tasks.rs" || !PARTS.iter().any(|part| source.path.starts_with(part)) {
+    if BEGINNERS.contains(&source.path.as_str()) || !source.path.starts_with("src/shard/") {
         return Vec::new();
     }
     let is_of_replica = |at: usize| {

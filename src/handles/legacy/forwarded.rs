@@ -1,34 +1,34 @@
 //! Operations under their former names, as methods of `Engine` and `Shard`. A new operation needs no line here.
 
-use crate::cluster::{LeaseKind, LeaseRule};
-use crate::config::{ConnectionTimeouts, Rates};
+use crate::base::config::{ConnectionTimeouts, Rates};
+use crate::base::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, ShardId};
 use crate::handles::engine::Engine;
 use crate::handles::router::RouteError;
 use crate::handles::shard::Shard;
 use crate::handles::view::View;
-use crate::host::segment_chunks::SegmentChunks;
-use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, ShardId};
-use crate::tail::TailPlace;
-use crate::types::absence::MissingFiles;
-use crate::types::access::{Access, AccessStatus};
-use crate::types::change::Change;
-use crate::types::copies::{CopyReport, RemovalOptions};
-use crate::types::duties::{ClusterReport, DutyError, EngineRequest, PlanChange};
-use crate::types::error::{
+use crate::shard::types::absence::MissingFiles;
+use crate::shard::types::access::{Access, AccessStatus};
+use crate::shard::types::change::Change;
+use crate::shard::types::copies::{CopyReport, RemovalOptions};
+use crate::shard::types::duties::{ClusterReport, DutyError, EngineRequest, PlanChange};
+use crate::shard::types::error::{
     BootstrapError, EventsError, LocateError, RatesError, TransferLeaderError, ViewError,
 };
-use crate::types::event::{Event, EventCursor};
-use crate::types::health::{ScrubReport, ShardHealth};
-use crate::types::lookup::SegmentRef;
-use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
-use crate::types::placement::{PlacementChange, PlacementReport};
-use crate::types::presence::ShardError;
-use crate::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
-use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
-use crate::types::reply::{NoAnswer, Reply};
-use crate::types::status::MemberStatus;
-use crate::types::sync::{AllSynced, SyncError, Synced};
-use crate::types::tail::{ShardTails, TailError};
+use crate::shard::types::event::{Event, EventCursor};
+use crate::shard::types::health::{ScrubReport, ShardHealth};
+use crate::shard::types::lookup::SegmentRef;
+use crate::shard::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
+use crate::shard::types::placement::{PlacementChange, PlacementReport};
+use crate::shard::types::presence::ShardError;
+use crate::shard::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
+use crate::shard::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
+use crate::shard::types::reply::{NoAnswer, Reply};
+use crate::shard::types::status::MemberStatus;
+use crate::shard::types::sync::{AllSynced, SyncError, Synced};
+use crate::shard::types::tail::{ShardTails, TailError};
+use crate::state::cluster::{LeaseKind, LeaseRule};
+use crate::state::growing_rules::TailPlace;
+use crate::store::blocking::segment_chunks::SegmentChunks;
 
 /// Gives a handle undocumented methods that call those of its `admin()`.
 macro_rules! forward_to_admin {

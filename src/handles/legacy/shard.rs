@@ -2,17 +2,17 @@
 
 use futures_util::stream::{self, Stream};
 
+use crate::base::ids::{LogIndex, Nanos};
 use crate::handles::checked_file::CheckedFile;
 use crate::handles::shard::{PinnedSegment, Shard};
 use crate::handles::view::View;
-use crate::ids::{LogIndex, Nanos};
 use crate::node::calls::events::wait_installed;
-use crate::node::calls::find::land_and_locate;
+use crate::node::calls::find::{chunks, land_and_locate};
 use crate::node::state::request::Need;
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
-use crate::types::error::{LocateError, ViewError, WaitError};
-use crate::types::lookup::SegmentRef;
-use crate::types::reply::Reply;
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::shard::types::error::{LocateError, ViewError, WaitError};
+use crate::shard::types::lookup::SegmentRef;
+use crate::shard::types::reply::Reply;
 
 /// Time-out of `Shard::view`, which waits only on a node that has just started.
 const VIEW_TIMEOUT: Nanos = Nanos::from_secs(5);
@@ -77,7 +77,8 @@ impl Shard {
     /// The manifest does not have the segment, or its file is not on this node yet.
     #[doc(hidden)]
     pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
-        let (which, directory) = (which.into(), self.directory().to_owned());
+        let which = which.into();
+        let directory = self.directory().to_owned();
         let pinned = self.ask_with(Need::Pin, async move |shard, replier| {
             let located = land_and_locate(shard, &which).await;
             replier.answer(located.map(|located| (shard.replication.pin(located.id), located)));
@@ -95,11 +96,18 @@ impl Shard {
         which: impl Into<SegmentRef>,
         timeout: impl Into<Nanos>,
     ) -> Reply<CheckedFile, LocateError> {
-        let (shard, opened) = (self.clone(), self.open_within(which, timeout));
+        let shard = self.clone();
+        let opened = self.open_within(which, timeout);
         Reply::of(async move {
             let segment = opened.await?;
-            let chunks = shard.chunks(segment.id).await?;
-            Ok(CheckedFile::new(segment, chunks, shard))
+            let id = segment.id;
+            let digests = shard.ask(async move |shard| {
+                let list = Box::pin(chunks(shard, &id.into())).await?.into_list();
+                let stored_leaves = shard.store().digests.path_of_leaves(id, list.root());
+                Ok::<_, LocateError>((list, stored_leaves))
+            });
+            let (list, stored_leaves) = digests.await?;
+            Ok(CheckedFile::new(segment, list, stored_leaves.into(), shard))
         })
     }
 

@@ -5,13 +5,13 @@
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
 use super::forwarded::forward_to_admin;
+use crate::base::limits::OPEN_ATTEMPTS_MAX;
 use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::{Segment, Shard};
-use crate::limits::OPEN_ATTEMPTS_MAX;
-use crate::repair::{VersionOrder, VersionVector};
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
-use crate::types::condition::Condition;
-use crate::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::shard::types::condition::Condition;
+use crate::shard::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
+use crate::state::health_rules::{VersionOrder, VersionVector};
 
 /// Name of the label with the version of a segment's content.
 pub const VERSION_LABEL: &str = "version";
@@ -175,7 +175,7 @@ fn rank(version: &VersionVector) -> (u64, String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::NodeId;
+    use crate::base::ids::NodeId;
 
     #[test]
     fn the_order_of_updates_does_not_change_what_stays() {

@@ -2,19 +2,19 @@
 
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::ids::ShardId;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::ShardId;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::Tenure;
 use crate::node::state::request::Need;
-use crate::replica::Recognition;
 use crate::shard::Shard;
-use crate::types::change::{BatchRequest, ChangeError, Committed};
-use crate::types::checkpoint::CheckpointError;
-use crate::types::condition::Condition;
-use crate::types::presence::ShardFailure;
-use crate::types::registrar::EnqueueError;
-use crate::types::reply::Replier;
+use crate::shard::replica::Recognition;
+use crate::shard::types::change::{BatchRequest, ChangeError, Committed};
+use crate::shard::types::checkpoint::CheckpointError;
+use crate::shard::types::condition::Condition;
+use crate::shard::types::presence::ShardFailure;
+use crate::shard::types::registrar::EnqueueError;
+use crate::shard::types::reply::Replier;
 
 /// Applies a batch. Many of these tasks run at the same time, so their future should stay small.
 pub(crate) fn perform(
@@ -72,7 +72,8 @@ pub(crate) fn admit_queued(
         true => EnqueueError::Invalid { why: holders.to_string() },
         false => EnqueueError::Elsewhere(holders),
     })?;
-    let (duties, mut lease) = (&node.parts.duties, None);
+    let duties = &node.parts.duties;
+    let mut lease = None;
     if !broken::is(Broken::QueueUnleased) {
         lease =
             duties.admit(id, false).map_err(|Tenure { holder, .. }| EnqueueError::NotHolder { holder })?;

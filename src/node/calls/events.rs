@@ -1,11 +1,11 @@
 //! Waits for the events of a shard, and for its installed index.
 
-use crate::ids::{LogIndex, Nanos};
+use crate::base::ids::{LogIndex, Nanos};
 use crate::node::state::request::from_now;
+use crate::shard::types::error::{EventsError, WaitError};
+use crate::shard::types::event::{Event, EventCursor};
+use crate::shard::types::reply::Replier;
 use crate::shard::{EventsGone, Shard};
-use crate::types::error::{EventsError, WaitError};
-use crate::types::event::{Event, EventCursor};
-use crate::types::reply::Replier;
 use crate::uring::{Core, deadline};
 
 /// Answers with the events after a cursor, as soon as there is one or the time has ended.

@@ -4,18 +4,18 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::host::segment_chunks::SegmentChunks;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::PAGE_ENTRIES_MAX;
-use crate::manifest::Entry;
-use crate::segment::Identity;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::PAGE_ENTRIES_MAX;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::error::{LocateError, ViewError};
+use crate::shard::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo, SegmentRef};
+use crate::shard::types::status::{SegmentPage, SegmentStatus};
+use crate::shard::types::sync::SyncError;
+use crate::shard::types::tail::{GrowingEnd, TailError};
 use crate::shard::{HeldVersion, Shard, VersionPage};
-use crate::types::change::ChangeError;
-use crate::types::error::{LocateError, ViewError};
-use crate::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo, SegmentRef};
-use crate::types::status::{SegmentPage, SegmentStatus};
-use crate::types::sync::SyncError;
-use crate::types::tail::{GrowingEnd, TailError};
+use crate::state::manifest::Entry;
+use crate::store::blocking::segment_chunks::SegmentChunks;
+use crate::store::segment::Identity;
 use crate::uring::Core;
 
 /// Time after which a caller should ask again for a segment that is not here yet.
@@ -94,7 +94,7 @@ pub(crate) fn info_of(shard: &Shard, entry: &Entry) -> SegmentInfo {
         version: entry.version,
         origin: entry.origin,
         sealed_at: entry.sealed_at,
-        here: shard.health.is_here(entry) || shard.store().place_of_kept(entry.id, entry.root).is_some(),
+        here: shard.health.is_here(entry) || shard.store().pins.place_of_kept(entry.id, entry.root).is_some(),
         verified_at: shard.health.verified_at(entry.id),
     }
 }
@@ -134,11 +134,11 @@ pub(crate) async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<
 
 /// Waits for the list of pins if files of a view may have been replaced. Only their pins keep such files.
 pub(crate) async fn find_replaced(shard: &Shard) {
-    if shard.store().knows_pins() || shard.leaving() == 0 {
+    if shard.store().pins.knows_pins() || shard.leaving() == 0 {
         return;
     }
     // Without the list, a replaced file counts as not here yet.
-    let _logged_by_the_shard = shard.store().list_pins().await;
+    let _logged_by_the_shard = shard.store().pins.list_pins().await;
 }
 
 pub(crate) fn locate_in(
@@ -183,10 +183,10 @@ fn listed(shard: &Shard, which: &SegmentRef) -> Option<Rc<Entry>> {
 }
 
 fn located(shard: &Shard, entry: &Entry) -> Result<Located, LocateError> {
-    let (places, identity) = match shard.store().places_of(entry.id, entry.root) {
+    let (places, identity) = match shard.store().files.places_of(entry.id, entry.root) {
         Some((places, identity)) => (places, Some(identity)),
         // Only Ringway writes to the folder of such a file.
-        None => match shard.store().place_of_kept(entry.id, entry.root) {
+        None => match shard.store().pins.place_of_kept(entry.id, entry.root) {
             Some(place) => (vec![place], None),
             None => return Err(LocateError::NotHere { retry_after_millis: RETRY_AFTER_MILLIS }),
         },
@@ -203,7 +203,7 @@ fn located(shard: &Shard, entry: &Entry) -> Result<Located, LocateError> {
 /// Returns the digests of a segment's chunks.
 pub(crate) async fn chunks(shard: &Shard, which: &SegmentRef) -> Result<SegmentChunks, LocateError> {
     let id = land_and_locate(shard, which).await?.id;
-    let list = shard.store().chunk_list(id).await;
+    let list = shard.store().files.chunk_list(id).await;
     let list = list.map_err(|error| LocateError::File { why: error.to_string() })?;
     Ok(SegmentChunks::new(id, list))
 }

@@ -1,11 +1,11 @@
 //! Reports and scrubs the segments of a shard, and brings a segment before it is opened.
 
 use super::find::{Located, RETRY_AFTER_MILLIS, locate};
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::shard::Shard;
-use crate::types::error::LocateError;
-use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
-use crate::types::lookup::SegmentRef;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::health::{DamagedSegment, ScrubReport, ShardHealth};
+use crate::shard::types::lookup::SegmentRef;
 use crate::uring::{Core, deadline};
 
 pub(crate) fn figures(shard: &Shard) -> ShardHealth {
@@ -64,7 +64,7 @@ pub(crate) async fn scrub(
 }
 
 /// Returns the id of a segment of the manifest, whether its file is here or not.
-fn find(shard: &Shard, which: &SegmentRef) -> Result<crate::ids::SegmentId, LocateError> {
+fn find(shard: &Shard, which: &SegmentRef) -> Result<crate::base::ids::SegmentId, LocateError> {
     let machine = shard.group().machine();
     let state = machine.borrow();
     let entry = match which {

@@ -1,5 +1,6 @@
 //! Work of a core for the calls that need more than a few lines. The closure of such a call names a function here.
 
+pub(crate) mod bytes;
 pub(crate) mod change;
 pub(crate) mod events;
 pub(crate) mod find;

@@ -1,14 +1,16 @@
 //! Answers the calls that get an object, and those that return a page of a listing.
 
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::find::{RETRY_AFTER_MILLIS, info_of};
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::manifest::Entry;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::shard::types::error::LocateError;
+use crate::shard::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
 use crate::shard::{HeldVersion, ObjectVersion, Pin, Shard, Unread};
-use crate::types::error::LocateError;
-use crate::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
+use crate::state::manifest::Entry;
+use crate::store::segment::VersionPlace;
 use crate::uring::Core;
 
 /// Version of the manifest that a call reads.
@@ -27,7 +29,34 @@ pub(crate) enum Scope {
 pub(crate) struct Got {
     pub(crate) info: SegmentInfo,
     pub(crate) version: ObjectVersion,
+    /// Whole content of a small object, if it has come with the answer.
+    pub(crate) content: Option<Vec<u8>>,
+    /// Place of the file when the shard last looked, on a node with several cores.
+    place: Option<Mutex<Option<Arc<VersionPlace>>>>,
     _pin: Pin,
+}
+
+/// Work that a get does in the same visit to the core.
+#[derive(Default)]
+pub(crate) struct Extras {
+    /// Whether a small content comes with the answer.
+    pub(crate) brings_content: bool,
+    /// Whether other cores may read the object.
+    pub(crate) has_helpers: bool,
+}
+
+impl Got {
+    pub(crate) fn place(&self) -> Option<Arc<VersionPlace>> {
+        self.place.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Looks for the file again. It may have landed since, or have been repaired.
+    pub(crate) fn renew_place(&self, shard: &Shard) {
+        if let Some(place) = &self.place {
+            *place.lock().unwrap_or_else(PoisonError::into_inner) =
+                shard.readers.place_of(&self.version).map(Arc::new);
+        }
+    }
 }
 
 /// Request for a page of a listing.
@@ -48,19 +77,40 @@ pub(crate) struct PageRequest {
 /// Log index of the version, the segments of a page, which may be none, and the request for the next page.
 pub(crate) type Page = (LogIndex, Vec<SegmentInfo>, Option<PageRequest>);
 
-pub(crate) async fn get(shard: &Shard, scope: &Scope, which: &SegmentRef) -> Result<Got, LocateError> {
-    let index = enter(shard, scope).await?;
-    let machine = shard.group().machine();
+/// Returns an object of the version with this log index, which `enter` has returned just now.
+pub(crate) async fn get(
+    shard: &Shard,
+    scope: &Scope,
+    index: LogIndex,
+    which: &SegmentRef,
+    extras: &Extras,
+) -> Result<Got, LocateError> {
     let entry = match (scope, which) {
         (Scope::View(_), SegmentRef::Id(id)) => shard.readers.version_entry(index, *id),
         (Scope::View(_), SegmentRef::Path(path)) => shard.readers.version_path(index, path),
-        (_, SegmentRef::Id(id)) => machine.borrow().entry(id).cloned(),
-        (_, SegmentRef::Path(path)) => machine.borrow().by_path(path).cloned(),
+        (_, SegmentRef::Id(id)) => shard.replica.manifest().entry(id).cloned(),
+        (_, SegmentRef::Path(path)) => shard.replica.manifest().by_path(path).cloned(),
     };
     let entry = entry.ok_or(LocateError::NotFound)?;
     let refused = || LocateError::File { why: format!("{:?} cannot exist on a disk", entry.path().as_str()) };
     let version = shard.readers.object_version(&entry).ok_or_else(refused)?;
-    Ok(Got { info: info_of(shard, &entry), version, _pin: shard.replication.pin(entry.id) })
+    // A small object costs less than the way to another core.
+    let is_small = entry.bytes <= INLINE_FILE_BYTES_MAX;
+    let mut got = Got {
+        info: info_of(shard, &entry),
+        version,
+        content: None,
+        place: (extras.has_helpers && !is_small).then(Mutex::default),
+        _pin: shard.replication.pin(entry.id),
+    };
+    got.renew_place(shard);
+    if extras.brings_content && is_small {
+        let mut content = Vec::new();
+        // Without any time, the read waits for no peer. A later one does.
+        let read = shard.readers.read_object(&got.version, 0..entry.bytes, &mut content, Nanos(0), &|| false);
+        got.content = Box::pin(read).await.ok().map(|()| content);
+    }
+    Ok(got)
 }
 
 pub(crate) async fn page(shard: &Shard, mut request: PageRequest) -> Result<Page, LocateError> {
@@ -134,7 +184,9 @@ fn candidates(shard: &Shard, request: &PageRequest, index: LogIndex) -> Option<V
 /// Returns whether a segment is one of Ringway's own.
 fn is_own(entry: &Entry) -> bool {
     let path = entry.path().as_str();
-    entry.is_interim() || crate::tail::is_log_file(path) || crate::segment::is_cut_file(path)
+    entry.is_interim()
+        || crate::state::growing_rules::is_log_file(path)
+        || crate::store::segment::is_cut_file(path)
 }
 
 /// Returns the caller's error for a version that was not read.

@@ -4,14 +4,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::change::{admit_change, spawn_change};
-use crate::cluster::{Capability, LeaseId, LeaseKind};
-use crate::growing::{Advanced, MayWrite};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::shard::Shard;
-use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
-use crate::types::reply::reply;
-use crate::types::tail::TailError;
+use crate::shard::growing::{Advanced, MayWrite};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::shard::types::reply::reply;
+use crate::shard::types::tail::TailError;
+use crate::state::cluster::{Capability, LeaseId, LeaseKind};
 use crate::uring::Core;
 
 /// Seals a growing file. Its registration needs the same leases and placement as every other change.
@@ -26,7 +26,8 @@ pub(crate) async fn seal(
     let until = Core::current().now().plus(options.timeout);
     loop {
         let sealing = Rc::new(shard.tails.prepare_seal(new.clone(), epoch, writer, options.timeout).await?);
-        let ((replier, registered), own) = (reply(), Rc::clone(&sealing));
+        let (replier, registered) = reply();
+        let own = Rc::clone(&sealing);
         spawn_change(admit_change(node, shard.id(), false), replier, async move |shard| {
             shard.commits.seal(&own, options).await
         });
@@ -41,9 +42,11 @@ pub(crate) async fn seal(
 /// Returns the callback that tells whether this node may append: its duty includes writing, and it holds the shard's
 /// writer lease unless that is off.
 pub(crate) fn may_write(duties: Arc<DutyBoard>, shard: &Shard) -> MayWrite {
-    let (node, lease) = (shard.group().node(), LeaseId::of_shard(LeaseKind::Writer, shard.id()));
+    let node = shard.group().node();
+    let lease = LeaseId::of_shard(LeaseKind::Writer, shard.id());
     Arc::new(move || {
-        let (duty, tenure) = (duties.duty(), duties.tenure(lease));
+        let duty = duties.duty();
+        let tenure = duties.tenure(lease);
         match tenure.is_on && duties.held(lease).is_none() {
             _ if !duty.can(Capability::Ingest) => Err(TailError::Duty { duty }),
             // This node may be about to get the lease, or have lost it a moment ago.

@@ -1,10 +1,10 @@
 //! Questions about a member's trash, and the pages that answer them. docs/internals/formats.md has the layouts.
 
-use crate::ids::{Digest, LogIndex, SegmentId, ShardId};
-use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
+use crate::base::ids::{Digest, LogIndex, SegmentId, ShardId};
+use crate::base::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
 use crate::node::state::core_node::CoreNode;
-use crate::segment::{SegmentVersion, TrashNote, TrashState};
-use crate::types::trash::TrashError;
+use crate::shard::types::trash::TrashError;
+use crate::store::segment::{SegmentVersion, TrashNote, TrashState};
 
 /// Question about the trash of one shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,8 +42,8 @@ impl TrashQuestion {
         let word = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
         let number = |at: usize| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
         let id = SegmentId { index: LogIndex(number(12)?), ordinal: word(8)? };
-        let (shard, version) =
-            (ShardId(word(4)?), SegmentVersion { id, root: Digest(bytes.get(28..)?.try_into().ok()?) });
+        let shard = ShardId(word(4)?);
+        let version = SegmentVersion { id, root: Digest(bytes.get(28..)?.try_into().ok()?) };
         match word(0)? {
             0 => Some(Self::List(shard, None)),
             1 => Some(Self::List(shard, Some(version))),
@@ -88,7 +88,8 @@ pub(crate) async fn answer_question(node: &CoreNode, question: &[u8]) -> Result<
 
 fn page(node: &CoreNode, shard: ShardId, after: Option<SegmentVersion>) -> Page {
     let Some(trash) = &node.trash else { return Page::default() };
-    let (mut notes, mut bytes) = (Vec::new(), 0);
+    let mut notes = Vec::new();
+    let mut bytes = 0;
     let has_more = trash.index().look_after(shard, after, &mut |note, state| {
         bytes +=
             note.path.len() + note.labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
@@ -103,8 +104,8 @@ fn page(node: &CoreNode, shard: ShardId, after: Option<SegmentVersion>) -> Page 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::UnixNanos;
-    use crate::segment::TrashCause;
+    use crate::base::ids::UnixNanos;
+    use crate::store::segment::TrashCause;
 
     #[test]
     fn questions_and_pages_read_back_and_no_truncated_question_does() {

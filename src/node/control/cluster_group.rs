@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use super::duties::keeper::begin_keeper;
 use super::serve::serve_questions;
-use crate::broken::{self, Broken};
-use crate::cluster::{Bootstrap, ClusterState, Command, NodeRecord, Outcome, Replicas, Role};
-use crate::config::NodeConfig;
-use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::broken::{self, Broken};
+use crate::base::config::NodeConfig;
+use crate::base::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::node::control::membership::found::name_founding;
 use crate::node::control::membership::reconcile::reconcile_cluster;
 use crate::node::control::placing::lead::lead_placement;
+use crate::node::root::layout::{folder, group_place};
 use crate::node::state::control::{Control, HeardDirectory};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::resolver;
@@ -24,8 +24,8 @@ use crate::node::state::placement::Placement;
 use crate::node::state::placing_board::PlacingBoard;
 use crate::node::state::request::Request;
 use crate::raft::{Group, GroupOptions, GroupRole, MemberState};
-use crate::root::layout::{folder, group_place};
-use crate::types::error::OpenError;
+use crate::shard::types::error::OpenError;
+use crate::state::cluster::{Bootstrap, ClusterState, Command, NodeRecord, Outcome, Replicas, Role};
 use crate::uring::{Core, MailSender, Priority, SendError, sleep};
 
 /// Pause between attempts to reach a member or a leader.
@@ -53,7 +53,8 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
         config: group_config,
     };
     let group = Group::open(options).await.map_err(OpenError::group(&path))?;
-    let (core, refusal) = (Core::current(), Rc::default());
+    let core = Core::current();
+    let refusal = Rc::default();
     let tell = tell_forever(
         group.clone(),
         config.node,

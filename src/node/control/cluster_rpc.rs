@@ -6,20 +6,20 @@
 //!
 //! Requests are rare, so each has a stream of its own.
 
-use crate::cluster::{ClusterState, Command, CommandV2, NodeDirectory, Outcome};
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::ids::{GroupId, LogIndex, Nanos, NodeId};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::wire::{Body, Class, Propose, ProposeReply, Purpose, field_at};
+use crate::net::transport::{Peer, Stream, Transport};
 use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{log_bytes, raise};
 use crate::node::state::request::from_now;
 use crate::raft::{CommandBytes, Group, GroupRole};
-use crate::replica::{Addresses, Attempt};
-use crate::transport::{Peer, Stream, Transport};
-use crate::types::duties::DutyError;
-use crate::types::error::TransferLeaderError;
-use crate::types::reply::Reply;
+use crate::shard::replica::{Addresses, Attempt};
+use crate::shard::types::duties::DutyError;
+use crate::shard::types::error::TransferLeaderError;
+use crate::shard::types::reply::Reply;
+use crate::state::cluster::{ClusterState, Command, CommandV2, NodeDirectory, Outcome};
 use crate::uring::{Core, deadline, sleep};
-use crate::wire::{Body, Class, Propose, ProposeReply, Purpose, field_at};
 
 /// Pause between attempts to reach a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
@@ -116,7 +116,8 @@ fn write_raise(command: CommandV2) -> Vec<u8> {
 
 fn read_raise(bytes: &[u8]) -> Option<CommandV2> {
     let bytes = <&[u8; RAISE_BYTES]>::try_from(bytes).ok()?;
-    let (level, seen) = (u32::from_le_bytes(field_at(bytes, 0)), u64::from_le_bytes(field_at(bytes, 8)));
+    let level = u32::from_le_bytes(field_at(bytes, 0));
+    let seen = u64::from_le_bytes(field_at(bytes, 8));
     Some(CommandV2::RaiseLevel { level, seen: LogIndex(seen) })
 }
 
@@ -127,7 +128,8 @@ async fn propose_bytes(
     request: &[u8],
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
-    let (mut was_sent, mut last) = (false, None);
+    let mut was_sent = false;
+    let mut last = None;
     loop {
         let leader = control.group.watermarks().leader;
         last = leader.or(last);
@@ -207,7 +209,8 @@ pub(crate) async fn hand_over(
 
 fn handed_over(bytes: &[u8]) -> Option<(GroupId, NodeId)> {
     let bytes = <&[u8; HAND_OVER_BYTES]>::try_from(bytes).ok()?;
-    let (group, to) = (u32::from_le_bytes(field_at(bytes, 0)), u64::from_le_bytes(field_at(bytes, 4)));
+    let group = u32::from_le_bytes(field_at(bytes, 0));
+    let to = u64::from_le_bytes(field_at(bytes, 4));
     Some((GroupId(group), NodeId(to)))
 }
 

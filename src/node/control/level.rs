@@ -2,14 +2,14 @@
 //! commits it.
 
 use super::cluster_rpc::NoOutcome;
-use crate::cluster::{CommandV2, Level, Outcome, Refusal};
-use crate::ids::{Nanos, NodeId};
-use crate::limits::FOUNDED_WITHIN;
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::limits::FOUNDED_WITHIN;
 use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{ANSWER_TIMEOUT, Survey};
 use crate::raft::{GroupRole, Member, MemberLevel};
-use crate::types::duties::DutyError;
-use crate::types::members::{LevelError, LowMember};
+use crate::shard::types::duties::DutyError;
+use crate::shard::types::members::{LevelError, LowMember};
+use crate::state::cluster::{CommandV2, Level, Outcome, Refusal};
 use crate::uring::{Core, sleep};
 
 /// Pause before a change of the members is looked at again.
@@ -18,7 +18,8 @@ const RETRY: Nanos = Nanos::from_millis(50);
 /// Raises the cluster's level to the highest one that every member supports, and returns it.
 pub(crate) async fn raise_level(control: &Control, within: Nanos) -> Result<u32, LevelError> {
     let until = Core::current().now().plus(within);
-    let (group, keeper) = (&control.group, &control.levels);
+    let group = &control.group;
+    let keeper = &control.levels;
     loop {
         let Some(due) = Survey::of(group, &control.admission) else {
             let is_founded = group.machine().borrow().cluster().is_some();
@@ -58,7 +59,8 @@ pub(crate) async fn raise_level(control: &Control, within: Nanos) -> Result<u32,
 
 /// Checks that the cluster has a level. Waits for the level of a cluster that was just founded.
 pub(crate) async fn reach_level(control: &Control, level: Level, until: Nanos) -> Result<(), DutyError> {
-    let (group, now) = (&control.group, || Core::current().now());
+    let group = &control.group;
+    let now = || Core::current().now();
     let known = || group.machine().borrow().level();
     if group.members().is_empty() {
         return Err(DutyError::NotFounded);

@@ -12,6 +12,7 @@
 pub(super) mod cluster_group;
 pub(super) mod cluster_rpc;
 pub(crate) mod duties;
+pub(crate) mod keys;
 pub(crate) mod level;
 pub(crate) mod membership;
 pub(crate) mod placing;

@@ -6,19 +6,19 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::cluster_rpc::NoOutcome;
-use crate::cluster::{
-    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level,
-    Outcome, Refusal, Unfit, Way,
-};
-use crate::ids::{Nanos, NodeId, ShardId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_value};
 use crate::node::state::control::Control;
 use crate::node::state::duty_keeper::Verdict;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
-use crate::replica::Attempt;
-use crate::types::duties::{DutyError, GroupReport};
+use crate::shard::replica::Attempt;
+use crate::shard::types::duties::{DutyError, GroupReport};
+use crate::state::cluster::{
+    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level,
+    Outcome, Refusal, Unfit, Way,
+};
 use crate::uring::{Core, deadline, sleep};
-use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_value};
 
 /// Pause between attempts to reach a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
@@ -191,7 +191,8 @@ pub(super) async fn propose_as(
     command: &[u8],
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
-    let (mut was_sent, mut last) = (false, None);
+    let mut was_sent = false;
+    let mut last = None;
     loop {
         let marks = group.watermarks();
         last = marks.leader.or(last);

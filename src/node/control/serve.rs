@@ -6,8 +6,8 @@ use super::duties::member_report::own_report;
 use super::duties::offers::own_offers;
 use super::duties::problems;
 use super::question::{CAPABILITIES, Question, commit_as};
-use crate::cluster::{Capability, Level};
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::wire::encode_value;
 use crate::node::calls::trash::answer_question;
 use crate::node::control::placing::change::set_first_rules;
 use crate::node::control::placing::question::answer_placing;
@@ -16,10 +16,10 @@ use crate::node::control::recovery::survey::answer_survey;
 use crate::node::state::duty_keeper::{DutyKeeper, RequestQueue};
 use crate::node::state::request::ask_core;
 use crate::raft::CommandFormat;
-use crate::types::duties::EngineRequest;
-use crate::types::reply::{NoAnswer, reply};
+use crate::shard::types::duties::EngineRequest;
+use crate::shard::types::reply::{NoAnswer, reply};
+use crate::state::cluster::{Capability, Level};
 use crate::uring::timeout;
-use crate::wire::encode_value;
 
 /// Longest time for which a request of another node waits for the answer of this node's engine.
 const ENGINE_TIMEOUT: Nanos = Nanos::from_secs(60);

@@ -6,12 +6,12 @@
 use std::pin::Pin;
 
 use super::store::delete_stored;
-use crate::ids::ShardId;
-use crate::journal::LogMark;
+use crate::base::ids::ShardId;
+use crate::node::root::layout::{ELSEWHERE, beside, text};
 use crate::node::state::core_node::CoreNode;
-use crate::root::layout::{ELSEWHERE, beside, text};
-use crate::segment::{PRIVATE_FOLDER, TRASH_FOLDER};
 use crate::shard::Shard;
+use crate::store::records::LogMark;
+use crate::store::segment::{PRIVATE_FOLDER, TRASH_FOLDER};
 use crate::uring::{Dir, Errno};
 
 /// Folder with files of unknown origin. It is not deleted unless it is empty.

@@ -18,9 +18,8 @@ use futures_util::FutureExt;
 use super::delete::{delete, may_have_segments};
 use super::open::open_placed;
 use super::switch::switch;
-use crate::broken::{self, Broken};
-use crate::cluster::{Level, MoveReason, Replica, ReplicaChange, ReplicaState};
-use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::membership::reconcile::confirmed;
 use crate::node::control::placing::inquiry::Inquiry;
 use crate::node::control::placing::progress::tell_progress;
@@ -30,7 +29,8 @@ use crate::node::state::placement::Placement;
 use crate::node::state::request::ask_control;
 use crate::raft::Member;
 use crate::shard::Shard;
-use crate::types::reply::Reply;
+use crate::shard::types::reply::Reply;
+use crate::state::cluster::{Level, MoveReason, Replica, ReplicaChange, ReplicaState};
 use crate::uring::{Core, Priority, Semaphore, timeout};
 
 /// Interval between two comparisons without a change.
@@ -130,8 +130,10 @@ pub(crate) async fn follow_placement(node: Rc<CoreNode>) {
         let changed = node.placed.notified();
         for (id, slot) in &slots {
             let Some(mut leftover) = slot.take() else { continue };
-            let (node, id, slot, confirmations) =
-                (Rc::clone(&node), *id, Rc::clone(slot), Rc::clone(&confirmations));
+            let node = Rc::clone(&node);
+            let id = *id;
+            let slot = Rc::clone(slot);
+            let confirmations = Rc::clone(&confirmations);
             let task = Core::current().spawn(Priority::Bulk, async move {
                 settle(&node, id, &mut leftover, &confirmations).await;
                 slot.set(Some(leftover));
@@ -212,18 +214,19 @@ fn deleting(placement: &Placement, node: NodeId, id: ShardId) -> Option<Replica>
 /// Takes the next step towards the deletion of a shard that the confirmed placement `now` has elsewhere.
 async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut Leftover) -> bool {
     let own = node.parts.config.node;
-    let (shard, replica) = (node.shards.get(&id), deleting(now, own, id));
+    let shard = node.shards.get(&id);
+    let replica = deleting(now, own, id);
     if let Some(shard) = &shard {
         let since = replica.map_or(LogIndex(0), |replica| replica.since);
         leftover.inquiry.take_if(|(begun, _)| *begun != since);
         let (_, inquiry) =
             leftover.inquiry.get_or_insert_with(|| (since, Inquiry::new(&shard.replica.problems, id, own)));
         let none = Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
-        let has_files = shard.store().next_held(None).is_some();
+        let has_files = shard.store().inventory.next_held(None).is_some();
         // The removal of a node ends its replicas. If it is added again, its log shows that it has had the shard.
         // Below the level at which the holders answer file by file, it may have the only copy of a file.
         let has_log = shard.group().figures().last.index > LogIndex(0);
-        let has_drafts = shard.store().draft_count() > 0;
+        let has_drafts = shard.store().drafts.draft_count() > 0;
         let has_returned = (has_files || has_drafts) && has_log && now.level >= Level::HOLDINGS;
         if has_returned && has_drafts && replica.is_none() {
             // A draft may be the last copy of an object. Only a member learns which entries name its drafts.
@@ -266,6 +269,9 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
     if let Err(why) = delete(node, id, shard.as_ref()).await {
         let why = format!("its files cannot be deleted: {why}");
         leftover.reporter(node, id).keeps(&why, "repair the disk; the node tries again");
+        // The repair may take any time, and the holders may lose a file meanwhile. So the next attempt asks them again.
+        leftover.is_cleared = false;
+        let _either = timeout(LOOK_INTERVAL, node.placed.notified()).await;
         return true;
     }
     tracing::info!(shard = %id, "other nodes hold the shard; its files were deleted here");
@@ -294,7 +300,8 @@ fn may_delete(
     if broken::is(Broken::CopiesUnasked) {
         return true;
     }
-    let (id, is_exact) = (shard.id(), shard.copies.has_exact_holdings());
+    let id = shard.id();
+    let is_exact = shard.copies.has_exact_holdings();
     if !is_exact && now.level >= Level::HOLDINGS {
         // The shard hears of the level in a moment.
         return false;

@@ -11,14 +11,16 @@ use futures_util::future::join;
 
 use super::delete::{is_elsewhere, is_here};
 use super::place::{found_group, obey};
-use super::store::lock_store;
-use crate::broken::{self, Broken};
-use crate::config::{Direction, Work};
-use crate::ids::ShardId;
-use crate::journal::{LogMark, LogMarkError};
-use crate::manifest::State;
+use super::store::{lock_store, prepare_store};
+use crate::base::broken::{self, Broken};
+use crate::base::config::{Direction, Work};
+use crate::base::ids::ShardId;
+use crate::net::transfer::ServeLimiter;
+use crate::net::transport::Transport;
 use crate::node::control::membership::reconcile::reconcile_shard;
-use crate::node::links::{helpers, neighbours};
+use crate::node::links::{helpers, neighbours, stream_cores};
+use crate::node::root::identity::Identity;
+use crate::node::root::layout::{beside, folder, group_place, text};
 use crate::node::state::admission::PeerAdmission;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::{CoreParts, resolver, shard_times};
@@ -27,14 +29,12 @@ use crate::node::state::request::Request;
 use crate::node::state::test_hooks::Hooks;
 use crate::node::state::unopened::ShardOpenError;
 use crate::raft::{Group, GroupOptions, StoredGroup};
-use crate::replica::Addresses;
-use crate::root::identity::Identity;
-use crate::root::layout::{beside, folder, group_place, text};
-use crate::segment::Trash;
+use crate::shard::replica::Addresses;
+use crate::shard::types::error::OpenError;
 use crate::shard::{HealthOptions, Shard, ShardOptions};
-use crate::transfer::ServeLimiter;
-use crate::transport::Transport;
-use crate::types::error::OpenError;
+use crate::state::manifest::State;
+use crate::store::records::{LogMark, LogMarkError};
+use crate::store::segment::Trash;
 use crate::uring::{Core, Dir, Priority, release_freed_memory};
 
 /// Segments of a core from which the memory is released that its start has freed. That is about 40 bytes a segment.
@@ -59,7 +59,8 @@ pub(crate) async fn open_shards(
     shared @ Shared { shards, .. }: Shared<'_>,
     hooks: &Hooks,
 ) -> Result<(), OpenError> {
-    let (all, mut first) = ((0..parts.config.shards).map(ShardId), None);
+    let all = (0..parts.config.shards).map(ShardId);
+    let mut first = None;
     for id in all.clone().filter(|id| parts.config.core_of(id.group()) == parts.index) {
         if is_elsewhere(root, id).await {
             continue;
@@ -103,7 +104,7 @@ async fn tell_founded(parts: &CoreParts, root: &Dir, id: ShardId) {
 
 /// Releases the memory that a start with many segments has freed.
 pub(crate) fn release_after_large_start(shards: &OpenShards) {
-    let counts = shards.values().filter_map(|shard| shard.store().last_and_count());
+    let counts = shards.values().filter_map(|shard| shard.store().inventory.last_and_count());
     if counts.map(|(_, count)| count).sum::<u64>() >= LARGE_START_SEGMENTS {
         release_freed_memory();
     }
@@ -142,7 +143,8 @@ pub(crate) async fn open_placed(node: &CoreNode, id: ShardId) -> bool {
 }
 
 async fn try_open(node: &CoreNode, id: ShardId) -> Result<Shard, ShardOpenError> {
-    let (config, path) = (&node.parts.config, node.parts.config.shard_dir(id));
+    let config = &node.parts.config;
+    let path = node.parts.config.shard_dir(id);
     is_here(&node.root, id).await.map_err(OpenError::disk(&path))?;
     // Only a start creates a directory of `[segments]`. Its disk may be unmounted for a repair now.
     if !config.segments.contains_key(&id) {
@@ -162,10 +164,12 @@ async fn try_open(node: &CoreNode, id: ShardId) -> Result<Shard, ShardOpenError>
 
 /// Connects an open shard with the leases and with the members of the cluster.
 fn begin_shard(parts: &CoreParts, admission: &Rc<PeerAdmission>, shard: &Shard) {
-    let (id, duties) = (shard.id(), Arc::clone(&parts.duties));
+    let id = shard.id();
+    let duties = Arc::clone(&parts.duties);
     duties.opened(id);
     shard.proposals.on_fence(Rc::new(move |fence| duties.applied(id, fence)));
-    let (known, own) = (Rc::clone(admission), parts.config.node);
+    let known = Rc::clone(admission);
+    let own = parts.config.node;
     shard.serve_holdings(Box::new(move || known.placement().is_some_and(|now| now.refuses_changes(own, id))));
     let reconciling = reconcile_shard(shard.clone(), Rc::clone(admission), parts.cores[0].clone());
     shard.spawn_call(reconciling);
@@ -188,7 +192,8 @@ async fn open_shard(
     load_late_trash(parts, id, trash, shards.is_unopened(id)).await?;
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
-    let (incarnation, scheduler) = (transport.incarnation(), Some(parts.scheduler.clone()));
+    let incarnation = transport.incarnation();
+    let scheduler = Some(parts.scheduler.clone());
     let reading =
         StoredGroup::read(Some(root.clone()), &raft, id.group(), config.node, incarnation, scheduler);
     let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
@@ -197,7 +202,7 @@ async fn open_shard(
         tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");
     }
     tracing::debug!(shard = %id, ?recovery, "the shard's files are recovered");
-    store.give_files_to(parts.owners.of(id));
+    prepare_store(parts, id, &store).await?;
     let stored = stored.map_err(OpenError::group(&path))?;
     let opened = Shard::open(ShardOptions {
         id,
@@ -208,7 +213,7 @@ async fn open_shard(
         transport: transport.clone(),
         addresses: Rc::clone(addresses),
         serve_limiter: Rc::clone(serve_limiter),
-        chunk_cache: Rc::clone(&shards.chunk_cache),
+        chunk_cache: Rc::clone(&shards.read_helper.cache),
         journal: dir,
         scheduler: parts.scheduler.clone(),
         spread: config.transfer.spread,
@@ -218,15 +223,12 @@ async fn open_shard(
         resolver: parts.resolver.clone(),
         pacer: parts.limits.pacer(id, Direction::Receive),
         serving: parts.limits.pacer(id, Direction::Serve),
-        health: HealthOptions {
-            period: parts.scrub_period,
-            pace: parts.limits.pacer(id, Direction::Serve).of(Work::Scrub),
-            own_data: parts.own_data.clone(),
-        },
+        health: health_options(parts, id),
         derive_page: hooks.derive_page(),
         problems: parts.problems.clone(),
     });
     let shard = opened.await.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
+    shard.streams.spread_to(stream_cores(parts));
     let options = GroupOptions {
         group: id.group(),
         node: config.node,
@@ -241,6 +243,14 @@ async fn open_shard(
     shards.return_pins(&shard);
     start_shard(&shard, options, stored, &path).await?;
     Ok(shard)
+}
+
+fn health_options(parts: &CoreParts, id: ShardId) -> HealthOptions {
+    HealthOptions {
+        period: parts.scrub_period,
+        pace: parts.limits.pacer(id, Direction::Serve).of(Work::Scrub),
+        own_data: parts.own_data.clone(),
+    }
 }
 
 /// Reads the trash of a shard whose store is locked, so that its disk is there. The disk may have come after the start

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::cluster::Level;
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::membership::reconcile::confirmed;
+use crate::node::root::shard_generation::{self, PLACED};
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::Request;
-use crate::problems::{Problem, ProblemKind};
 use crate::raft::Member;
-use crate::root::shard_generation::{self, PLACED};
 use crate::shard::Shard;
+use crate::state::cluster::Level;
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Pause between two attempts to have the placement confirmed.

@@ -8,31 +8,31 @@ use std::rc::Rc;
 use super::delete::{is_elsewhere, may_have_segments};
 use super::open::open_placed;
 use super::store::store_options;
-use crate::cluster::{MoveReason, ReplicaChange, ReplicaState, ShardGeneration, TakenLog};
-use crate::ids::{LogIndex, Nanos, ShardId, Term};
-use crate::journal::LogMark;
-use crate::manifest::State;
+use crate::base::ids::{LogIndex, Nanos, ShardId, Term};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::membership::reconcile::confirmed;
 use crate::node::control::placing::progress::tell_progress;
 use crate::node::control::recovery::command::begin_generation;
 use crate::node::control::recovery::survey::survey;
+use crate::node::offline::generation::growing::Plan;
+use crate::node::offline::generation::rewrite::{
+    finish_rename, forget_segments, mark_drafts, new_name, open_store, read_group, write_group,
+};
+use crate::node::offline::generation::taken::Extent;
+use crate::node::offline::growing::StoppedShard;
+use crate::node::offline::stopped_root::{group_aside, open, open_if_there, private_folder, set_aside};
+use crate::node::root::layout::group_place;
+use crate::node::root::shard_generation::{add_to_list, list_name};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::ask_control;
-use crate::offline::generation::growing::Plan;
-use crate::offline::generation::rewrite::{
-    finish_rename, forget_segments, mark_drafts, new_name, open_store, read_group, write_group,
-};
-use crate::offline::generation::taken::Extent;
-use crate::offline::growing::StoppedShard;
-use crate::offline::stopped_root::{group_aside, open, open_if_there, private_folder, set_aside};
-use crate::problems::{Problem, ProblemKind};
 use crate::raft::{LogPosition, StoppedGroup, commands_after, inspect};
-use crate::root::layout::group_place;
-use crate::root::shard_generation::{add_to_list, list_name};
-use crate::segment::{Store, hold};
 use crate::shard::land_logged_files;
-use crate::types::reply::Reply;
+use crate::shard::types::reply::Reply;
+use crate::state::cluster::{MoveReason, ReplicaChange, ReplicaState, ShardGeneration, TakenLog};
+use crate::state::manifest::State;
+use crate::store::records::LogMark;
+use crate::store::segment::{Store, hold};
 use crate::uring::{OpenOptions, sleep};
 
 /// Pause between two attempts to lock the files of a shard that was just closed, and their number.
@@ -54,7 +54,8 @@ pub(crate) async fn switch(node: &CoreNode, id: ShardId, placement: &Placement) 
         Problem::new(ProblemKind::RecoveryWaits, message, remedy).in_shard(id)
     });
     let only_here = node.root.stat_name(&list_name(id)).await.ok().map(|_| {
-        let (config, list) = (&node.parts.config, list_name(id));
+        let config = &node.parts.config;
+        let list = list_name(id);
         let message = format!(
             "the shard was recovered without changes that this node had; {} lists their files, which are in {} or in \
              the quarantine",
@@ -162,8 +163,11 @@ async fn found(
     now: &Placement,
     latest: &ShardGeneration,
 ) -> Result<(), String> {
-    let (config, group, incarnation) = (&node.parts.config, id.group(), node.identity.incarnation);
-    let (at, end) = (position(latest.start), position(latest.taken().end));
+    let config = &node.parts.config;
+    let group = id.group();
+    let incarnation = node.identity.incarnation;
+    let at = position(latest.start);
+    let end = position(latest.taken().end);
     let own = now.nodes.get(&config.node).ok_or("this node is no member")?.member();
     let (above, name) = group_place(config, group);
     let mut state = State::new();
@@ -220,14 +224,14 @@ fn offer_files(node: &CoreNode, shard: ShardId, now: &Placement) -> Result<(), S
     let replica = now.replica(own, shard);
     // A node that has returned with another incarnation has no replica any more.
     let has_none = replica.is_none()
-        && node
-            .shards
-            .get(&shard)
-            .is_some_and(|open| open.store().next_held(None).is_none() && open.store().draft_count() == 0);
+        && node.shards.get(&shard).is_some_and(|open| {
+            open.store().inventory.next_held(None).is_none() && open.store().drafts.draft_count() == 0
+        });
     if now.runs(own, shard) || has_none {
         return Ok(());
     }
-    let (seen, to) = (replica.map_or(LogIndex(0), |replica| replica.since), Some(ReplicaState::Copying));
+    let seen = replica.map_or(LogIndex(0), |replica| replica.since);
+    let to = Some(ReplicaState::Copying);
     let change = ReplicaChange { shard, node: own, seen, to, reason: MoveReason::Rules };
     // If the mailbox is full, the next step asks again.
     let _is_told = tell_progress(&node.parts.cores[0], vec![change]);
@@ -243,10 +247,11 @@ async fn leave(
     start: LogIndex,
     present: &[Extent],
 ) -> Result<(), String> {
-    let (config, group) = (&node.parts.config, id.group());
+    let config = &node.parts.config;
+    let group = id.group();
     let store = open_closed(node, id).await?;
     let (first, mut paths) = later_files(node, id, &store, kept).await?;
-    let later = store.held_after(None).filter(|held| (first..start).contains(&held.id.index));
+    let later = store.inventory.held_after(None).filter(|held| (first..start).contains(&held.id.index));
     paths.extend(later.filter_map(|held| Some(store.record(held.id)?.path.as_str().to_owned())));
     drop(store);
     let mut copies = StoppedShard::own(config, id).copies().await.map_err(text)?;
@@ -294,12 +299,14 @@ async fn later_files(
         Ok(_) | Err(_) => return unknown,
     };
     let kept = Some(kept).filter(|kept| kept.is_comparable(stopped.last().term)).unwrap_or_default();
-    let (end, state) = (position(kept.end), stopped.into_machine());
+    let end = position(kept.end);
+    let state = stopped.into_machine();
     land_logged_files(id, config.node, store, &node.transport, &log, end, &state).await?;
     let (later, is_complete) = commands_after(&log, id.group(), end, &|_, _| Some(())).await.map_err(text)?;
     let first = later.first().map_or(LogIndex(u64::MAX), |(index, ())| *index).min(LogIndex(end.index.0 + 1));
     let first = if is_complete { first } else { beyond_agreed(kept) };
-    let (segments, mut paths) = (open(&config.segments_dir(id)).await.map_err(text)?, BTreeSet::new());
+    let segments = open(&config.segments_dir(id)).await.map_err(text)?;
+    let mut paths = BTreeSet::new();
     for entry in state.entries(None).filter(|entry| entry.id.index >= first) {
         let path = entry.path().as_str();
         if store.is_held(entry.id, entry.root) || segments.open(path, OpenOptions::default()).await.is_ok() {

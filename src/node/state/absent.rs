@@ -2,11 +2,11 @@
 
 use super::core_node::CoreNode;
 use super::request::Need;
-use crate::cluster::{Holders, NotHere, ReplicaState};
-use crate::ids::ShardId;
+use crate::base::ids::ShardId;
 use crate::shard::Shard;
-use crate::types::presence::ShardFailure;
-use crate::types::reply::Replier;
+use crate::shard::types::presence::ShardFailure;
+use crate::shard::types::reply::Replier;
+use crate::state::cluster::{Holders, NotHere, ReplicaState};
 
 impl CoreNode {
     /// Returns a shard if this node takes the call, and the other holders otherwise.
@@ -52,7 +52,8 @@ impl CoreNode {
 
     /// Returns the other holders of a shard, with the reason for which this node does not take a call to it.
     pub(crate) fn holders_of(&self, id: ShardId) -> Holders {
-        let (own, placement) = (self.parts.config.node, self.admission.placement());
+        let own = self.parts.config.node;
+        let placement = self.admission.placement();
         let why = match (self.shards.get(&id), &placement) {
             (Some(_), Some(now)) if now.departing.contains_key(&own) => NotHere::Departing,
             (Some(_), _) => NotHere::Away,

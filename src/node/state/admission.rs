@@ -8,10 +8,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::placement::Placement;
-use crate::cluster::Level;
-use crate::ids::{GroupId, Incarnation, NodeId};
-use crate::limits::NODES_MAX;
-use crate::transport::{PeerIdentity, RefusedCode};
+use crate::base::ids::{GroupId, Incarnation, NodeId};
+use crate::base::limits::NODES_MAX;
+use crate::net::transport::{PeerIdentity, RefusedCode};
+use crate::state::cluster::Level;
 use crate::uring::Notify;
 
 /// Oldest protocol version of the builds that support level 2.
@@ -196,8 +196,8 @@ impl PeerAdmission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ClusterId;
-    use crate::transport::Role;
+    use crate::base::ids::ClusterId;
+    use crate::net::transport::Role;
 
     fn peer(node: u64, dialled: bool) -> PeerIdentity {
         PeerIdentity {
@@ -211,7 +211,8 @@ mod tests {
     }
 
     fn placement() -> Arc<Placement> {
-        let (nodes, leaving) = (BTreeMap::new(), BTreeMap::from([(NodeId(1), Incarnation([7; 16]))]));
+        let nodes = BTreeMap::new();
+        let leaving = BTreeMap::from([(NodeId(1), Incarnation([7; 16]))]);
         Arc::new(Placement {
             nodes,
             leaving,

@@ -11,11 +11,11 @@ use super::duty_keeper::DutyKeeper;
 use super::facts::FactsHeard;
 use super::level_keeper::LevelKeeper;
 use super::placing_board::PlacingBoard;
-use crate::cluster::{ClusterState, NodeDirectory};
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
+use crate::net::transport::Transport;
 use crate::raft::Group;
-use crate::replica::Addresses;
-use crate::transport::Transport;
+use crate::shard::replica::Addresses;
+use crate::state::cluster::{ClusterState, NodeDirectory};
 use crate::uring::Notify;
 
 /// This node's replica of the cluster group, and what the node knows about the other members.

@@ -14,14 +14,14 @@ use super::generation::CurrentGeneration;
 use super::open_shards::OpenShards;
 use super::placement::Moved;
 use super::test_hooks::Hooks;
-use crate::ids::{GroupId, Nanos, NodeId, ShardId};
-use crate::limits::REGISTRAR_STOP_TIMEOUT;
-use crate::problems::ProblemReporter;
-use crate::replica::Addresses;
-use crate::root::identity::Identity;
-use crate::segment::Trash;
-use crate::transfer::{ContentLookup, HelpRequest, Helper, ServeLimiter};
-use crate::transport::Transport;
+use crate::base::ids::{GroupId, Nanos, NodeId, ShardId};
+use crate::base::limits::REGISTRAR_STOP_TIMEOUT;
+use crate::base::problems::ProblemReporter;
+use crate::net::transfer::{ContentLookup, HelpRequest, Helper, ServeLimiter};
+use crate::net::transport::Transport;
+use crate::node::root::identity::Identity;
+use crate::shard::replica::Addresses;
+use crate::store::segment::Trash;
 use crate::uring::{Core, Dir, File, Notify, Priority};
 
 /// Running core of a node.

@@ -6,24 +6,24 @@ use std::sync::Arc;
 use super::duty_board::DutyBoard;
 use super::facts::EngineFacts;
 use super::request::Request;
-use crate::auth::SecretSet;
-use crate::cluster::HealthRules;
-use crate::config::{CONGESTION_AUTO, NodeConfig, RaftConfig};
-use crate::digest::Kernel;
-use crate::host::digests::kernel_of;
-use crate::host::file_owners::FileOwners;
-use crate::ids::{GroupId, Nanos, ShardId};
-use crate::limits::{
+use crate::base::config::{CONGESTION_AUTO, DigestConfig, NodeConfig, RaftConfig};
+use crate::base::digest::{Kernel, UnknownKernel};
+use crate::base::ids::{GroupId, Nanos, ShardId};
+use crate::base::limits::{
     CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT, MAILBOX_MESSAGES_MAX, SCRUB_PERIOD,
 };
-use crate::problems::Problems;
+use crate::base::problems::Problems;
+use crate::net::auth::SecretSet;
+use crate::net::transfer::{Limits, Resolver};
+use crate::node::host::file_owners::FileOwners;
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
-use crate::replica::Addresses;
-use crate::segment::TrashIndex;
 use crate::shard::OwnDataHook;
-use crate::transfer::{Limits, Resolver};
-use crate::types::error::OpenError;
-use crate::types::presence::Presences;
+use crate::shard::replica::Addresses;
+use crate::shard::types::error::OpenError;
+use crate::shard::types::presence::Presences;
+use crate::state::cluster::HealthRules;
+use crate::store::blocking::digests::kernel;
+use crate::store::segment::TrashIndex;
 use crate::uring::{Congestion, MailReceiver, MailSender, WriteScheduler, mailbox};
 
 /// Name in `status` of a core that has its own thread.
@@ -55,6 +55,8 @@ pub(crate) struct CoreParts {
     pub(crate) formerly_watched: Vec<ShardId>,
     /// Whether a storage engine may write to the segments' folders.
     pub(crate) may_have_engine: bool,
+    /// Whether the node has the handles that a watcher or an adapter needs. A node without threads has none.
+    pub(crate) has_handles: bool,
     /// Owners of the files that land with attributes.
     pub(crate) owners: FileOwners,
     /// Silence after which this node, as the cluster's leader, takes a member for unhealthy or dead.
@@ -103,6 +105,7 @@ impl CoreParts {
             removes_deleted: false,
             formerly_watched: Vec::new(),
             may_have_engine: true,
+            has_handles: false,
             owners: FileOwners::default(),
             health_rules: HealthRules::default(),
             first_copies: 0,
@@ -184,10 +187,18 @@ pub(crate) fn group_config(raft: &RaftConfig) -> GroupConfig {
     }
 }
 
+/// Returns the digest kernel of a node: the one that its configuration names, or the fastest.
+fn kernel_of(config: DigestConfig) -> Result<Kernel, OpenError> {
+    let Some(name) = config.kernel else { return Ok(kernel()) };
+    let bad = |why: String| OpenError::Core { why };
+    let kernel: Kernel = name.parse().map_err(|error: UnknownKernel| bad(error.to_string()))?;
+    kernel.require().map_err(|error| bad(error.to_string()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::CONGESTION_CONTROLS;
+    use crate::base::config::CONGESTION_CONTROLS;
 
     #[test]
     fn only_many_groups_on_a_core_stretch_the_times() {

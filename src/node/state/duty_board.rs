@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::section::Section;
-use crate::broken::{self, Broken};
-use crate::cluster::{ClusterState, Duty, LeaseId, LeaseKind, ReplicaState, Role, ShardReplicas};
-use crate::ids::{Nanos, NodeId, ShardId};
-use crate::manifest::Fence;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::state::cluster::{
+    ClusterState, Duty, LeaseId, LeaseKind, OfferedDirectory, ReplicaState, Role, ShardReplicas,
+};
+use crate::state::manifest::Fence;
 use crate::uring::boot_time;
 
 /// Rights of this node. The default value allows everything.
@@ -31,10 +33,19 @@ struct State {
     confirmed: Option<(Nanos, Nanos)>,
     shards: Vec<ShardState>,
     sections: BTreeMap<ShardId, Section>,
+    /// Directories of the shards for which only other nodes have a section. `None` if no program looks at them.
+    followed: Option<BTreeMap<ShardId, Followed>>,
     replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
     /// Nodes that never vote, and so hold every shard.
     non_voters: Vec<NodeId>,
     duty: Duty,
+}
+
+#[derive(Debug, Default)]
+struct Followed {
+    directory: OfferedDirectory,
+    /// Whether a leader has asked since the last look.
+    is_asked: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,6 +116,38 @@ impl DutyBoard {
         let mut state = self.lock();
         let is_held = state.held(LeaseId::writer(shard), self.age(&state)).is_some();
         Some(call(state.sections.get_mut(&shard)?, is_held))
+    }
+
+    /// Notes that a program looks at the directories without a section, before the node starts.
+    pub(crate) fn look_at_followed(&self) {
+        self.lock().followed = Some(BTreeMap::new());
+    }
+
+    /// Returns the state of a directory without a section, and asks the program for the next look.
+    pub(crate) fn ask_followed(&self, shard: ShardId) -> OfferedDirectory {
+        let mut state = self.lock();
+        let Some(followed) = &mut state.followed else { return OfferedDirectory::Empty };
+        let one = followed.entry(shard).or_default();
+        one.is_asked = true;
+        one.directory
+    }
+
+    /// Returns whether a look at such a directory is asked for. Otherwise its state is forgotten, as it gets old.
+    pub(crate) fn is_followed_asked(&self, shard: ShardId) -> bool {
+        let mut state = self.lock();
+        let Some(followed) = &mut state.followed else { return false };
+        let is_asked = followed.get(&shard).is_some_and(|one| one.is_asked);
+        if !is_asked {
+            followed.remove(&shard);
+        }
+        is_asked
+    }
+
+    /// Notes the result of that look.
+    pub(crate) fn note_followed(&self, shard: ShardId, directory: OfferedDirectory) {
+        if let Some(followed) = &mut self.lock().followed {
+            followed.insert(shard, Followed { directory, is_asked: false });
+        }
     }
 
     /// Returns the board of a simulated node.
@@ -281,7 +324,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::Right;
+    use crate::state::manifest::Right;
 
     const FENCE: Fence = Fence {
         writer: Right { epoch: 3, holder: NodeId(1) },
@@ -302,7 +345,8 @@ mod tests {
 
     #[test]
     fn a_lease_ends_by_the_clock_even_if_nothing_ends_it() {
-        let (id, minute) = (LeaseId::of_shard(LeaseKind::Writer, ShardId(0)), Nanos::from_secs(60));
+        let id = LeaseId::of_shard(LeaseKind::Writer, ShardId(0));
+        let minute = Nanos::from_secs(60);
         let board = board(minute, false);
         assert_eq!(board.held(id), None);
         board.confirmed(Some(Nanos(0)));
@@ -314,7 +358,8 @@ mod tests {
 
     #[test]
     fn a_change_needs_the_fence_of_its_own_shard_while_the_lease_is_on() {
-        let (first, second) = (ShardId(0), ShardId(1));
+        let first = ShardId(0);
+        let second = ShardId(1);
         assert!(Arc::new(DutyBoard::default()).admit(first, false).expect("no lease").is_none());
         let board = board(Nanos(0), true);
         assert!(board.admit(second, false).is_err());

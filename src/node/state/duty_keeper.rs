@@ -11,11 +11,11 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::core_parts::CoreParts;
 use super::duty_board::DutyBoard;
 use super::placing_board::PlacingBoard;
-use crate::cluster::{ClusterState, LeaseChange, LeaseId, Offers, ShardReplicas};
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId, UnixNanos};
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId, UnixNanos};
 use crate::raft::Group;
-use crate::types::duties::{ClusterEvent, EngineRequest};
-use crate::types::reply::{NoAnswer, Replier};
+use crate::shard::types::duties::{ClusterEvent, EngineRequest};
+use crate::shard::types::reply::{NoAnswer, Replier};
+use crate::state::cluster::{ClusterState, LeaseChange, LeaseId, Offers, ShardReplicas};
 use crate::uring::{Dir, Notify};
 
 /// Number of events that are kept for consumers.
@@ -126,7 +126,8 @@ impl DutyKeeper {
     /// Returns the first event after number `after`, with its own number. Waits until there is one.
     pub(crate) async fn event_after(&self, after: u64) -> (u64, ClusterEvent) {
         let next = || {
-            let (events, gone) = (self.events.borrow(), self.events_gone.get());
+            let events = self.events.borrow();
+            let gone = self.events_gone.get();
             let place = after.max(gone) - gone;
             let event = *events.get(usize::try_from(place).ok()?)?;
             Some((gone + place + 1, event))

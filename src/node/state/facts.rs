@@ -4,12 +4,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::cluster::ClusterState;
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::raft::{CallError, Group, GroupRole, MemberFacts};
-use crate::types::duties::EngineStats;
+use crate::shard::types::duties::EngineStats;
+use crate::state::cluster::ClusterState;
 use crate::uring::{Core, Dir, Priority, sleep};
 
 /// Interval between two questions to the members.
@@ -68,7 +69,11 @@ impl FactsHeard {
 
 /// Facts that this node's engine tells of itself. The handle notes them, and the keeper passes them on to the members.
 #[derive(Debug, Default)]
-pub(crate) struct EngineFacts(Mutex<(String, EngineStats)>);
+pub(crate) struct EngineFacts {
+    told: Mutex<(String, EngineStats)>,
+    /// Whether the operator lets secrets cross plain links beyond loopback.
+    allows_plain_keys: AtomicBool,
+}
 
 impl EngineFacts {
     pub(crate) fn set_client_address(&self, address: String) {
@@ -84,7 +89,15 @@ impl EngineFacts {
         self.lock().clone()
     }
 
+    pub(crate) fn allow_plain_keys(&self, is_allowed: bool) {
+        self.allows_plain_keys.store(is_allowed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn allows_plain_keys(&self) -> bool {
+        self.allows_plain_keys.load(Ordering::Relaxed)
+    }
+
     fn lock(&self) -> MutexGuard<'_, (String, EngineStats)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,11 +3,11 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::Lineage;
-use crate::ids::NodeId;
-use crate::problems::{Problem, ProblemKind};
-use crate::types::recovery::LeftBehind;
-use crate::types::reply::{NoAnswer, Replier};
+use crate::base::ids::NodeId;
+use crate::base::problems::{Problem, ProblemKind};
+use crate::shard::types::recovery::LeftBehind;
+use crate::shard::types::reply::{NoAnswer, Replier};
+use crate::state::cluster::Lineage;
 use crate::uring::Dir;
 
 /// Generation of a node, and what it knows of others'.

@@ -7,13 +7,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use crate::broken::{self, Broken};
-use crate::cluster::ShardGenerations;
-use crate::ids::{ClusterId, LogIndex, ShardId};
-use crate::problems::ProblemReporter;
-use crate::root::shard_generation::{self, PLACED};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{ClusterId, LogIndex, ShardId};
+use crate::base::problems::ProblemReporter;
+use crate::net::transport::Transport;
+use crate::node::root::shard_generation::{self, PLACED};
 use crate::shard::Shard;
-use crate::transport::Transport;
+use crate::state::cluster::ShardGenerations;
 use crate::uring::{Dir, Errno};
 
 /// Generations of the shards of one core.
@@ -59,7 +59,8 @@ impl GenerationGuard {
 
     /// Lets a shard's group speak or silences it, by the generations that the node knows now.
     pub(crate) fn admit(&self, shard: &Shard, known: Option<&ShardGenerations>) {
-        let (confirmed, own) = (self.confirmed.borrow(), shard.replica.transport.generation());
+        let confirmed = self.confirmed.borrow();
+        let own = shard.replica.transport.generation();
         let both = || confirmed.iter().chain(known).filter_map(|all| all.get(&shard.id()));
         let latest = both().map(|one| (one.id, one.is_begun)).max().unwrap_or((LogIndex(0), true));
         let is_early = own == latest.0 && !latest.1;

@@ -7,15 +7,15 @@ use std::rc::Rc;
 
 use super::admission::PeerAdmission;
 use super::placement::members_of;
-use crate::broken::{self, Broken};
-use crate::cluster::{ClusterState, CommandV2, Level};
-use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::limits::PROPOSE_TIMEOUT;
-use crate::problems::{Problem, ProblemReporter};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::problems::{Problem, ProblemReporter};
+use crate::node::root::identity::Identity;
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole, Member, MemberLevel};
-use crate::replica::Attempt;
-use crate::root::identity::Identity;
-use crate::types::members::{ClusterLevel, LowMember};
+use crate::shard::replica::Attempt;
+use crate::shard::types::members::{ClusterLevel, LowMember};
+use crate::state::cluster::{ClusterState, CommandV2, Level};
 use crate::uring::{Core, Dir, Priority, Semaphore, sleep};
 
 /// Interval between two questions to the members, while the cluster's level is lower than that of this build.
@@ -42,7 +42,8 @@ pub(crate) struct LevelKeeper {
 
 impl LevelKeeper {
     pub(crate) fn new(root: Dir, identity: Identity, supported: Level, raises_new: bool) -> Rc<Self> {
-        let (identity, writing) = (Cell::new(identity), Semaphore::new(1));
+        let identity = Cell::new(identity);
+        let writing = Semaphore::new(1);
         let (is_raising, heard) = Default::default();
         Rc::new(Self { root, identity, supported, raises_new, is_raising, heard, writing })
     }
@@ -79,7 +80,8 @@ impl LevelKeeper {
         let before = self.identity.get();
         let identity = before.promise(&self.root, level).await.map_err(|error| error.to_string())?;
         if identity.level > before.level {
-            let (level, before) = (identity.level, before.level);
+            let level = identity.level;
+            let before = before.level;
             tracing::info!(%level, "this node has promised the level: builds of level {before} refuse its root");
         }
         self.identity.set(identity);
@@ -178,7 +180,9 @@ impl LevelKeeper {
             .members
             .iter()
             .map(|(node, member)| {
-                let (node, member, group) = (*node, member.clone(), group.clone());
+                let node = *node;
+                let member = member.clone();
+                let group = group.clone();
                 core.spawn(Priority::Urgent, async move {
                     match group.level_of(node, &member, promise, ANSWER_TIMEOUT).await {
                         Ok(MemberLevel { promised, .. }) if promised < promise => {

@@ -3,21 +3,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::rc::Rc;
 
 use super::core_parts::CoreParts;
 use super::generation_guard::GenerationGuard;
 use super::unopened::{ShardOpenError, Unopened};
-use crate::cluster::NotHere;
-use crate::ids::{Nanos, ShardId};
-use crate::shard::{ChunkCache, LeftPins, Shard};
+use crate::base::ids::{Nanos, ShardId};
+use crate::shard::{LeftPins, ReadHelper, Shard, StreamHelper};
+use crate::state::cluster::NotHere;
 use crate::uring::{Core, Priority, Task};
 
 /// Shards that are open on one core.
 pub(crate) struct OpenShards {
     /// Generations of the shards' logs.
     pub(crate) guard: GenerationGuard,
-    pub(crate) chunk_cache: Rc<ChunkCache>,
+    pub(crate) read_helper: ReadHelper,
+    pub(crate) stream_helper: StreamHelper,
     open: RefCell<BTreeMap<ShardId, OpenShard>>,
     /// Shards whose last opening has failed.
     unopened: RefCell<BTreeMap<ShardId, Unopened>>,
@@ -35,7 +35,8 @@ impl OpenShards {
     pub(crate) fn new(guard: GenerationGuard) -> Self {
         Self {
             guard,
-            chunk_cache: Rc::default(),
+            read_helper: ReadHelper::default(),
+            stream_helper: StreamHelper::default(),
             open: RefCell::default(),
             unopened: RefCell::default(),
             pins: RefCell::default(),

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::cluster::{
+use crate::base::ids::{Incarnation, NodeId, ShardId};
+use crate::net::transport::RefusedCode;
+use crate::raft::Member;
+use crate::state::cluster::{
     ClusterState, LeaseId, LeaseKind, Level, NodeDirectory, NodeRecord, Replica, ReplicaState, Role,
     ShardGenerations, ShardReplicas,
 };
-use crate::ids::{Incarnation, NodeId, ShardId};
-use crate::manifest::{Fence, Right};
-use crate::raft::Member;
-use crate::transport::RefusedCode;
+use crate::state::manifest::{Fence, Right};
 
 /// Address, incarnation and role of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -196,11 +196,12 @@ fn placed(record: &NodeRecord) -> Option<(NodeId, Placed)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Bootstrap, Command, NodeRecord, Outcome, Replicas, Role};
-    use crate::ids::{ClusterId, LogIndex};
+    use crate::base::ids::{ClusterId, LogIndex};
+    use crate::state::cluster::{Bootstrap, Command, NodeRecord, Outcome, Replicas, Role};
 
     fn record(id: u64, life: u8, role: Role) -> NodeRecord {
-        let (name, address) = (format!("node-{id}"), format!("10.0.0.{id}:7400"));
+        let name = format!("node-{id}");
+        let address = format!("10.0.0.{id}:7400");
         NodeRecord {
             id: NodeId(id),
             name,

@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use crate::cluster::{ClusterState, Conditions, LeaseId, LeaseKind, MovePlan, ReplicaChange, ReplicaState};
-use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::state::cluster::{
+    ClusterState, Conditions, LeaseId, LeaseKind, MovePlan, ReplicaChange, ReplicaState,
+};
 use crate::uring::Core;
 
 /// Age above which the conditions that the cluster's leader has observed are not used.
@@ -48,7 +50,8 @@ impl PlacingBoard {
 
     /// Returns the groups that this node leads by an operator's choice. A choice ends with the node's leadership.
     pub(crate) fn chosen(&self, leads: impl Fn(ShardId) -> bool) -> Vec<ShardId> {
-        let (chosen, now) = (&mut self.0.borrow_mut().chosen, Core::current().now());
+        let chosen = &mut self.0.borrow_mut().chosen;
+        let now = Core::current().now();
         chosen.retain(|(shard, since)| now.since(*since) < SETTLES_WITHIN || leads(*shard));
         chosen.iter().map(|(shard, _)| *shard).collect()
     }

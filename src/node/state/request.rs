@@ -8,13 +8,13 @@ use std::sync::Arc;
 use super::control::Control;
 use super::core_node::CoreNode;
 use super::placement::Placement;
-use crate::ids::{Nanos, ShardId};
+use crate::base::ids::{Nanos, ShardId};
+use crate::net::transfer::{ContentLookup, HelpRequest};
+use crate::net::transport::HandOver;
 use crate::shard::Shard;
-use crate::transfer::{ContentLookup, HelpRequest};
-use crate::transport::HandOver;
-use crate::types::change::{BatchRequest, ChangeError, Committed};
-use crate::types::presence::ShardFailure;
-use crate::types::reply::{NoAnswer, Replier, Reply, reply};
+use crate::shard::types::change::{BatchRequest, ChangeError, Committed};
+use crate::shard::types::presence::ShardFailure;
+use crate::shard::types::reply::{NoAnswer, Replier, Reply, reply};
 use crate::uring::{Core, MailSender, Priority, SendError as MailError};
 
 /// Work for a core. It must not block.

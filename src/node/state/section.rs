@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use super::duty_board::DutyBoard;
-use crate::cluster::{WRITER_PATIENCE, WriterOffer};
-use crate::ids::{Nanos, ShardId};
+use crate::base::ids::{Nanos, ShardId};
+use crate::state::cluster::{WRITER_PATIENCE, WriterOffer};
 
 /// Guard that delays the hand-over of a shard's writer lease. `Shard::delay_hand_over` returns it.
 #[derive(Debug)]

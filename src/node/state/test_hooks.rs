@@ -5,20 +5,20 @@ use std::rc::Rc;
 
 use super::core_node::CoreNode;
 use super::core_parts::group_config;
-use crate::cluster::{ClusterState, Level};
-use crate::config::RaftConfig;
-use crate::ids::ShardId;
-use crate::limits::{DERIVE_PAGE_ENTRIES, LOOK_FIRST_RECORDS};
-use crate::manifest::State;
+use crate::base::config::RaftConfig;
+use crate::base::ids::ShardId;
+use crate::base::limits::{DERIVE_PAGE_ENTRIES, LOOK_FIRST_RECORDS};
+use crate::base::wire::{PROTOCOL, PROTOCOL_MIN};
+use crate::net::transfer::Limits;
+use crate::net::transport::Transport;
 use crate::raft::{Group, GroupConfig, Hook};
-use crate::segment::{LockedStore, OpenError, Store, StoreOptions};
 use crate::shard::Shard;
-use crate::transfer::Limits;
-use crate::transport::Transport;
-use crate::wire::{PROTOCOL, PROTOCOL_MIN};
+use crate::state::cluster::{ClusterState, Level};
+use crate::state::manifest::State;
+use crate::store::segment::{LockedStore, OpenError, Store, StoreOptions};
 
 #[cfg(feature = "sim")]
-use crate::{raft::Applied, segment::Sabotage};
+use crate::{raft::Applied, store::segment::Sabotage};
 
 /// Observer of the cores of a simulated node.
 #[cfg(feature = "sim")]

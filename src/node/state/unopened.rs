@@ -1,9 +1,9 @@
 //! Record of a shard that this node cannot open: the cause, the remedy, and the time of the next attempt.
 
-use crate::cluster::NotHere;
-use crate::ids::{Nanos, ShardId};
-use crate::problems::{Problem, ProblemKind, ProblemReporter, Problems};
-use crate::types::error::OpenError;
+use crate::base::ids::{Nanos, ShardId};
+use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Problems};
+use crate::shard::types::error::OpenError;
+use crate::state::cluster::NotHere;
 use crate::uring::{Core, Errno};
 
 /// Pause after the first attempt. Each further pause is twice as long.

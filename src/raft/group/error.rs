@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::journal::LogMarkError;
+use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::raft::log::{LogOpenError, LogStopped};
 use crate::raft::network::CallError;
 use crate::raft::snapshot::SnapshotFault;
+use crate::store::records::LogMarkError;
 
 /// Error of opening a group.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -11,8 +11,9 @@ use openraft::Raft;
 use openraft::errors::{InitializeError, RaftError};
 use openraft_rt::WatchReceiver;
 
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
-use crate::limits::PROPOSALS_IN_FLIGHT_MAX;
+use crate::base::ids::{GroupId, LogIndex, Nanos, NodeId};
+use crate::base::limits::PROPOSALS_IN_FLIGHT_MAX;
+use crate::net::transport::Stream;
 use crate::raft::beats::Beats;
 use crate::raft::call::Call;
 use crate::raft::log::{KeepFrom, Log, LogStopped};
@@ -22,7 +23,6 @@ use crate::raft::payload::CommandBytes;
 use crate::raft::serve::Server;
 use crate::raft::state_store::{BeforeReplacingLog, BeforeSnapshot, StateMachineStore};
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
-use crate::transport::Stream;
 use crate::uring::{Core, Notify, Priority, Task, sleep};
 
 use super::error::{BootstrapError, OpenError};
@@ -97,7 +97,8 @@ impl<M: Machine> Group<M> {
         state_store.set_hook(hook);
         let log = Log::open_stored(log, dir, group, own.clone(), scheduler, config.log_file_bytes).await?;
         state_store.follows(&log);
-        let (purged, snapshot) = (log.ends().0, state_store.applied());
+        let purged = log.ends().0;
+        let snapshot = state_store.applied();
         // The log has a task from here on, which a failed opening must not leave behind.
         if purged > snapshot {
             let _nothing_was_written = log.close().await;
@@ -141,7 +142,8 @@ impl<M: Machine> Group<M> {
         let inner = &self.0;
         let watch = pass_on(inner.raft.metrics(), Rc::clone(&inner.changed), Rc::clone(&inner.ended));
         let core = Core::current();
-        let (log, raft) = (inner.log.clone(), inner.raft.clone());
+        let log = inner.log.clone();
+        let raft = inner.raft.clone();
         // openraft only hears of the failures of its own writes, and an idle log's mark is none of them.
         let stop = async move {
             log.failed().await;
@@ -211,6 +213,7 @@ impl<M: Machine> Group<M> {
             raft: inner.raft.clone(),
             state_store: inner.state_store.clone(),
             log: inner.log.clone(),
+            rpc_pool: inner.rpc_pool.clone(),
             config: inner.config,
             changed: Rc::clone(&inner.changed),
             failed: Rc::clone(&inner.snapshots_failed),

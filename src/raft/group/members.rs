@@ -6,8 +6,8 @@ use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError};
 use openraft_rt::WatchReceiver;
 
-use crate::broken::{self, Broken};
-use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Incarnation, Nanos, NodeId};
 use crate::raft::edit::Step;
 use crate::raft::machine::Machine;
 use crate::raft::types::{LogPosition, Member, RaftId, Types};
@@ -215,12 +215,14 @@ impl<M: Machine> Group<M> {
         self.awake().await;
         let voters: Vec<RaftId> =
             self.members().iter().filter(|one| is_voter(one)).map(|one| RaftId::of(one.node.0)).collect();
-        let (begun, committed) = (Core::current().now(), self.watermarks().committed);
+        let begun = Core::current().now();
+        let committed = self.watermarks().committed;
         let own = RaftId::of(self.node().0);
         let have_answered = || {
             let metrics = self.raft().metrics();
             let metrics = metrics.borrow_watched();
-            let (heard, matched) = (metrics.heartbeat.as_ref()?, metrics.replication.as_ref()?);
+            let heard = metrics.heartbeat.as_ref()?;
+            let matched = metrics.replication.as_ref()?;
             let has_answered = |voter: &&RaftId| {
                 let is_heard = heard.get(voter).is_some_and(|at| at.as_ref().is_some_and(|at| at.0 >= begun));
                 let has_all =

@@ -2,6 +2,7 @@
 //!
 //! - `stored` reads a group's files, `handle` opens it, `options` configures it, and `watch` reports its progress.
 //! - `propose` replicates commands, `barrier` makes reads linearizable, and `members` changes the membership.
+//! - `short_barrier` saves a follower of three voters one round trip of its barrier.
 //! - `signs` tells when the other members last answered, and `sleep` lets an idle group sleep.
 //! - `unled` finds voters that reach this follower and not its leader.
 //! - `policy` decides when to write a snapshot.
@@ -18,6 +19,7 @@ mod policy;
 mod problems;
 mod propose;
 mod readmit;
+mod short_barrier;
 mod signs;
 mod sleep;
 mod stopped;
@@ -36,6 +38,7 @@ pub use watch::{GroupFigures, GroupRole, Watermarks};
 
 pub(super) use barrier::leader_barrier;
 pub(super) use node_calls::NodeCalls;
+pub(super) use short_barrier::short_barrier;
 pub(super) use sleep::Sleep;
 pub(super) use unled::Unled;
 pub(super) use watch::MetricsReceiver;

@@ -11,14 +11,14 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use crate::cluster::Level;
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::wire::{CodecError, Reader, Writer};
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
 use crate::raft::network::{CallError, ChannelUse};
 use crate::raft::serve::text;
 use crate::raft::types::{Member, RaftId};
-use crate::wire::{CodecError, Reader, Writer};
+use crate::state::cluster::Level;
 
 use super::handle::Group;
 
@@ -158,7 +158,8 @@ impl<M: Machine> Group<M> {
         question: Vec<u8>,
         within: Nanos,
     ) -> Result<Vec<u8>, CallError> {
-        let (id, member) = (RaftId::of(to.0.0), to.1);
+        let id = RaftId::of(to.0.0);
+        let member = to.1;
         self.rpc_pool().call(id, member, ChannelUse::Snapshots, Call::Query, question, within).await
     }
 

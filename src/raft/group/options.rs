@@ -4,15 +4,15 @@ use std::fmt;
 
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
-use crate::ids::{GroupId, Nanos, NodeId};
-use crate::limits::{
+use crate::base::ids::{GroupId, Nanos, NodeId};
+use crate::base::limits::{
     APPEND_ENTRIES_MAX, ELECTION_MAX_DEFAULT, ELECTION_MIN_DEFAULT, HEARTBEAT_DEFAULT, LOG_ENTRIES_KEPT,
     LOG_FILE_BYTES, SNAPSHOT_LOG_BYTES, SNAPSHOT_LOG_ENTRIES,
 };
+use crate::net::transport::Transport;
 use crate::raft::machine::Machine;
 use crate::raft::network::Resolve;
 use crate::raft::state_store::Hook;
-use crate::transport::Transport;
 use crate::uring::{Dir, WriteScheduler};
 
 /// Arguments of `Group::open`.

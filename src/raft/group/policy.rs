@@ -7,14 +7,15 @@ use std::rc::Rc;
 use openraft::Raft;
 use openraft_rt::WatchReceiver;
 
-use crate::ids::Nanos;
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, LOG_BYTES_KEPT};
+use crate::base::ids::Nanos;
+use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, LOG_BYTES_KEPT};
 use crate::raft::log::{Log, LogFigures};
 use crate::raft::machine::Machine;
+use crate::raft::network::RpcPool;
 use crate::raft::snapshot::SnapshotFault;
 use crate::raft::state_store::StateMachineStore;
 use crate::raft::types::{LogPosition, Types};
-use crate::uring::{Ballast, Notify, sleep, timeout};
+use crate::uring::{Ballast, Core, Notify, sleep, timeout};
 
 use super::options::GroupConfig;
 
@@ -25,12 +26,16 @@ const SNAPSHOT_SHARE: u64 = 4;
 const FILES_DIVISOR: u64 = 16;
 /// Growth of the log from which a snapshot is due while the disk is short of space.
 const SHORT_LOG_BYTES: u64 = 2 * Ballast::FILE_BYTES;
+/// Shortest time from a snapshot to one for a member without room, and that time in durations of a snapshot.
+const RENEWAL_PAUSE_MIN: Nanos = Nanos::from_secs(5);
+const RENEWAL_PAUSE_FACTOR: u64 = 10;
 
 /// State that the policy observes, and handles that it acts on.
 pub(super) struct Policy<M: Machine> {
     pub(super) raft: Raft<Types, StateMachineStore<M>>,
     pub(super) state_store: StateMachineStore<M>,
     pub(super) log: Log,
+    pub(super) rpc_pool: RpcPool,
     pub(super) config: GroupConfig,
     pub(super) changed: Rc<Notify>,
     pub(super) failed: Rc<SnapshotFailures>,
@@ -50,18 +55,24 @@ impl<M: Machine> Policy<M> {
         // Bytes that the log wrote before this task started count, too.
         let mut written = LogFigures::default();
         let mut back_off = BACKOFF_FIRST;
+        let mut renew_at = Nanos(0);
         loop {
             let base = written;
-            if !self.is_due(base) {
+            let is_due = move |this: &Self| this.is_due(base) || this.is_renewal_due(renew_at);
+            if !is_due(&self) {
                 self.failed.last.take();
             }
-            self.changed.until(|| self.is_due(base).then_some(())).await;
+            self.changed.until(|| is_due(&self).then_some(())).await;
             let figures = self.log.figures();
+            let begun = Core::current().now();
             match self.snapshot().await {
                 Ok(()) => {
                     self.failed.last.take();
                     written = figures;
                     back_off = BACKOFF_FIRST;
+                    let now = Core::current().now();
+                    renew_at =
+                        now.plus(RENEWAL_PAUSE_MIN.max(Nanos(now.since(begun).0 * RENEWAL_PAUSE_FACTOR)));
                 }
                 Err(fault) => {
                     self.failed.count.set(self.failed.count.get() + 1);
@@ -77,12 +88,23 @@ impl<M: Machine> Policy<M> {
         let (taken, size) = self.state_store.snapshot().map_or((0, 0), |(point, size)| (point.index.0, size));
         let entries = self.state_store.applied().index.0 - taken;
         let now = self.log.figures();
-        let (bytes, with_files) = (now.bytes - base.bytes, now.bytes_with_files - base.bytes_with_files);
+        let bytes = now.bytes - base.bytes;
+        let with_files = now.bytes_with_files - base.bytes_with_files;
         let weight = bytes - with_files + with_files / FILES_DIVISOR;
         let is_large = bytes >= self.config.snapshot_log_bytes && weight >= size / SNAPSHOT_SHARE;
         // The log's earlier files are the space that it can get.
         let is_in_the_way = now.is_short && now.files > base.files && bytes >= size.max(SHORT_LOG_BYTES);
         entries >= self.config.snapshot_log_entries || (entries > 0 && (is_large || is_in_the_way))
+    }
+
+    /// Returns whether a member has no room for this leader's snapshot. Deletions may have made the state smaller.
+    fn is_renewal_due(&self, not_before: Nanos) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut members = metrics.replication.iter().flat_map(|all| all.keys());
+        members.any(|member| self.rpc_pool.lacks_room(*member))
+            && self.state_store.snapshot().is_some_and(|(point, _)| point < self.state_store.applied())
+            && Core::current().now() >= not_before
     }
 
     /// Writes a snapshot, and makes openraft purge the log entries in it.

@@ -1,11 +1,15 @@
 //! Problems of a group that this node can see by itself. A missing leader and lost members are found by the node.
 
-use crate::ids::LogIndex;
-use crate::problems::{Problem, ProblemKind};
+use crate::base::ids::{LogIndex, Nanos};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::raft::machine::Machine;
+use crate::uring::Core;
 
 use super::handle::Group;
 use super::watch::GroupRole;
+
+/// Time for which the refusal of a snapshot counts. The leader offers it again long before that.
+const REFUSAL_LASTS: Nanos = Nanos::from_secs(5);
 
 impl<M: Machine> Group<M> {
     /// Notes whether a disk of this node hangs. The leader takes the node for silent meanwhile.
@@ -16,6 +20,13 @@ impl<M: Machine> Group<M> {
     /// Returns the commit index that a leader has told last. This node's log may end before it.
     pub(crate) fn leader_committed(&self) -> LogIndex {
         self.server().0.stall.leader_committed.get()
+    }
+
+    /// Returns whether the disk has no room for the log's next file, or for a snapshot from the leader.
+    pub(crate) fn waits_for_room(&self) -> bool {
+        let refused_at = self.server().0.stall.snapshot_refused_at.get();
+        self.log().figures().waits_for_room
+            || refused_at.is_some_and(|at| Core::current().now().since(at) < REFUSAL_LASTS)
     }
 
     /// Returns the present problems of the group's log, snapshots and replication.
@@ -46,7 +57,8 @@ impl<M: Machine> Group<M> {
 
     fn storage_problems(&self) -> Vec<Problem> {
         let full = self.log().figures().waits_for_room.then(|| {
-            let remedy = "free space on the disk of the data root; the log then goes on by itself";
+            let remedy = "free space on the disk of the data root, or delete files that this node has, \
+                 through a majority of other nodes; the log then goes on by itself";
             Problem::new(ProblemKind::LogFull, "the disk is full, and the log takes no entries", remedy)
         });
         let snapshot = self.snapshot_failures().last.borrow().as_ref().map(|fault| {

@@ -3,8 +3,8 @@
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::OneshotResponder;
 
-use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::limits::{ENTRY_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
+use crate::base::limits::{ENTRY_BYTES_MAX, PROPOSALS_IN_FLIGHT_MAX};
 use crate::raft::machine::Machine;
 use crate::raft::payload::CommandBytes;
 use crate::raft::types::{LogPosition, Types};

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::ChangeMembers;
 use openraft_rt::WatchReceiver;
 
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::edit::Step;
 use crate::raft::machine::Machine;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use openraft_rt::WatchReceiver;
 
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
 use crate::raft::network::ChannelUse;
@@ -38,9 +38,12 @@ impl<M: Machine> Group<M> {
                 if !asked.borrow_mut().insert(node) {
                     continue;
                 }
-                let (signs, asked, pool) = (Arc::clone(&signs), Rc::clone(&asked), self.rpc_pool().clone());
+                let signs = Arc::clone(&signs);
+                let asked = Rc::clone(&asked);
+                let pool = self.rpc_pool().clone();
                 drop(Core::current().spawn(Priority::Urgent, async move {
-                    let (to, sign) = (RaftId::of(node.0), own.to_vec());
+                    let to = RaftId::of(node.0);
+                    let sign = own.to_vec();
                     let answer =
                         pool.call(to, &member, ChannelUse::Signs, Call::Sign, sign, signs.silence()).await;
                     if let Some(session) = answer.ok().and_then(|answer| Session::try_from(answer).ok()) {

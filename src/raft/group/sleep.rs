@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::raft::beats::Beats;
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
@@ -162,7 +162,8 @@ impl<M: Machine> Group<M> {
 
     /// Returns whether nothing has happened in the group for this time, and this node leads it.
     fn is_idle(&self, length: Nanos) -> bool {
-        let (sleep, now) = (self.sleep(), Core::current().now());
+        let sleep = self.sleep();
+        let now = Core::current().now();
         let last = self.log_end();
         let marks = self.watermarks();
         let is_quiet = marks.role == GroupRole::Leader
@@ -218,7 +219,8 @@ impl<M: Machine> Group<M> {
         let sleep = Rc::clone(self.sleep());
         // The next look begins a new time of idleness.
         sleep.idle.set(None);
-        let (last, own) = (self.log_end(), signs.session());
+        let last = self.log_end();
+        let own = signs.session();
         let others: Vec<MemberState> =
             self.members().into_iter().filter(|member| member.node != self.node()).collect();
         let watched = signs.watch(others.iter().map(|member| member.node).collect());

@@ -11,8 +11,8 @@ use std::rc::Rc;
 
 use openraft::EntryPayload;
 
-use crate::ids::{GroupId, LogIndex, NodeId};
-use crate::limits::{LOG_BATCH_BYTES_MAX, LOG_FILE_BYTES};
+use crate::base::ids::{GroupId, LogIndex, NodeId};
+use crate::base::limits::{LOG_BATCH_BYTES_MAX, LOG_FILE_BYTES};
 use crate::raft::log::{Log, discard, summary};
 use crate::raft::machine::Machine;
 use crate::raft::own_log::OwnLog;
@@ -46,6 +46,14 @@ impl<M: Machine> StoppedGroup<M> {
         Ok(Self { state_store: read_state(dir, group, |log| log.ends().1).await? })
     }
 
+    /// Reads a group as `read` does, but leaves its log as it is for the opening that follows.
+    pub(crate) async fn peek(dir: &Dir, group: GroupId) -> Result<Self, OpenError> {
+        let state_store = open_state::<M>(dir, group).await?;
+        let log = Log::read_only(dir.clone(), group).await?;
+        read_up_to(&log, &state_store, log.ends().1.index).await?;
+        Ok(Self { state_store })
+    }
+
     /// Returns the position of the last entry; `LogPosition::START` if there is none.
     #[must_use]
     pub fn last(&self) -> LogPosition {
@@ -77,7 +85,8 @@ impl<M: Machine> StoppedGroup<M> {
 /// Returns the error that opening the group would return.
 pub async fn inspect<M: Machine>(dir: &Dir, group: GroupId) -> Result<Inspected, OpenError> {
     let state_store = open_state::<M>(dir, group).await?;
-    let (log, snapshot) = (summary(dir, group).await?, state_store.applied());
+    let log = summary(dir, group).await?;
+    let snapshot = state_store.applied();
     let purged = log.purged;
     if purged > snapshot {
         return Err(OpenError::Gap { snapshot: snapshot.index, purged: purged.index });
@@ -186,7 +195,8 @@ async fn read_up_to<M: Machine>(
     state_store: &StateMachineStore<M>,
     last: LogIndex,
 ) -> Result<(), OpenError> {
-    let ((purged, _), snapshot) = (log.ends(), state_store.applied());
+    let (purged, _) = log.ends();
+    let snapshot = state_store.applied();
     if purged > snapshot {
         return Err(OpenError::Gap { snapshot: snapshot.index, purged: purged.index });
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use futures_util::future::join;
 
-use crate::ids::{GroupId, Incarnation, NodeId};
+use crate::base::ids::{GroupId, Incarnation, NodeId};
 use crate::raft::log::StoredLog;
 use crate::raft::machine::Machine;
 use crate::raft::own_log::OwnLog;

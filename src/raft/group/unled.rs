@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use crate::ids::{Nanos, NodeId};
-use crate::limits::{BRIDGE_KEPT, BRIDGE_PAUSE, UNLED_LEASES};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::limits::{BRIDGE_KEPT, BRIDGE_PAUSE, UNLED_LEASES};
 use crate::raft::machine::Machine;
 use crate::uring::Core;
 
@@ -43,7 +43,8 @@ impl<M: Machine> Group<M> {
     /// Returns whether another voter has missed this follower's leader for some seconds. Call it regularly.
     #[must_use]
     pub fn has_unled_voter(&self) -> bool {
-        let (unled, now) = (&self.server().0.unled, Core::current().now());
+        let unled = &self.server().0.unled;
+        let now = Core::current().now();
         let mut asked = unled.asked.borrow_mut();
         if asked.is_empty() {
             return false;
@@ -66,7 +67,8 @@ impl<M: Machine> Group<M> {
     /// has a reason to ask for the next change then.
     pub async fn leader_to_relieve(&self) -> Option<NodeId> {
         let before = self.watermarks();
-        let (members, within) = (self.members(), Nanos(self.config().election_max.0 * GAP_LEADER_LEASES));
+        let members = self.members();
+        let within = Nanos(self.config().election_max.0 * GAP_LEADER_LEASES);
         let others = members.iter().filter(|member| member.voter && member.node != self.node());
         let answers = join_all(others.map(|voter| self.answers((voter.node, &voter.member), within))).await;
         let is_fit = !answers.contains(&false) && self.read_barrier(within).await.is_ok();

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use openraft::{RaftMetrics, ServerState};
 use openraft_rt::{Watch, WatchReceiver};
 
-use crate::ids::{LogIndex, Nanos, NodeId, Term};
+use crate::base::ids::{LogIndex, Nanos, NodeId, Term};
 use crate::raft::log::LogFigures;
 use crate::raft::runtime::CoreRuntime;
 use crate::raft::types::{LogPosition, Types};

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::ids::{GroupId, LogIndex};
+use crate::base::ids::{GroupId, LogIndex};
 use crate::uring::Errno;
 
 use super::record::RecordFault;

@@ -1,6 +1,6 @@
 //! Names of a log's files, and the steps that create one.
 
-use crate::ids::{GroupId, LogIndex, Term};
+use crate::base::ids::{GroupId, LogIndex, Term};
 use crate::uring::{Ballast, Buffer, Core, Dir, Errno, File, OpenOptions, Reach};
 
 use super::record::{BLOCK_BYTES, Kind, Record, Stamp, head_payload};
@@ -34,6 +34,12 @@ pub(super) struct Active {
     pub(super) offset: u64,
     /// Size that the file has blocks for.
     pub(super) bytes: u64,
+}
+
+impl Active {
+    pub(super) fn has_no_batch(&self) -> bool {
+        self.offset == BLOCK_BYTES as u64
+    }
 }
 
 /// Origin of a new file's blocks.
@@ -159,7 +165,8 @@ pub(super) enum Access {
 
 /// Opens a file with `O_DIRECT`, past the page cache, if the file system supports it.
 pub(super) async fn open(dir: &Dir, name: &str, access: Access) -> Result<File, Errno> {
-    let (write, new) = (access != Access::Read, access == Access::Make);
+    let write = access != Access::Read;
+    let new = access == Access::Make;
     let options = OpenOptions { write, create: new, exclusive: new, direct: true, ..OpenOptions::default() };
     match dir.open(name, options).await {
         Err(Errno::INVALID) => {

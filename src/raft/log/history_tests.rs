@@ -2,10 +2,10 @@
 
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 
-use crate::ids::GroupId;
+use crate::base::ids::GroupId;
+use crate::base::wire::chance::Chance;
 use crate::raft::testing::{on_core, open, scratch};
 use crate::raft::types::{Entry, LogPosition};
-use crate::wire::chance::Chance;
 
 use super::tests::entry;
 use super::*;
@@ -20,10 +20,13 @@ async fn opened(folder: &tempfile::TempDir) -> Result<Log, LogOpenError> {
 #[test]
 fn appends_truncations_and_purges_in_any_order_survive_a_start() {
     for seed in 1..=12 {
-        let (folder, mut chance) = (scratch(), Chance(seed));
+        let folder = scratch();
+        let mut chance = Chance(seed);
         on_core(async {
             let mut log = opened(&folder).await.expect("the log opens");
-            let (mut entries, mut purged, mut term) = (Vec::<Entry>::new(), LogPosition::START, 1);
+            let mut entries = Vec::<Entry>::new();
+            let mut purged = LogPosition::START;
+            let mut term = 1;
             for step in 0..40 {
                 let last = purged.index.0 + entries.len() as u64;
                 match chance.below(6) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::ids::{LogIndex, Term};
+use crate::base::ids::{LogIndex, Term};
 use crate::raft::types::LogPosition;
 
 /// Location of an entry's record.

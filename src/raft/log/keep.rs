@@ -3,7 +3,7 @@
 
 use openraft::EntryPayload;
 
-use crate::ids::LogIndex;
+use crate::base::ids::LogIndex;
 use crate::raft::payload::CommandBytes;
 use crate::raft::types::{Entry, LogPosition};
 
@@ -59,7 +59,8 @@ impl Log {
 
     /// Returns the last entry that does not fit `bytes` together with the later ones up to `last`.
     pub(in crate::raft) fn beyond(&self, last: LogIndex, bytes: u64) -> Option<LogPosition> {
-        let (state, mut sum) = (self.0.state.borrow(), 0);
+        let state = self.0.state.borrow();
+        let mut sum = 0;
         (0..=last.0).rev().map_while(|index| state.index.get(index)).find_map(|(point, spot)| {
             if let Spot::Written(written) = spot {
                 sum += u64::from(written.bytes);

@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::ids::{GroupId, NodeId};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{GroupId, NodeId};
+use crate::base::limits::LOG_FILE_BYTES;
 use crate::raft::own_log::OwnLog;
 use crate::raft::types::LogPosition;
 use crate::uring::{Core, Dir, Priority, WriteScheduler};
@@ -89,6 +90,12 @@ impl Log {
     ) -> Result<Self, LogOpenError> {
         Self::open_stored(StoredLog::read(&dir, group).await?, dir, group, OwnLog::NOBODY, None, file_bytes)
             .await
+    }
+
+    /// Opens the log in `dir` for reading, and changes nothing. This log has no writer, and is dropped without `close`.
+    pub(in crate::raft) async fn read_only(dir: Dir, group: GroupId) -> Result<Self, LogOpenError> {
+        let replay = recovery::read(&dir, group).await?;
+        Ok(Self::new(group, OwnLog::NOBODY, dir, None, LOG_FILE_BYTES, replay, None))
     }
 
     /// Opens a log that was read from `dir`. Its writes pass the device's scheduler, if there is one.

@@ -2,8 +2,8 @@
 
 use std::cell::Cell;
 
-use crate::ids::Nanos;
-use crate::limits::APPEND_TIMEOUT;
+use crate::base::ids::Nanos;
+use crate::base::limits::APPEND_TIMEOUT;
 
 /// Flushes that an append may take. One that begins a new file has about half as many in series.
 const FLUSHES: u64 = 16;

@@ -3,7 +3,7 @@
 
 use std::ops::{Bound, Range, RangeBounds};
 
-use crate::limits::LOG_MAPPINGS_MAX;
+use crate::base::limits::LOG_MAPPINGS_MAX;
 use crate::raft::own_log::OwnLog;
 use crate::raft::payload::CommandBytes;
 use crate::raft::types::{Entry, LogPosition};

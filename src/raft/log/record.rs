@@ -7,10 +7,10 @@
 //! Records are grouped in batches. One write with its flush makes a batch durable. A batch begins on a block
 //! boundary, with a record that holds its number. The writer never writes a durable block again.
 
-use crate::ids::{GroupId, LogIndex, Term};
-use crate::limits::{ENTRY_BYTES_MAX, IO_ALIGNMENT};
+use crate::base::ids::{GroupId, LogIndex, Term};
+use crate::base::limits::{ENTRY_BYTES_MAX, IO_ALIGNMENT};
+use crate::base::wire::field_at;
 use crate::raft::payload::DATE_BYTES;
-use crate::wire::field_at;
 
 /// Size of a record's header in bytes.
 pub(in crate::raft) const HEADER_BYTES: usize = 32;
@@ -327,7 +327,7 @@ fn checksum(record: &[u8], salt: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::page::{hex, vector};
+    use crate::base::wire::page::{hex, vector};
 
     const STAMP: Stamp = Stamp { group: GroupId(7), salt: 0x1234_5678 };
 

@@ -1,7 +1,7 @@
 //! Opens a log in four steps: reads all files, refuses damage, drops the torn tail, and makes the rest durable before
 //! it is trusted.
 
-use crate::ids::GroupId;
+use crate::base::ids::GroupId;
 use crate::uring::{Buffer, Dir, Errno, File};
 
 use super::error::LogOpenError;
@@ -23,7 +23,8 @@ pub(super) async fn read(dir: &Dir, group: GroupId) -> Result<Replay, LogOpenErr
     let names = dir.list().await.map_err(disk("list", "its directory"))?;
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| files::number(&name.bytes)).collect();
     numbers.sort_unstable();
-    let (mut replay, mut bytes) = (Replay::new(), Vec::new());
+    let mut replay = Replay::new();
+    let mut bytes = Vec::new();
     for number in numbers {
         let name = files::name(number);
         // Past the page cache: after a failed flush the cache holds data that the disk does not have.
@@ -64,7 +65,9 @@ pub(super) async fn repair(
     }
     let name = files::name(last.number);
     if last.torn > 0 {
-        let (file, offset, bytes) = (name.as_str(), last.end, last.torn);
+        let file = name.as_str();
+        let offset = last.end;
+        let bytes = last.torn;
         tracing::warn!(
             file,
             offset,
@@ -98,7 +101,12 @@ async fn write_again(file: &File, start: u64, end: u64) -> Result<(), Errno> {
     if count? != bytes {
         return Err(Errno::IO);
     }
-    file.write_at(buffer, 0..bytes, start).await.0
+    match file.write_at(buffer, 0..bytes, start).await.0 {
+        // Only copy on write needs space here, and leaves the old blocks as they are. The direct read has found the
+        // batch in them, and the caller's flush empties the disk's cache.
+        Err(errno) if errno.is_disk_full() && file.is_direct() => Ok(()),
+        written => written,
+    }
 }
 
 async fn seal(dir: &Dir, found: Found) -> Result<(), LogOpenError> {

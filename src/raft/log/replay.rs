@@ -4,7 +4,7 @@
 //! Such a batch was never acknowledged, and recovery removes it. If a later batch exists, the incomplete one was
 //! durable before that batch was written, so the log is damaged.
 
-use crate::ids::{GroupId, LogIndex};
+use crate::base::ids::{GroupId, LogIndex};
 
 use super::error::{Fault, LogOpenError};
 use super::index::{Index, Spot, Written};
@@ -82,7 +82,8 @@ impl Replay {
         self.next_batch = first_batch;
         let reading = Reading { name, bytes, stamp: Stamp { group, salt }, number };
         let mut at = BLOCK_BYTES;
-        let (mut last_batch, mut torn) = (at, 0);
+        let mut last_batch = at;
+        let mut torn = 0;
         while at < bytes.len() {
             match reading.batch(at, self.next_batch) {
                 Ok(batch) => {

@@ -121,7 +121,7 @@ pub(in crate::raft) fn entry_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LogIndex, Term, UnixNanos};
+    use crate::base::ids::{LogIndex, Term, UnixNanos};
 
     #[test]
     fn a_dated_command_reads_back_with_its_format_and_a_record_without_a_valid_date_is_refused() {

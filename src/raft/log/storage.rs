@@ -9,7 +9,7 @@ use futures_util::stream;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
-use crate::limits::LOG_READ_BYTES_MAX;
+use crate::base::limits::LOG_READ_BYTES_MAX;
 use crate::raft::types::{Entry, LogId, LogPosition, Types, Vote};
 
 use super::reader::indexes;

@@ -8,8 +8,8 @@ use std::rc::Rc;
 use openraft::EntryPayload;
 use openraft::storage::IOFlushed;
 
-use crate::ids::{GroupId, LogIndex, Nanos};
-use crate::limits::{LOG_CACHE_BYTES, LOG_PENDING_BYTES_MAX};
+use crate::base::ids::{GroupId, LogIndex, Nanos};
+use crate::base::limits::{LOG_CACHE_BYTES, LOG_PENDING_BYTES_MAX};
 use crate::raft::own_log::OwnLog;
 use crate::raft::slow_votes::SlowVotes;
 use crate::raft::types::{Entry, LogPosition, Types, Vote};
@@ -527,10 +527,11 @@ impl Inner {
 
     pub(super) fn empty_file(&self) -> Option<String> {
         let state = self.state.borrow();
-        // The last file is kept: it begins with the vote and the purge position.
-        let first =
-            state.files.front().filter(|first| state.files.len() > 1 && first.sealed && first.live == 0)?;
-        Some(super::files::name(first.number))
+        let first = state.files.front().filter(|first| first.sealed && first.live == 0)?;
+        // The last file with a batch is kept: it begins with the vote and the purge position.
+        let is_replaced =
+            state.files.iter().skip(1).any(|later| later.bytes > super::record::BLOCK_BYTES as u64);
+        is_replaced.then(|| super::files::name(first.number))
     }
 }
 

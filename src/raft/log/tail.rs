@@ -76,7 +76,7 @@ fn is_zero(tail: &[u8], sector: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{GroupId, LogIndex, Term};
+    use crate::base::ids::{GroupId, LogIndex, Term};
     use crate::raft::log::record::{batch_payload, record_bytes};
 
     const STAMP: Stamp = Stamp { group: GroupId(7), salt: 5 };

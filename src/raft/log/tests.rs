@@ -4,8 +4,8 @@ use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 
-use crate::ids::{GroupId, LogIndex, Nanos, Term};
-use crate::limits::{LOG_BATCH_BYTES_MAX, LOG_FILE_BYTES, LOG_MARK_AFTER};
+use crate::base::ids::{GroupId, LogIndex, Nanos, Term};
+use crate::base::limits::{LOG_BATCH_BYTES_MAX, LOG_FILE_BYTES, LOG_MARK_AFTER};
 use crate::raft::payload::CommandBytes;
 use crate::raft::testing::{on_core, open, scratch};
 use crate::raft::types::{Entry, LogPosition, RaftId, Vote};

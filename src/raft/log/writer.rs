@@ -2,16 +2,17 @@
 //!
 //! A failed write or flush stops the log for good. The writer does not retry: after a failed flush, the kernel may have
 //! dropped the data that it could not write. The writer does wait for disk space for the next file, because that file
-//! holds no data yet.
+//! holds no data yet. A file system that copies on write may lack space even for an allocated block. The writer then
+//! cuts that batch off, and writes it to the next file.
 //!
 //! An idle log writes one more batch, which is empty. This mark proves that the batch before it was durable, so
 //! recovery never takes later rot for a torn write.
 
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, Term};
-use crate::limits::{LOG_BATCH_BYTES_MAX, LOG_MARK_AFTER, LOG_ROOM_INTERVAL};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Term};
+use crate::base::limits::{LOG_BATCH_BYTES_MAX, LOG_MARK_AFTER, LOG_ROOM_INTERVAL};
 use crate::raft::types::{LogPosition, Vote};
 use crate::uring::{Ballast, Buffer, Core, Errno, Priority, sleep, timeout};
 
@@ -25,6 +26,8 @@ use super::store::{Inner, LogFile, Pending, Waiter, What, content_bytes};
 
 /// Size of the buffer that most batches fit into.
 const BUFFER_BYTES: usize = 256 * 1024;
+/// Name of the operation that writes a batch.
+const WRITE: &str = "write";
 
 /// Writes batches until the log is closed or stops.
 pub(super) async fn run(log: Rc<Inner>, active: Option<Active>, next_batch: u64, next_file: u64) {
@@ -109,6 +112,7 @@ fn stop(log: &Inner, why: &LogStopped) {
     let pending = {
         let mut state = log.state.borrow_mut();
         state.stopped = Some(why.clone());
+        state.figures.waits_for_room = false;
         state.pending_bytes = 0;
         std::mem::take(&mut state.pending)
     };
@@ -156,7 +160,8 @@ impl Unwritten {
     fn of(what: &What) -> Option<Self> {
         match what {
             What::Entry { ticket, entry } => {
-                let (point, shape) = (LogPosition::of_entry(entry), Shape::of(entry));
+                let point = LogPosition::of_entry(entry);
+                let shape = Shape::of(entry);
                 let kind = shape.record(point).kind;
                 Some(Self { kind, point, content: Content::Entry(shape), ticket: Some(*ticket) })
             }
@@ -236,15 +241,71 @@ impl Writer {
             if !errno.is_disk_full() || self.log.state.borrow().is_ending {
                 return Err(failed("mark", self.next_file - 1, errno));
             }
+            self.note_full();
             sleep(LOG_ROOM_INTERVAL).await;
         }
+        self.note_room();
         Ok(())
     }
 
+    fn note_full(&self) {
+        if !std::mem::replace(&mut self.log.state.borrow_mut().figures.waits_for_room, true) {
+            tracing::error!(group = %self.log.group, "the disk is full; the log waits for room");
+        }
+    }
+
+    fn note_room(&self) {
+        if std::mem::take(&mut self.log.state.borrow_mut().figures.waits_for_room) {
+            tracing::warn!(group = %self.log.group, "there is room again; the log goes on");
+        }
+    }
+
+    /// Writes a batch, to a new file if the present one has no space for it.
     async fn write(&mut self, batch: &[Pending]) -> Result<(), LogStopped> {
+        let mut is_repeated = false;
+        loop {
+            let refusal = match self.write_once(batch).await {
+                Err(refusal @ LogStopped::Disk { doing: WRITE, errno, .. }) if errno.is_disk_full() => {
+                    refusal
+                }
+                done => return done,
+            };
+            self.cut_refused().await?;
+            if std::mem::replace(&mut is_repeated, true) {
+                if self.log.state.borrow().is_ending {
+                    return Err(refusal);
+                }
+                self.note_full();
+                sleep(LOG_ROOM_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Cuts a refused batch off: no file may have a part of it when the next one begins with its number. A file without
+    /// a batch stays in use if it gets new blocks, or else each attempt would leave one behind.
+    async fn cut_refused(&mut self) -> Result<(), LogStopped> {
+        self.ahead.clear(u64::MAX).await;
+        let active = self.active.take().expect("a file has refused the batch");
+        if active.has_no_batch() {
+            cut(&active).await?;
+            match files::allocate(&active.file, active.offset, active.bytes).await {
+                Ok(()) => {
+                    self.active = Some(active);
+                    return Ok(());
+                }
+                Err(errno) if errno.is_disk_full() => {}
+                Err(errno) => return Err(failed("allocate", active.number, errno)),
+            }
+        }
+        seal(&self.log, active).await
+    }
+
+    async fn write_once(&mut self, batch: &[Pending]) -> Result<(), LogStopped> {
         let mut unwritten: Vec<Unwritten> =
             batch.iter().filter_map(|pending| Unwritten::of(&pending.what)).collect();
-        let is_new = self.make_room(&unwritten).await?;
+        self.make_room(&unwritten).await?;
+        // A start may have found the file without a batch.
+        let is_new = self.active.as_ref().is_some_and(Active::has_no_batch);
         // A new file begins with the state that must outlive the older files: the vote and the purge position at this
         // point of the log.
         if is_new {
@@ -304,13 +365,16 @@ impl Writer {
             self.buffer = Some(buffer);
         }
         if let Err(errno) = written {
-            return Err(failed("write", active.number, errno));
+            return Err(failed(WRITE, active.number, errno));
         }
         let took = core.now().since(begun);
         self.log.pace.note(took);
         let base = active.offset;
         active.offset += padded as u64;
-        self.ahead.go_on(active, padded as u64);
+        // With copy on write, only the first write to an allocated block needs no free space.
+        if !self.log.state.borrow().figures.is_short {
+            self.ahead.go_on(active, padded as u64);
+        }
         self.next_batch += 1;
         let mut state = self.log.state.borrow_mut();
         for (one, (offset, bytes)) in unwritten.iter().zip(spots) {
@@ -335,12 +399,12 @@ impl Writer {
         Ok(())
     }
 
-    /// Ensures that a file has space for the batch. Returns true if the file is new.
-    async fn make_room(&mut self, unwritten: &[Unwritten]) -> Result<bool, LogStopped> {
+    /// Ensures that a file has space for the batch.
+    async fn make_room(&mut self, unwritten: &[Unwritten]) -> Result<(), LogStopped> {
         let state_bytes = 4 * record_bytes(BATCH_BYTES);
         let bytes = (batch_bytes(unwritten) + state_bytes).next_multiple_of(BLOCK_BYTES) as u64;
         if self.active.as_ref().is_some_and(|active| active.offset + bytes <= active.bytes) {
-            return Ok(false);
+            return Ok(());
         }
         let number = self.next_file;
         let made = self.create(number, BLOCK_BYTES as u64 + bytes).await?;
@@ -364,7 +428,7 @@ impl Writer {
         if let Some(full) = self.active.replace(made) {
             seal(log, full).await?;
         }
-        Ok(true)
+        Ok(())
     }
 }
 
@@ -386,20 +450,12 @@ impl Writer {
             log.state.borrow_mut().figures.is_short = bytes < log.file_bytes;
             match made {
                 Err((step, errno)) if lacks_space(&(step, errno)) => {
-                    let mut state = log.state.borrow_mut();
-                    if state.is_ending {
+                    if log.state.borrow().is_ending {
                         return Err(failed(step.doing(), number, errno));
                     }
-                    if !std::mem::replace(&mut state.figures.waits_for_room, true) {
-                        tracing::error!(group = %log.group, "the disk is full; the log waits for room");
-                    }
+                    self.note_full();
                 }
-                made => {
-                    if std::mem::take(&mut log.state.borrow_mut().figures.waits_for_room) && made.is_ok() {
-                        tracing::warn!(group = %log.group, "there is room again; the log goes on");
-                    }
-                    return made.map_err(|(step, errno)| failed(step.doing(), number, errno));
-                }
+                made => return made.map_err(|(step, errno)| failed(step.doing(), number, errno)),
             }
             sleep(LOG_ROOM_INTERVAL).await;
         }
@@ -408,14 +464,18 @@ impl Writer {
 
 /// Truncates a full file to the space that it uses, and marks it as sealed, so that it can be mapped.
 async fn seal(log: &Inner, full: Active) -> Result<(), LogStopped> {
-    let Active { file, number, offset, .. } = full;
-    file.truncate(offset).await.map_err(|errno| failed("cut", number, errno))?;
-    file.sync_data().await.map_err(|errno| failed("flush", number, errno))?;
-    if let Some(file) = log.state.borrow_mut().file_mut(number) {
+    cut(&full).await?;
+    if let Some(file) = log.state.borrow_mut().file_mut(full.number) {
         file.sealed = true;
         file.open = None;
     }
     Ok(())
+}
+
+/// Truncates a file durably to its complete batches.
+async fn cut(Active { file, number, offset, .. }: &Active) -> Result<(), LogStopped> {
+    file.truncate(*offset).await.map_err(|errno| failed("cut", *number, errno))?;
+    file.sync_data().await.map_err(|errno| failed("flush", *number, errno))
 }
 
 /// Returns whether a deliberately broken build skips the flush. It does so for entries only, so votes are still

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use openraft::raft::{AppendError, AppendResult};
 
+use crate::raft::snapshot::NO_ROOM;
 use crate::raft::types::{LogPosition, RaftId, Types, Vote};
 
 /// Last entry that each member acknowledged, in the term of one leader.
@@ -67,6 +68,12 @@ impl Acknowledged {
         all.get(&member).filter(|known| known.vote == Some(vote)).map(|known| known.last).unwrap_or_default()
     }
 
+    /// Returns whether a member has refused a snapshot for lack of room.
+    pub(super) fn lacks_room(&self, member: RaftId) -> bool {
+        let all = self.0.borrow();
+        all.get(&member).and_then(|known| known.refusal.as_ref()).is_some_and(|why| why.contains(NO_ROOM))
+    }
+
     /// Returns the reason for which a member refuses entries or a snapshot.
     pub(super) fn refusal(&self, member: RaftId) -> Option<String> {
         self.0.borrow().get(&member)?.refusal.clone()
@@ -76,7 +83,7 @@ impl Acknowledged {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LogIndex, Term};
+    use crate::base::ids::{LogIndex, Term};
 
     fn at(index: u64) -> LogPosition {
         LogPosition { term: Term(1), index: LogIndex(index) }
@@ -84,8 +91,9 @@ mod tests {
 
     #[test]
     fn a_member_that_lacks_what_it_acknowledged_is_told_from_one_that_lags() {
-        let (all, member, vote) =
-            (Acknowledged::default(), RaftId::of(2), Vote::new_committed(3, RaftId::of(1)));
+        let all = Acknowledged::default();
+        let member = RaftId::of(2);
+        let vote = Vote::new_committed(3, RaftId::of(1));
         let has = |vote, last| all.note(member, vote, at(0), &Ok(at(last).log_id()));
         let lacks = |vote, index| {
             let log_id = at(index).log_id().expect("an entry");
@@ -105,8 +113,9 @@ mod tests {
     /// Under 500 clients, the leader logged that its followers had lost entries.
     #[test]
     fn a_refusal_that_an_acknowledgement_has_overtaken_is_no_loss() {
-        let (all, member, vote) =
-            (Acknowledged::default(), RaftId::of(2), Vote::new_committed(3, RaftId::of(1)));
+        let all = Acknowledged::default();
+        let member = RaftId::of(2);
+        let vote = Vote::new_committed(3, RaftId::of(1));
         let before = all.last(member, vote);
         let refusal = Err(AppendError::Conflict { log_id: at(7).log_id().expect("an entry"), hint: None });
         assert_eq!(all.note(member, vote, before, &Ok(at(7).log_id())), None);

@@ -7,11 +7,11 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 
+use crate::base::wire::{Body, RaftRequest};
+use crate::net::transport::{Stream, StreamError, StreamReceiver, StreamSender};
 use crate::raft::call::Call;
 use crate::raft::rpc::LOG_LOST;
-use crate::transport::{Stream, StreamError, StreamReceiver, StreamSender};
 use crate::uring::{Core, Notify, OneshotReceiver, OneshotSender, Priority, Task, oneshot};
-use crate::wire::{Body, RaftRequest};
 
 use super::error::CallError;
 
@@ -157,16 +157,17 @@ async fn receive(shared: Rc<Shared>, mut receiver: StreamReceiver) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::{Secret, SecretSet};
-    use crate::ids::{ClusterId, GroupId, Incarnation, Nanos, NodeId};
+    use crate::base::ids::{ClusterId, GroupId, Incarnation, Nanos, NodeId};
+    use crate::net::auth::{Secret, SecretSet};
+    use crate::net::transport::{Class, Peer, Purpose, Transport, TransportOptions};
     use crate::raft::testing::on_core;
-    use crate::transport::{Class, Peer, Purpose, Transport, TransportOptions};
     use crate::uring::timeout;
 
     fn transport(node: u64) -> Transport {
         let mut random: [u8; 32] = std::array::from_fn(|place| place as u8 ^ 9);
         let secrets = SecretSet::new(Secret::generate(&mut random).expect("not weak"), None);
-        let (cluster, node) = (Some(ClusterId([3; 16])), Some(NodeId(node)));
+        let cluster = Some(ClusterId([3; 16]));
+        let node = Some(NodeId(node));
         Transport::new(TransportOptions::new(cluster, node, Incarnation([4; 16]), secrets))
     }
 
@@ -175,7 +176,8 @@ mod tests {
     #[test]
     fn calls_that_are_given_up_before_they_leave_are_not_kept() {
         on_core(async {
-            let (ours, theirs) = (transport(1), transport(2));
+            let ours = transport(1);
+            let theirs = transport(2);
             let address = theirs.listen("127.0.0.1:0".parse().expect("an address")).await.expect("a port");
             let peer = Peer { node: Some(NodeId(2)), address };
             let stream =

@@ -14,10 +14,11 @@ use openraft::raft::{
 use openraft::storage::Snapshot;
 use openraft_rt::{AsyncRuntime, Select2};
 
-use crate::ids::{GroupId, Nanos};
-use crate::limits::{
+use crate::base::ids::{GroupId, Nanos};
+use crate::base::limits::{
     APPEND_TIMEOUT, SNAPSHOT_INSTALL_TIMEOUT, SNAPSHOT_PIECE_BYTES_MAX, SNAPSHOT_PIECE_TIMEOUT, VOTE_TIMEOUT,
 };
+use crate::base::wire::CodecError;
 use crate::raft::call::Call;
 use crate::raft::plausible::believed;
 use crate::raft::rpc::{
@@ -28,7 +29,6 @@ use crate::raft::runtime::{CoreRuntime, nanos};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::types::{Leader, LogId, LogPosition, Member, Membership, RaftId, Types, Vote};
 use crate::uring::{Buffer, Core};
-use crate::wire::CodecError;
 
 use super::channel::RpcChannel;
 use super::error::CallError;
@@ -271,7 +271,8 @@ impl RaftNetworkV2<Types> for Client {
         request: TransferLeaderRequest<Types>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let (bytes, kind) = (write_transfer(&request), RPCTypes::TransferLeader);
+        let bytes = write_transfer(&request);
+        let kind = RPCTypes::TransferLeader;
         self.call(ChannelUse::Signs, Call::Transfer, bytes, kind, soft(&option)).await.map(|_taken| Ok(()))
     }
 }

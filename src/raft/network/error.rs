@@ -1,8 +1,8 @@
 //! Errors of calls to other members.
 
-use crate::ids::{Incarnation, Nanos};
-use crate::transport::{DialError, StreamError};
-use crate::wire::CodecError;
+use crate::base::ids::{Incarnation, Nanos};
+use crate::base::wire::CodecError;
+use crate::net::transport::{DialError, StreamError};
 
 /// Reason for which a call to another member failed.
 ///

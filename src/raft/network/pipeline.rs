@@ -12,8 +12,8 @@ use openraft::errors::RPCError;
 use openraft::network::RPCTypes;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 
-use crate::ids::Nanos;
-use crate::limits::APPENDS_IN_FLIGHT_MAX;
+use crate::base::ids::Nanos;
+use crate::base::limits::APPENDS_IN_FLIGHT_MAX;
 use crate::raft::call::Call;
 use crate::raft::rpc::write_append;
 use crate::raft::types::Types;

@@ -8,9 +8,10 @@ use std::rc::Rc;
 
 use openraft::raft::AppendResult;
 
-use crate::broken::{self, Broken};
-use crate::ids::{Nanos, NodeId};
-use crate::limits::APPEND_TIMEOUT;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::limits::APPEND_TIMEOUT;
+use crate::net::transport::{Class, DialError, DialPhase, Peer, Purpose, Transport};
 use crate::raft::beats::Beats;
 use crate::raft::call::Call;
 use crate::raft::log::Log;
@@ -18,7 +19,6 @@ use crate::raft::own_log::{Challenge, OwnLog};
 use crate::raft::rpc::{LogVerdict, write_verdict};
 use crate::raft::slow_votes::SlowVotes;
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
-use crate::transport::{Class, DialError, DialPhase, Peer, Purpose, Transport};
 use crate::uring::{Core, Notify, Priority, deadline};
 
 use super::acknowledged::Acknowledged;
@@ -125,6 +125,11 @@ impl RpcPool {
         self.0.acknowledged.refusal(RaftId::of(node.0))
     }
 
+    /// Returns whether a member has refused a snapshot for lack of room.
+    pub(in crate::raft) fn lacks_room(&self, member: RaftId) -> bool {
+        self.0.acknowledged.lacks_room(member)
+    }
+
     /// Returns the last entry that a member has acknowledged to the leader of `vote`.
     pub(super) fn acknowledged(&self, to: RaftId, vote: Vote) -> LogPosition {
         self.0.acknowledged.last(to, vote)
@@ -148,7 +153,8 @@ impl RpcPool {
 
     /// Tells a member that its log lacks the entry `lost`, which it acknowledged to the leader of `vote`.
     fn tell_reverted(&self, to: RaftId, member: Member, vote: Vote, lost: LogPosition) {
-        let (group, pool) = (self.0.replica.group, self.clone());
+        let group = self.0.replica.group;
+        let pool = self.clone();
         tracing::error!(%group, node = %to, %lost, "a member has lost entries that it had acknowledged");
         drop(Core::current().spawn(Priority::Urgent, async move {
             let verdict = LogVerdict { vote, position: lost, challenge: Challenge::default() };

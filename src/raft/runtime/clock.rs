@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft_rt::Instant;
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::uring::Core;
 
 /// Time on the current core's clock.

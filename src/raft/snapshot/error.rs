@@ -4,6 +4,9 @@ use crate::raft::log::LogStopped;
 use crate::raft::types::LogPosition;
 use crate::uring::Errno;
 
+/// Words by which a leader knows that a member has no room for its snapshot. Every release has them.
+pub(in crate::raft) const NO_ROOM: &str = "the disk has room for";
+
 /// Reason for which a snapshot was not written or not installed.
 ///
 /// The error has no `source()`, because openraft would print the cause a second time.
@@ -58,7 +61,7 @@ pub enum SnapshotFault {
         most: u64,
     },
     /// The announced size exceeds the free disk space.
-    #[error("a snapshot of {bytes} bytes is announced, the disk has room for {available}")]
+    #[error("a snapshot of {bytes} bytes is announced, {NO_ROOM} {available}")]
     NoRoom {
         /// Announced size.
         bytes: u64,

@@ -1,11 +1,11 @@
 //! Format of a snapshot file: records as in the log, with kinds of their own.
 
-use crate::ids::{GroupId, LogIndex, Term};
+use crate::base::ids::{GroupId, LogIndex, Term};
+use crate::base::wire::{CodecError, Reader, Writer};
 use crate::raft::log::record::{Kind, Record, Stamp, record_bytes};
 use crate::raft::members::{read_stored, write_stored};
 use crate::raft::own_log::OwnLog;
 use crate::raft::types::{LogPosition, SnapshotMeta, StoredMembership};
-use crate::wire::{CodecError, Reader, Writer};
 
 /// Position and membership of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

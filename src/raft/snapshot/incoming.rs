@@ -6,8 +6,8 @@
 
 use std::rc::Rc;
 
-use crate::ids::NodeId;
-use crate::limits::SNAPSHOT_PIECE_BYTES_MAX;
+use crate::base::ids::NodeId;
+use crate::base::limits::SNAPSHOT_PIECE_BYTES_MAX;
 use crate::raft::types::LogPosition;
 use crate::uring::{Buffer, Dir, File, OpenOptions, WriteScheduler};
 

@@ -2,8 +2,8 @@
 
 use std::rc::Rc;
 
-use crate::ids::GroupId;
-use crate::limits::ENTRY_BYTES_MAX;
+use crate::base::ids::GroupId;
+use crate::base::limits::ENTRY_BYTES_MAX;
 use crate::raft::log::record::{HEADER_BYTES, Kind, Record, record_bytes};
 use crate::raft::machine::Machine;
 use crate::raft::own_log::OwnLog;

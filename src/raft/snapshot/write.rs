@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::ids::GroupId;
-use crate::limits::{SNAPSHOT_FILES_KEPT, SNAPSHOT_SYNC_BYTES};
+use crate::base::ids::GroupId;
+use crate::base::limits::{SNAPSHOT_FILES_KEPT, SNAPSHOT_SYNC_BYTES};
 use crate::raft::machine::Machine;
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions, WriteScheduler};
 

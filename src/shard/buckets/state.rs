@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::table::{Size, Table, below};
-use crate::broken::{self, Broken};
-use crate::buckets::{BUCKET_SETTINGS, DELETED_BUCKET, KEEP_LABEL, Life, Stamp};
-use crate::cluster::Level;
-use crate::ids::{LogIndex, Nanos};
-use crate::limits::PROPOSE_TIMEOUT;
-use crate::manifest::{Changes, Entry, State};
-use crate::replica::{Proposals, Replica};
-use crate::segment::Past;
+use crate::base::broken::{self, Broken};
+use crate::base::buckets::{BUCKET_SETTINGS, DELETED_BUCKET, KEEP_LABEL, Life, Stamp};
+use crate::base::ids::{LogIndex, Nanos};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::shard::replica::{Proposals, Replica};
+use crate::state::cluster::Level;
+use crate::state::manifest::{Changes, Entry, State};
+use crate::store::segment::Past;
 use crate::uring::{Core, Priority};
 
 /// Pause between two looks whether the log has its time.
@@ -55,11 +55,12 @@ impl Buckets {
             self.cover(from, state.applied());
         }
         let store = self.replica.store.clone();
+        // No start applies the entries of a snapshot again, so their notes are flushed first.
         self.replica.group().before_snapshot(Rc::new(move || {
             let store = store.clone();
             Box::pin(async move {
                 if !broken::is(Broken::NotesOutrun) {
-                    store.save_history().await;
+                    store.trash.save_history().await;
                 }
             })
         }));
@@ -123,6 +124,11 @@ impl Buckets {
         self.table.borrow().sizes.iter().map(|(name, size)| (name.to_string(), *size)).collect()
     }
 
+    /// Returns the bytes of a bucket's keys.
+    pub(crate) fn bytes_of(&self, bucket: &str) -> u64 {
+        self.table.borrow().sizes.get(bucket).map_or(0, |size| size.bytes)
+    }
+
     fn count_anew(&self, state: &State) {
         self.is_following.set(true);
         let table = Table::of(state);
@@ -143,7 +149,7 @@ impl Buckets {
             Some((era, _)) if has_settings || era_before != Some(era) => {
                 let keeps = below(state, BUCKET_SETTINGS)
                     .filter_map(|(name, entry)| Some((name, entry.label(KEEP_LABEL)?.parse().ok()?)));
-                self.replica.store.set_keeps(era, state.applied().0, &BTreeMap::from_iter(keeps));
+                self.replica.store.trash.set_keeps(era, state.applied().0, &BTreeMap::from_iter(keeps));
             }
             Some(_) => {}
         }
@@ -151,7 +157,7 @@ impl Buckets {
 
     fn cover(&self, from: LogIndex, to: LogIndex) {
         if let Some((era, time)) = self.time.get() {
-            self.replica.store.cover_in_trash(era, Stamp { index: from.0, time }, to.0);
+            self.replica.store.trash.cover_in_trash(era, Stamp { index: from.0, time }, to.0);
         }
     }
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::buckets::{BUCKET_RECORDS, bucket_of};
-use crate::manifest::{Changes, Entry, State};
+use crate::base::buckets::{BUCKET_RECORDS, bucket_of};
+use crate::state::manifest::{Changes, Entry, State};
 
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct Table {
@@ -92,9 +92,9 @@ fn size_of(state: &State, bucket: &str) -> Size {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{Digest, LogIndex, NodeId, SessionId, UnixNanos};
-    use crate::manifest::{Batch, Command, Operation, Registration, Tier};
-    use crate::wire::chance::Chance;
+    use crate::base::ids::{Digest, LogIndex, NodeId, SessionId, UnixNanos};
+    use crate::base::wire::chance::Chance;
+    use crate::state::manifest::{Batch, Command, Operation, Registration, Tier};
 
     fn operation(chance: &mut Chance) -> Operation {
         let paths = ["a/1", "a/2", "a/b/3", "ab/1", "b/1", "c", ".ringway-buckets/a", ".ringway-buckets/b"];

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::digest::FileSource;
 use super::pending::Pending;
 use super::state::Commits;
-use crate::journal::{Change, Facts, NewSegment};
-use crate::replica::Prepared;
-use crate::stats::CheckpointStats;
-use crate::types::change::{ChangeError, ChangeOptions, Committed};
-use crate::types::sync::SyncError;
+use crate::base::stats::CheckpointStats;
+use crate::shard::replica::Prepared;
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::sync::SyncError;
+use crate::store::records::{Change, Facts, NewSegment};
 use crate::uring::Core;
 
 /// Folder for the links and copies of a checkpoint. The shard begins no other checkpoint while this value exists.
@@ -44,7 +44,8 @@ impl Commits {
         }
         let hold = Arc::new(());
         *under_way = Arc::downgrade(&hold);
-        let (folder, stats) = (self.replica.store.checkpoints_folder(), Arc::clone(&self.checkpoints));
+        let folder = self.replica.store.private_files.checkpoints_folder();
+        let stats = Arc::clone(&self.checkpoints);
         Some(CheckpointPlace { folder, stats, _hold: hold })
     }
 

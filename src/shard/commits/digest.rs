@@ -3,12 +3,12 @@
 use std::fmt;
 
 use super::state::Commits;
-use crate::ids::{Digest, NodeId};
-use crate::journal::{Change, NewSegment};
-use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
-use crate::replica::FileIdentity;
-use crate::segment::{DigestError, Digested, Identity, Keeping, RelativePath, SmallFile};
-use crate::types::change::ChangeError;
+use crate::base::ids::{Digest, NodeId};
+use crate::shard::replica::FileIdentity;
+use crate::shard::types::change::ChangeError;
+use crate::state::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
+use crate::store::records::{Change, NewSegment};
+use crate::store::segment::{DigestError, Digested, Identity, Keeping, RelativePath, SmallFile};
 use crate::uring::{Core, Semaphore};
 
 /// Paths and roots of digested files whose entry is not committed yet.
@@ -84,22 +84,27 @@ impl Commits {
     ) -> Result<Digested, FileError> {
         let relative = check_path(path)?;
         let refused = |error| FileError::Digest { path: path.to_owned(), error };
-        self.replica.store.check_pins_have_room().map_err(refused)?;
+        self.replica.store.registration.check_pins_have_room().map_err(refused)?;
         let digested = match source {
-            FileSource::File => Box::pin(self.replica.store.digest_with(&relative, with_flat)).await,
+            FileSource::File => {
+                Box::pin(self.replica.store.registration.digest_with(&relative, with_flat)).await
+            }
             FileSource::Among(readers) => {
-                Box::pin(self.replica.store.digest_among(&relative, with_flat, Some(readers))).await
+                Box::pin(self.replica.store.registration.digest_among(&relative, with_flat, Some(readers)))
+                    .await
             }
             FileSource::Captured(name) => {
-                Box::pin(self.replica.store.digest_taken(&relative, name, with_flat)).await
+                Box::pin(self.replica.store.registration.digest_taken(&relative, name, with_flat)).await
             }
             FileSource::Put(name, crc) => {
-                Box::pin(self.replica.store.digest_checked(&relative, name, with_flat, crc)).await
+                Box::pin(self.replica.store.registration.digest_checked(&relative, name, with_flat, crc))
+                    .await
             }
             FileSource::Inline(files, tasks, ordinal) => {
                 let digested = self
                     .replica
                     .store
+                    .registration
                     .digest_small(&relative, with_flat, self.proposals.has_many_batches())
                     .await;
                 digested.map(|(digested, small)| {
@@ -135,9 +140,9 @@ impl Commits {
                 entry.is_some_and(|entry| self.replica.store.is_held(entry.id, entry.root))
             };
             if is_held {
-                self.replica.store.drop_draft(path, *root).await;
+                self.replica.store.pins.drop_draft(path, *root).await;
             } else {
-                self.replica.store.park_draft(path, *root).await;
+                self.replica.store.pins.park_draft(path, *root).await;
             }
         }
     }

@@ -9,16 +9,16 @@ use futures_util::future::{join, join_all};
 
 use super::digest::{Drafts, FileError, FileSource};
 use super::state::Commits;
-use crate::cluster::Level;
-use crate::ids::{Nanos, SegmentId};
-use crate::journal::Change;
-use crate::limits::{CHUNK_LEAVES, INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
-use crate::manifest::{Operation, Refusal, is_hidden};
-use crate::replica::{
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::{CHUNK_LEAVES, INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
+use crate::shard::replica::{
     CONDITIONS_LEVEL, Decision, FileIdentity, Performed, Prepared, Preparing, Recognition, Rules,
 };
-use crate::segment::Keeping;
-use crate::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::state::cluster::Level;
+use crate::state::manifest::{Operation, Refusal, is_hidden};
+use crate::store::records::Change;
+use crate::store::segment::Keeping;
 use crate::uring::{Core, Semaphore, deadline};
 
 /// Wait for a commit after which small files get a draft. Their engine may stop waiting, and delete them.
@@ -58,7 +58,8 @@ impl<'a> Pending<'a> {
                 None => ChangeError::NoLeader { last: replica.group().leader() },
             });
         }
-        let (rights_lost, preparing) = (proposals.rights_lost(), Some(proposals.begin_preparing().await));
+        let rights_lost = proposals.rights_lost();
+        let preparing = Some(proposals.begin_preparing().await);
         let (is_object, drafts, keeping) = Default::default();
         Ok(Self { commits, batch, is_object, drafts, keeping, preparing, rights_lost })
     }
@@ -141,9 +142,9 @@ impl<'a> Pending<'a> {
         let store = &self.commits.replica.store;
         for (path, root) in &self.drafts {
             if *error == ChangeError::OutcomeUnknown && !is_hidden(path.as_str()) {
-                store.park_draft(path, *root).await;
+                store.pins.park_draft(path, *root).await;
             } else {
-                store.drop_draft(path, *root).await;
+                store.pins.drop_draft(path, *root).await;
             }
         }
     }
@@ -151,7 +152,8 @@ impl<'a> Pending<'a> {
     /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
     /// so that all drafts are known after an error.
     async fn add_many(&mut self, asked: &[Change]) -> Result<(), FileError> {
-        let (commits, readers) = (self.commits, Semaphore::new(READERS_MAX));
+        let commits = self.commits;
+        let readers = Semaphore::new(READERS_MAX);
         let further = REGISTRAR_DIGESTS_MAX..asked.len().min(DIGESTS_MAX);
         let spare = Vec::from_iter(further.map_while(|_| Core::current().spare_descriptors().try_take()));
         for changes in asked.chunks(REGISTRAR_DIGESTS_MAX + spare.len()) {
@@ -227,7 +229,7 @@ impl<'a> Pending<'a> {
 
     async fn keep_all(&mut self) {
         for one in take(&mut self.keeping) {
-            self.commits.replica.store.finish_keeping(one).await;
+            self.commits.replica.store.registration.finish_keeping(one).await;
         }
     }
 

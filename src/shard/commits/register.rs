@@ -3,9 +3,9 @@
 use super::digest::FileSource;
 use super::pending::Pending;
 use super::state::Commits;
-use crate::growing::Sealing;
-use crate::replica::{Prepared, Recognition, Rules};
-use crate::types::change::{BatchRequest, ChangeError, ChangeOptions, Committed};
+use crate::shard::growing::Sealing;
+use crate::shard::replica::{Prepared, Recognition, Rules};
+use crate::shard::types::change::{BatchRequest, ChangeError, ChangeOptions, Committed};
 
 impl Commits {
     /// Applies a batch of changes, and waits for its durability. A repetition of a batch that was applied gets the
@@ -28,7 +28,8 @@ impl Commits {
         sealing: &Sealing,
         options: ChangeOptions,
     ) -> Result<Committed, ChangeError> {
-        let (changes, epoch) = ([sealing.change()], sealing.epoch());
+        let changes = [sealing.change()];
+        let epoch = sealing.epoch();
         let rules = epoch.map_or(Rules::Files, |epoch| Rules::Seal { epoch });
         let mut pending = Pending::begin(self, Prepared { rules, ..Prepared::default() }).await?;
         let added = match epoch {

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
-use crate::replica::{Proposals, Replica};
+use crate::base::stats::CheckpointStats;
+use crate::shard::replica::{Proposals, Replica};
 use crate::shard::replication::Replication;
-use crate::stats::CheckpointStats;
 
 /// Commits the batches of this node.
 pub struct Commits {

@@ -10,14 +10,14 @@ use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::state::{ChangeUnderWay, Copies};
-use crate::broken::{self, Broken};
-use crate::cluster::{Has, Holding, HoldingBuilder, Level};
-use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
-use crate::manifest::Entry;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use crate::base::wire::{decode_value, encode_value};
+use crate::net::transfer::Announced;
 use crate::raft::{Member, MemberState};
-use crate::transfer::Announced;
+use crate::state::cluster::{Has, Holding, HoldingBuilder, Level};
+use crate::state::manifest::Entry;
 use crate::uring::{Core, timeout, yield_now};
-use crate::wire::{decode_value, encode_value};
 
 /// Longest time for which an answer waits for files that are on their way. Under load there are always some.
 const ARRIVAL: Nanos = Nanos::from_secs(1);
@@ -122,10 +122,8 @@ impl Copies {
             let holding = self.holding_of(one.node, &one.member, &question).await?.holding;
             ids.iter().all(|id| holding.has(*id) == Has::Good).then_some(one.node)
         };
-        let (good, sets) = (
-            join_all(self.replica.group().members().into_iter().map(ask)).await,
-            self.replica.group().voter_sets(),
-        );
+        let good = join_all(self.replica.group().members().into_iter().map(ask)).await;
+        let sets = self.replica.group().voter_sets();
         !sets.is_empty()
             && sets
                 .iter()
@@ -181,7 +179,8 @@ impl Copies {
 
     /// Returns whether this node has read all of its files since the first question about a leaving node.
     async fn has_verified(&self, leaving: NodeId) -> bool {
-        let (members, now) = (self.replica.members(), Core::current().now());
+        let members = self.replica.members();
+        let now = Core::current().now();
         let unread = || self.health.unread_segments();
         let count = {
             let mut all = self.verifying.borrow_mut();
@@ -217,9 +216,10 @@ impl Copies {
 
     /// Lets the store notice every file that is gone or has changed. Returns `None` if the disk refuses.
     async fn look_at_all(&self) -> Option<()> {
-        let (mut after, end) = (None, self.replica.store.last_and_count().map(|(last, _)| last));
+        let mut after = None;
+        let end = self.replica.store.inventory.last_and_count().map(|(last, _)| last);
         while after < end {
-            let (Some(last), _) = self.replica.store.look_at_files(after).await.ok()? else { break };
+            let (Some(last), _) = self.replica.store.healing.look_at_files(after).await.ok()? else { break };
             after = Some(last);
             yield_now().await;
         }
@@ -237,7 +237,8 @@ impl Copies {
             |told: &Announced| told.held_to >= index && told.exceptions.iter().all(|at| *at > index.0);
         let _either = timeout(ARRIVAL, self.replica.changed.until(|| latest().filter(has_all))).await;
         let told = latest()?;
-        let (index, mut builder) = (index.min(told.held_to), HoldingBuilder::default());
+        let index = index.min(told.held_to);
+        let mut builder = HoldingBuilder::default();
         let has = |entry: &Entry| match told.holds(entry.id) {
             true => Has::Good,
             // The exception may stand for another file of the batch, or for one that its origin is about to pin.

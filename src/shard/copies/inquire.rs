@@ -10,12 +10,12 @@ use futures_util::future::join_all;
 use super::holdings::{HoldingAnswer, HoldingQuestion, ROUND_TRIP};
 use super::question::{CopyQuestion, CopyVerdict, Departure, Obstacle};
 use super::state::Copies;
-use crate::broken::{self, Broken};
-use crate::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
-use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::limits::PAGE_ENTRIES_MAX;
-use crate::manifest::Entry;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
+use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::raft::{Member, MemberState};
+use crate::state::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
+use crate::state::manifest::Entry;
 use crate::uring::{Core, yield_now};
 
 /// Time without a question after which the next one begins anew. That only makes the question stricter.
@@ -129,7 +129,7 @@ impl Copies {
             due: LogIndex(u64::MAX),
         };
         let mut verdict = CopyVerdict::default();
-        for (count, held) in self.replica.store.held_after(None).enumerate() {
+        for (count, held) in self.replica.store.inventory.held_after(None).enumerate() {
             // The file of a renamed segment stands for the objects that have not landed from it yet.
             if let Some(id) = self.replication.object_awaiting(held.root)
                 && let Fate::Short { good } = evidence.fate(id)
@@ -168,7 +168,8 @@ impl Copies {
     /// Returns the index up to which every voter has to have the node's files: the commit index at the first question
     /// after the node had stopped taking changes.
     fn due_for(&self, node: NodeId, index: LogIndex, has_stopped: bool) -> LogIndex {
-        let (mut all, now) = (self.due.borrow_mut(), Core::current().now());
+        let mut all = self.due.borrow_mut();
+        let now = Core::current().now();
         all.retain(|other, (_, asked)| now.since(*asked) < FORGOTTEN && (has_stopped || *other != node));
         let due = all.get(&node).map_or(index, |(due, _)| *due);
         all.extend(has_stopped.then_some((node, (due, now))));

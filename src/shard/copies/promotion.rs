@@ -7,10 +7,10 @@ use futures_util::future::join_all;
 
 use super::holdings::HoldingQuestion;
 use super::state::{Comparison, Copies};
-use crate::broken::{self, Broken};
-use crate::cluster::Has;
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::raft::MemberState;
+use crate::state::cluster::Has;
 use crate::uring::{Core, Priority};
 
 /// Shortest pause between two comparisons of one learner.
@@ -33,7 +33,8 @@ impl Copies {
         if self.replication.first_denied().is_none_or(|first| first > index || installed.0 + 1 < first.0) {
             return false;
         }
-        let (now, mut learners) = (Core::current().now(), self.learners.borrow_mut());
+        let now = Core::current().now();
+        let mut learners = self.learners.borrow_mut();
         let members = self.replica.members();
         learners
             .retain(|known, last| members.contains(known) && (*known != node || last.of == (life, index)));
@@ -61,14 +62,15 @@ impl Copies {
         let question = HoldingQuestion { index: Some(index), ..HoldingQuestion::default() };
         let answers =
             join_all(members.iter().map(|one| self.holding_of(one.node, &one.member, &question))).await;
-        let (mut learner, mut voters) = (None, Vec::new());
+        let mut learner = None;
+        let mut voters = Vec::new();
         for (one, answer) in members.iter().zip(answers) {
             let holding = answer.map(|answer| answer.holding);
             if is_learner(one) { learner = holding } else { voters.extend(holding) }
         }
         let Some(learner) = learner.filter(|_| voters.len() * 2 >= members.len()) else { return false };
         let mut has_all = true;
-        let mut compare = |entry: &crate::manifest::Entry| {
+        let mut compare = |entry: &crate::state::manifest::Entry| {
             has_all &=
                 learner.has(entry.id) == Has::Good || voters.iter().all(|one| one.has(entry.id) != Has::Good);
         };

@@ -5,7 +5,7 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::ids::{LogIndex, NodeId};
+use crate::base::ids::{LogIndex, NodeId};
 
 /// Largest number of bytes of the paths in one list of a verdict. Each path counts as at least 16.
 const NAMED_BYTES_MAX: u64 = 128 * 1024;

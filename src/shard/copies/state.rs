@@ -4,10 +4,10 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::growing::Tails;
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
-use crate::replica::Replica;
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::shard::growing::Tails;
 use crate::shard::health::Health;
+use crate::shard::replica::Replica;
 use crate::shard::replication::Replication;
 
 /// Owner of the state of the question.
@@ -27,6 +27,9 @@ pub struct Copies {
     /// Number of answered scrubs at which this node has verified its files for each leaving node, and the time of the
     /// last question about that.
     pub(super) verifying: RefCell<BTreeMap<NodeId, (u64, Nanos)>>,
+    /// Applied index at the last look, and the time from which a log that stays there has deleted files searched for.
+    /// There is no time during a search.
+    pub(super) search_due: Cell<(LogIndex, Option<Nanos>)>,
 }
 
 impl Copies {
@@ -44,6 +47,7 @@ impl Copies {
             learners: RefCell::default(),
             due: RefCell::default(),
             verifying: RefCell::default(),
+            search_due: Cell::new((LogIndex(0), Some(Nanos(0)))),
             refuses_changes: OnceCell::default(),
             changes: Rc::default(),
         }

@@ -1,11 +1,11 @@
 //! Encoding of an event (docs/internals/formats.md, section 14). The event's cursor is not part of it: the event file
 //! has the cursor.
 
-use crate::ids::{LogIndex, NodeId, SegmentId};
-use crate::limits::{PATH_BYTES_MAX, REASON_BYTES_MAX};
+use crate::base::ids::{LogIndex, NodeId, SegmentId};
+use crate::base::limits::{PATH_BYTES_MAX, REASON_BYTES_MAX};
+use crate::base::wire::{CodecError, Reader, Writer};
 use crate::raft::GroupRole;
-use crate::types::event::{Event, EventCursor, EventKind, EventSegment};
-use crate::wire::{CodecError, Reader, Writer};
+use crate::shard::types::event::{Event, EventCursor, EventKind, EventSegment};
 
 const REGISTERED: u8 = 1;
 const UPDATED: u8 = 2;
@@ -62,7 +62,8 @@ pub fn encode_event(event: &Event) -> Vec<u8> {
 /// The bytes are not an event.
 pub fn decode_event(bytes: &[u8], cursor: EventCursor) -> Result<Event, CodecError> {
     let mut reader = Reader::new(bytes);
-    let (kind, role) = (reader.u8()?, reader.u8()?);
+    let kind = reader.u8()?;
+    let role = reader.u8()?;
     reader.zeros(2)?;
     let applied = LogIndex(reader.u64()?);
     let leader = Some(NodeId(reader.u64()?)).filter(|node| node.0 != 0);

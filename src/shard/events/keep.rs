@@ -6,12 +6,12 @@ use std::rc::Rc;
 use super::codec::{decode_event, encode_event};
 use super::log::{EventsGone, Local};
 use super::state::{EventWriter, Events};
-use crate::ids::{Nanos, SegmentId};
-use crate::journal::EventBatch;
-use crate::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
-use crate::manifest::State;
-use crate::problems::{Problem, ProblemReporter};
-use crate::types::event::{Event, EventCursor, EventKind};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
+use crate::base::problems::{Problem, ProblemReporter};
+use crate::shard::types::event::{Event, EventCursor, EventKind};
+use crate::state::manifest::State;
+use crate::store::records::EventBatch;
 use crate::uring::{Core, Errno, Priority, sleep, timeout};
 
 /// Pause after a write. Without it, each registration would cost two writes of its own.
@@ -115,7 +115,8 @@ impl Events {
             .changed
             .until(|| (!self.replication.is_deriving() || self.is_last()).then_some(()))
             .await;
-        let (mut is_first, reporter) = (true, self.replica.problems.reporter());
+        let mut is_first = true;
+        let reporter = self.replica.problems.reporter();
         while !self.is_last() {
             let is_due = || (is_first || self.log.borrow().is_unwritten() || self.is_last()).then_some(());
             let done = match timeout(EVENTS_SYNC_INTERVAL, self.replica.changed.until(is_due)).await {

@@ -8,11 +8,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::ids::{LogIndex, SegmentId};
-use crate::journal::{EventsFound, EventsHead};
-use crate::limits::{EVENTS_MAX, EVENTS_UNWRITTEN_MAX};
-use crate::manifest::Entry;
-use crate::types::event::{Event, EventCursor, EventKind, EventSegment};
+use crate::base::ids::{LogIndex, SegmentId};
+use crate::base::limits::{EVENTS_MAX, EVENTS_UNWRITTEN_MAX};
+use crate::shard::types::event::{Event, EventCursor, EventKind, EventSegment};
+use crate::state::manifest::Entry;
+use crate::store::records::{EventsFound, EventsHead};
 
 /// Error: some events after a place are no longer kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

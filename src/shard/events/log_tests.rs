@@ -3,12 +3,13 @@
 use std::rc::Rc;
 
 use super::*;
-use crate::ids::{Digest, NodeId, SessionId, UnixNanos};
-use crate::manifest::{Batch, Command, Operation, Registration, State, Tier};
+use crate::base::ids::{Digest, NodeId, SessionId, UnixNanos};
 use crate::raft::GroupRole;
+use crate::state::manifest::{Batch, Command, Operation, Registration, State, Tier};
 
 fn entry() -> Rc<Entry> {
-    let (mut state, session) = (State::new(), SessionId([1; 16]));
+    let mut state = State::new();
+    let session = SessionId([1; 16]);
     state.apply(LogIndex(1), &Command::OpenSession { session }.encode());
     let registration = Registration {
         path: "a".to_owned(),
@@ -60,7 +61,8 @@ fn found(last: u64, applied: u64, closed: bool) -> Option<EventsFound> {
 
 #[test]
 fn events_are_delivered_only_once_written_and_a_failing_disk_blocks_no_consumer() {
-    let (mut log, entry) = (EventLog::new(2, None), entry());
+    let mut log = EventLog::new(2, None);
+    let entry = entry();
     log.manifest_is_at(LogIndex(1));
     let start = log.end();
     log.begin(LogIndex(2));
@@ -204,7 +206,8 @@ fn a_segment_held_before_its_entry_is_applied_is_reported_with_that_entry() {
 
 #[test]
 fn each_damage_repair_and_loss_is_reported_once() {
-    let (mut log, entry) = (EventLog::new(2, None), entry());
+    let mut log = EventLog::new(2, None);
+    let entry = entry();
     log.manifest_is_at(LogIndex(2));
     let start = log.end();
     log.change_here(&entry, Local::Lost(LogIndex(1)));

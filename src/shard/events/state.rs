@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use super::codec::decode_event;
 use super::log::EventLog;
-use crate::ids::{LogIndex, Nanos};
-use crate::journal::EventFiles;
-use crate::replica::Replica;
+use crate::base::ids::{LogIndex, Nanos};
+use crate::shard::replica::Replica;
 use crate::shard::replication::Replication;
-use crate::types::event::EventCursor;
+use crate::shard::types::event::EventCursor;
+use crate::store::records::EventFiles;
 use crate::uring::{Core, Dir, Errno};
 
 /// State of the task that writes events.

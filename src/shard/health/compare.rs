@@ -4,13 +4,13 @@
 use std::rc::Rc;
 
 use super::state::Health;
-use crate::cluster::Level;
-use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
-use crate::limits::{SUMMARY_BYTES_MAX, SUSPECTS_MAX};
-use crate::manifest::ManifestMark;
-use crate::transport::{Stream, StreamError};
+use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use crate::base::limits::{SUMMARY_BYTES_MAX, SUSPECTS_MAX};
+use crate::base::wire::{Compare, Suspect};
+use crate::net::transport::{Stream, StreamError};
+use crate::state::cluster::Level;
+use crate::state::manifest::ManifestMark;
 use crate::uring::Core;
-use crate::wire::{Compare, Suspect};
 
 /// Level of the cluster from which on these frames are sent. Older builds do not know them.
 const FRAMES_LEVEL: Level = Level(4);

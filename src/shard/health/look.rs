@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use super::scrub::seconds;
 use super::state::Health;
-use crate::ids::{Nanos, SegmentId};
-use crate::problems::{Problem, ProblemKind};
-use crate::segment::Identity;
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::problems::{Problem, ProblemKind};
+use crate::store::segment::Identity;
 use crate::uring::{Core, sleep, yield_now};
 
 /// Pause between two looks.
@@ -31,7 +31,7 @@ impl Health {
             // The pause counts the files of the next look, which may be many more than this one has seen.
             let mut paused = 0;
             loop {
-                let files = self.replica.store.last_and_count().map_or(0, |(_, count)| count);
+                let files = self.replica.store.inventory.last_and_count().map_or(0, |(_, count)| count);
                 let pause = PAUSE_PER_FILE.0.saturating_mul(files).clamp(PAUSE.0, PAUSE_FOR_FILES_MAX.0);
                 let pause = pause.max(took.0.saturating_mul(PAUSE_FACTOR));
                 if pause <= paused {
@@ -45,20 +45,23 @@ impl Health {
 
     /// Looks at every file. Returns a problem if that is not possible.
     async fn look_at_files(self: &Rc<Self>) -> Option<Problem> {
-        let (mut after, mut changed, mut oldest) = (None, BTreeMap::new(), None::<u64>);
+        let mut after = None;
+        let mut changed = BTreeMap::new();
+        let mut oldest = None::<u64>;
         loop {
             let page: Vec<SegmentId> = self
                 .replica
                 .store
+                .inventory
                 .held_after(after)
-                .take(crate::limits::PAGE_ENTRIES_MAX)
+                .take(crate::base::limits::PAGE_ENTRIES_MAX)
                 .map(|held| held.id)
                 .collect();
             let verified = page.iter().filter_map(|id| self.verified_at(*id)).min();
             oldest = oldest.into_iter().chain(verified).min();
             let Some(to) = page.last().copied() else { break };
             while after.is_none_or(|after| after < to) {
-                match self.replica.store.look_at_files(after).await {
+                match self.replica.store.healing.look_at_files(after).await {
                     Ok((Some(last), found)) => {
                         changed
                             .extend(found.into_iter().filter_map(|(id, found)| self.is_changed(id, found)));
@@ -87,6 +90,7 @@ impl Health {
             }
         }
         self.recheck_unavailable().await;
+        self.replication.review_removed().await;
         None
     }
 

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::state::Health;
-use crate::ids::{Nanos, SegmentId};
-use crate::segment::{DiskError, Named};
-use crate::types::absence::MissingFiles;
+use crate::base::ids::{Nanos, SegmentId};
+use crate::shard::types::absence::MissingFiles;
+use crate::store::segment::{DiskError, Named};
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the files that are being fetched.
@@ -23,8 +23,10 @@ impl Health {
         until: Nanos,
     ) -> Result<MissingFiles, DiskError> {
         let store = &self.replica.store;
-        store.reopen_directory(!paths.is_empty()).await?;
-        let (mut done, mut left, mut fetched) = (MissingFiles::default(), paths, BTreeSet::new());
+        store.healing.reopen_directory(!paths.is_empty()).await?;
+        let mut done = MissingFiles::default();
+        let mut left = paths;
+        let mut fetched = BTreeSet::new();
         while !left.is_empty() {
             let is_late = Core::current().now() >= until || self.replica.is_stopped();
             for path in std::mem::take(&mut left) {
@@ -43,7 +45,7 @@ impl Health {
         }
         let folders = done.restored.iter().map(|path| path.rsplit_once('/').map_or("", |(folder, _)| folder));
         for folder in folders.collect::<BTreeSet<_>>() {
-            store.sync_names(folder).await?;
+            store.directory.sync_folder(folder).await?;
         }
         Ok(done)
     }
@@ -60,8 +62,11 @@ impl Health {
         if let Some(why) = self.replication.absence(id) {
             return Err(why.to_string());
         }
-        match store.name_again(id).await.map_err(|error| error.to_string())? {
-            Named::Restored | Named::Present => Ok(true),
+        match store.lander.name_again(id).await.map_err(|error| error.to_string())? {
+            Named::Restored | Named::Present => {
+                store.custody.forget_removal(id);
+                Ok(true)
+            }
             Named::Taken => Err("another file has the path now".to_owned()),
             Named::NoFile => {
                 if store.record(id).is_some() && fetched.insert(id) {

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::ids::SegmentId;
-use crate::segment::Store;
+use crate::base::ids::SegmentId;
+use crate::store::segment::Store;
 
 /// Requested scrubs, in the order of the requests.
 #[derive(Default)]
@@ -44,7 +44,7 @@ impl Requests {
 
     /// Requests all segments that the store has. Returns their number.
     pub(super) fn add_all(&mut self, store: &Store) -> u64 {
-        let Some((last, left)) = store.last_and_count() else { return 0 };
+        let Some((last, left)) = store.inventory.last_and_count() else { return 0 };
         self.0.push_back(Request::All { done: None, last, left });
         left
     }
@@ -59,7 +59,7 @@ impl Requests {
                 Some((Some((id, None)), 1))
             }
             Request::All { done, last, left } => {
-                let Some(id) = store.next_held(*done).filter(|id| id <= last) else {
+                let Some(id) = store.inventory.next_held(*done).filter(|id| id <= last) else {
                     let left = *left;
                     self.0.pop_front();
                     return Some((None, left));

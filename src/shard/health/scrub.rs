@@ -5,12 +5,12 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use super::state::Health;
-use crate::cluster::Level;
-use crate::ids::{Nanos, SegmentId};
-use crate::journal::{read_start, replace};
-use crate::limits::PAGE_ENTRIES_MAX;
-use crate::repair::{ScrubSchedule, VERIFIED, VerifiedTimes};
-use crate::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::PAGE_ENTRIES_MAX;
+use crate::state::cluster::Level;
+use crate::state::health_rules::{ScrubSchedule, VERIFIED, VerifiedTimes};
+use crate::store::records::{read_start, replace};
+use crate::store::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
 use crate::uring::{Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
 /// Level of the cluster from which on the times are written. Older builds do not read them.
@@ -92,8 +92,9 @@ impl Health {
             let age = now.saturating_sub(self.verified_at(id).unwrap_or_default());
             schedule.is_due(Nanos::from_secs(age))
         };
-        let (mut last, mut due) = (cursor, None);
-        for held in self.replica.store.held_after(cursor).take(PAGE_ENTRIES_MAX) {
+        let mut last = cursor;
+        let mut due = None;
+        for held in self.replica.store.inventory.held_after(cursor).take(PAGE_ENTRIES_MAX) {
             if is_due(held.id) {
                 due = Some(held);
                 break;
@@ -110,7 +111,8 @@ impl Health {
             return;
         };
         let total = self.replica.manifest().bytes_total();
-        let (slot, began) = (schedule.slot(held.len, total), core.now());
+        let slot = schedule.slot(held.len, total);
+        let began = core.now();
         while self.is_busy() && core.now().since(began) < slot && !self.replica.is_stopped() {
             self.rest_scrub(IDLE_LOOK).await;
             if !self.asked.borrow().is_empty() {
@@ -136,7 +138,8 @@ impl Health {
         let entry = self.replica.manifest().entry(&id).cloned();
         let registered = entry.and_then(|entry| entry.label(ATTRIBUTES_LABEL).map(|_| entry.sealed_at));
         let landed = registered.unwrap_or(modified).0 / Nanos::SECOND.0;
-        let (read, now) = (self.times.borrow().of(id).unwrap_or_default(), seconds());
+        let read = self.times.borrow().of(id).unwrap_or_default();
+        let now = seconds();
         // A time in the future comes from a wrong clock, and says nothing.
         [landed, read].into_iter().filter(|at| *at <= now).max().or(Some(0))
     }
@@ -154,7 +157,7 @@ impl Health {
             self.figures.borrow_mut().bytes += bytes as u64;
         };
         let began = seconds();
-        let found = self.replica.store.scrub(id, pass).await;
+        let found = self.replica.store.healing.scrub(id, pass).await;
         self.figures.borrow_mut().segments += u64::from(found.is_ok());
         self.unread.borrow_mut().remove(&id);
         match found {

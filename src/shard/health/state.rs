@@ -8,15 +8,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::requests::Requests;
-use crate::ids::{Nanos, NodeId, SegmentId, ShardId};
-use crate::limits::FINDINGS_MAX;
-use crate::repair::{Comparisons, Parted, ScrubSchedule, VerifiedTimes};
-use crate::replica::Replica;
-use crate::segment::Identity;
+use crate::base::ids::{Nanos, NodeId, SegmentId, ShardId};
+use crate::base::limits::FINDINGS_MAX;
+use crate::net::transfer::Pace;
 use crate::shard::events::Events;
+use crate::shard::replica::Replica;
 use crate::shard::replication::Replication;
-use crate::transfer::Pace;
-use crate::types::health::OwnData;
+use crate::shard::types::health::OwnData;
+use crate::state::health_rules::{Comparisons, Parted, ScrubSchedule, VerifiedTimes};
+use crate::store::segment::Identity;
 use crate::uring::{Notify, Priority};
 
 /// Shared [`OwnData`]. A panic of the engine's code does not end the core.
@@ -211,7 +211,7 @@ impl Health {
     /// Returns whether the segment was found damaged here, or its file gone or changed, and is not repaired yet.
     #[must_use]
     pub fn is_damaged(&self, id: SegmentId) -> bool {
-        self.replication.is_repairing(id) || self.replica.store.is_suspect(id)
+        self.replication.is_repairing(id) || self.replica.store.inventory.is_suspect(id)
     }
 
     /// Returns the engine's files on this node whose names have other content than was registered.
@@ -255,7 +255,7 @@ impl Health {
     pub(crate) async fn stop(&self) {
         self.wake.notify();
         self.times_changed.notify();
-        self.replica.store.end_repairs();
+        self.replica.store.files.end_repairs();
         self.write_times().await;
     }
 

@@ -6,16 +6,16 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 
 use super::state::{Hidden, HiddenPaths};
-use crate::cluster::Level;
-use crate::ids::Nanos;
-use crate::journal::Change;
-use crate::manifest::Entry;
-use crate::replica::{FullDisks, Prepared, Rules, disk_failure};
-use crate::segment::DigestError;
+use crate::base::ids::Nanos;
 use crate::shard::commits::{FileError, FileSource, Pending};
-use crate::types::batch::{Batch, Step};
-use crate::types::change::{ChangeError, ChangeOptions, Committed};
-use crate::types::content::{Arrival, PutContent};
+use crate::shard::replica::{FullDisks, Prepared, Rules, disk_failure};
+use crate::shard::types::batch::{Batch, Step};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::content::{Arrival, PutContent};
+use crate::state::cluster::Level;
+use crate::state::manifest::Entry;
+use crate::store::records::Change;
+use crate::store::segment::DigestError;
 use crate::uring;
 
 /// Files of one batch that are written and registered at a time.
@@ -60,13 +60,13 @@ impl Hidden {
         let (arrival, name) = match content {
             PutContent::Bytes(bytes) => (
                 Some(arrival_of(&bytes).await),
-                self.replica.store.create_private(&bytes).await.map_err(disk_failure)?,
+                self.replica.store.private_files.create_private(&bytes).await.map_err(disk_failure)?,
             ),
             PutContent::File(mut file) => (file.arrival.take(), file.into_name()),
             PutContent::Streamed(_) => return Err(ChangeError::NeedsLevel { level: Level::STREAMS.0 }),
         };
         let registered = self.register_hidden(&name, arrival, path, &hidden, compacts, timeout).await;
-        self.replica.store.remove_private(&name).await;
+        self.replica.store.private_files.remove_private(&name).await;
         let entry = self.replica.manifest().by_path(&hidden).cloned();
         match registered {
             // The caller's batch was not sent, so its outcome is not in doubt.
@@ -88,8 +88,8 @@ impl Hidden {
         timeout: Nanos,
     ) -> Result<Committed, ChangeError> {
         let prepared = Prepared { rules: Rules::Objects, compacts, ..Prepared::default() };
-        let (mut pending, changes) =
-            (Pending::begin(&self.commits, prepared).await?, [Change::register(hidden)]);
+        let mut pending = Pending::begin(&self.commits, prepared).await?;
+        let changes = [Change::register(hidden)];
         let source = FileSource::Put(name, arrival.as_ref().map(|arrival| arrival.crc));
         let mut added = pending.add(&changes[0], source).await;
         let mut cause = None;
@@ -98,7 +98,9 @@ impl Hidden {
             if let DigestError::Disk(error) = error {
                 let damaged = arrival.filter(|_| error.errno.0 == libc::EBADMSG);
                 cause = match damaged {
-                    Some(arrival) => Some(arrival.damage.report(&self.replica.store.checkpoints_folder())),
+                    Some(arrival) => {
+                        Some(arrival.damage.report(&self.replica.store.private_files.checkpoints_folder()))
+                    }
                     None => error.is_disk_full().then(|| ChangeError::from(FullDisks::Own)),
                 };
             }

@@ -4,10 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use crate::manifest::hidden_path;
-use crate::replica::{Proposals, Replica};
 use crate::shard::commits::Commits;
+use crate::shard::replica::{Proposals, Replica};
 use crate::shard::replication::Replication;
+use crate::state::manifest::hidden_path;
 use crate::uring::{Core, Notify};
 
 /// Owner of a shard's hidden segments.

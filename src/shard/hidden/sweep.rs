@@ -6,12 +6,12 @@
 use std::rc::Rc;
 
 use super::state::Hidden;
-use crate::broken::{self, Broken};
-use crate::cluster::Level;
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
-use crate::manifest::{CommandV13, Entry};
-use crate::replica::Encoded;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
+use crate::shard::replica::Encoded;
+use crate::state::cluster::Level;
+use crate::state::manifest::{CommandV13, Entry};
 use crate::uring::{Core, Priority, timeout};
 
 /// Longest pause between two looks at the hidden segments.
@@ -36,7 +36,8 @@ impl Hidden {
             let is_current =
                 self.replication.readiness_target().is_some() && self.replica.level() >= Level::OBJECTS;
             if is_current && !ids.is_empty() && !broken::is(Broken::ObjectLeftoversKept) {
-                let (count, bytes) = (ids.len(), CommandV13::Discard(ids).encode());
+                let count = ids.len();
+                let bytes = CommandV13::Discard(ids).encode();
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
                 let error = self.proposals.propose_until_answered(Encoded::v13(&bytes), until).await.err();
                 tracing::debug!(shard = %self.replica.id, count, ?error, "proposed to delete the files of failed puts");
@@ -52,7 +53,8 @@ impl Hidden {
 
     /// Returns the hidden segments that this node should delete. `listens_since` is the time since which it leads.
     fn abandoned(&self, listens_since: &mut Option<Nanos>) -> Vec<SegmentId> {
-        let (now, members) = (Core::current().now(), self.replica.members());
+        let now = Core::current().now();
+        let members = self.replica.members();
         let answered = self.replica.group().answered();
         *listens_since = answered.is_some().then(|| listens_since.unwrap_or(now));
         let is_abandoned = |entry: &&Rc<Entry>| {

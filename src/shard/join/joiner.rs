@@ -5,14 +5,14 @@ use std::pin::pin;
 use std::rc::Rc;
 
 use super::joining::{Joining, Part, SILENCE_MAX, disk};
-use crate::digest::VerifiedChunks;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::SEGMENT_BYTES_MAX;
-use crate::replica::{Replica, Turns};
-use crate::segment::{Draft, VersionFile};
+use crate::base::digest::VerifiedChunks;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::SEGMENT_BYTES_MAX;
 use crate::shard::readers::{Readers, Unread};
+use crate::shard::replica::{Replica, Turns};
 use crate::shard::replication::Replication;
-use crate::types::change::ChangeError;
+use crate::shard::types::change::ChangeError;
+use crate::store::segment::{Draft, VersionFile};
 use crate::uring::{Core, timeout, yield_now};
 
 /// Wait for a part of which no bytes arrive, after which its chunks are read from other nodes.
@@ -67,7 +67,7 @@ impl Joiner {
             self.steps.set(self.steps.get() + 1);
             progress();
         };
-        let draft = self.replica.store.create_joined_draft(bytes).await.map_err(disk)?;
+        let draft = self.replica.store.drafts.create_joined_draft(bytes).await.map_err(disk)?;
         let mut joining = Joining::new(&self.readers, self.replica.store.kernel(), &draft, bytes, progress);
         let mut patience = ARRIVAL_TIME;
         for part in parts.iter().filter(|part| part.entry.bytes > 0) {

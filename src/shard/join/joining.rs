@@ -7,16 +7,16 @@ use std::rc::Rc;
 
 use futures_util::future::try_join;
 
-use crate::broken::{self, Broken};
-use crate::digest::{ChunkList, Kernel, VerifiedChunks, chunk_digest, root_digest};
-use crate::ids::{Digest, Nanos};
-use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
-use crate::manifest::Entry;
-use crate::replica::FullDisks;
-use crate::segment::{DiskError, Draft, VersionFile};
+use crate::base::broken::{self, Broken};
+use crate::base::digest::{ChunkList, Kernel, LeafRecords, Leaves, VerifiedChunks, root_digest};
+use crate::base::ids::{Digest, Nanos};
+use crate::base::limits::{CHUNK_BYTES, IO_ALIGNMENT};
 use crate::shard::readers::{ObjectVersion, Readers, Unread};
+use crate::shard::replica::FullDisks;
 use crate::shard::replication::Pin;
-use crate::types::change::ChangeError;
+use crate::shard::types::change::ChangeError;
+use crate::state::manifest::Entry;
+use crate::store::segment::{DiskError, Draft, VersionFile};
 use crate::uring::Buffer;
 
 /// Time without a chunk or an entry after which a join fails.
@@ -39,6 +39,7 @@ pub(super) struct Joining<'a> {
     bytes_total: u64,
     /// Digests of the chunks that are written, shared or `unwritten`.
     digests: Vec<Digest>,
+    leaves: LeafRecords,
     /// Offset and content of the last chunk, which is written during the next read.
     unwritten: Option<(u64, Buffer)>,
     /// Bytes after the last chunk.
@@ -60,6 +61,7 @@ impl<'a> Joining<'a> {
             progress,
             bytes_total,
             digests: Vec::new(),
+            leaves: LeafRecords::default(),
             unwritten: None,
             rest: Vec::new(),
         }
@@ -75,6 +77,7 @@ impl<'a> Joining<'a> {
             && let Ok(list) = self.readers.object_chunks(&part.version, file).await
         {
             write(self.draft, self.unwritten.take()).await?;
+            self.leaves.add(self.digests.len(), &self.readers.leaf_records(&part.version).await);
             if self.draft.share(self.offset(), file.file(), bytes).await.map_err(disk)? {
                 self.digests.extend_from_slice(list.digests());
                 (self.progress)();
@@ -103,7 +106,7 @@ impl<'a> Joining<'a> {
         }
         let root = root_digest(self.bytes_total, &self.digests);
         let list = ChunkList { len: self.bytes_total, chunks: self.digests };
-        Ok(list.verify(root).expect("each chunk of the parts has a digest"))
+        Ok(list.verify(root).expect("each chunk of the parts has a digest").with_leaves(self.leaves))
     }
 
     fn offset(&self) -> u64 {
@@ -119,7 +122,11 @@ impl<'a> Joining<'a> {
         buffer.memory_mut()[bytes..bytes.next_multiple_of(IO_ALIGNMENT)].fill(0);
         buffer.set_filled(bytes);
         self.rest.drain(..bytes);
-        let digest = digest.unwrap_or_else(|| chunk_digest(self.kernel, buffer.filled()));
+        let digest = digest.unwrap_or_else(|| {
+            let leaves = Leaves::of_content(self.kernel, buffer.filled());
+            self.leaves.add(self.digests.len(), &leaves.record());
+            leaves.chunk_digest()
+        });
         self.unwritten = Some((self.offset(), buffer));
         self.digests.push(digest);
     }

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use crate::ids::{Nanos, UnixNanos};
+use crate::base::ids::{Nanos, UnixNanos};
 
 /// Largest lead of another node's clock that is followed, and the time for which it is. A clock that is further ahead
 /// is broken, and S3 would refuse its node's clients.

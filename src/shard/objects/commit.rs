@@ -5,18 +5,18 @@ use std::mem::take;
 use super::plan::{Plan, Uploaded, check_batch};
 use super::state::{Claim, Objects};
 use super::streamed::BatchStreams;
-use crate::broken::{self, Broken};
-use crate::cluster::Level;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::manifest::{self, Outcome, Reason, Refusal};
-use crate::replica::{Prepared, Recognition, Rules};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::shard::commits::Pending;
 use crate::shard::hidden::HiddenPaths;
+use crate::shard::replica::{Prepared, Recognition, Rules};
 use crate::shard::replication::Replication;
-use crate::types::batch::{Batch, Step};
-use crate::types::caller::LATER_ATTEMPT;
-use crate::types::change::{ChangeError, ChangeOptions, Committed};
-use crate::types::content::{Damage, PutContent};
+use crate::shard::types::batch::{Batch, Step};
+use crate::shard::types::caller::LATER_ATTEMPT;
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::content::{Damage, PutContent};
+use crate::state::cluster::Level;
+use crate::state::manifest::{self, Outcome, Reason, Refusal};
 use crate::uring::Core;
 
 impl Objects {
@@ -84,7 +84,7 @@ impl Objects {
             cell.get_or_init(|| first.root());
         }
         if batch.known_roots.iter().any(|(at, root)| uploaded[*at].root() != *root) {
-            return Err(Damage::default().report(&self.replica.store.checkpoints_folder()));
+            return Err(Damage::default().report(&self.replica.store.private_files.checkpoints_folder()));
         }
         self.propose_steps(batch, &uploaded, &streams, lost_before, timeout).await
     }
@@ -157,8 +157,9 @@ impl Objects {
             ..Prepared::default()
         };
         let mut pending = Pending::begin(&self.commits, prepared).await?;
+        // From here on, a batch that is dropped leaves its drafts to a sweep.
+        streams.note_proposed().await?;
         let added = plan.prepare(&mut pending).await;
-        streams.note_proposed();
         let finished = pending.finish(added, &plan.changes, ChangeOptions::default().within(timeout)).await;
         streams.note_finished(&finished);
         match finished? {

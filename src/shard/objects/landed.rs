@@ -6,11 +6,11 @@ use futures_util::future::{Either, select};
 
 use super::plan::Plan;
 use super::state::Objects;
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::INLINE_CHANGES_MAX;
-use crate::replica::FullDisks;
-use crate::types::batch::{Batch, Step};
-use crate::types::change::{ChangeError, Committed, Durability};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::INLINE_CHANGES_MAX;
+use crate::shard::replica::FullDisks;
+use crate::shard::types::batch::{Batch, Step};
+use crate::shard::types::change::{ChangeError, Committed, Durability};
 use crate::uring;
 
 /// Wait for the announcements of a source, after which the voters are asked for it.
@@ -131,10 +131,13 @@ impl Objects {
         let _impatience = self.replication.hurry_for(ids, durability);
         let stats = self.replication.stats();
         let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
-        let (mut done, mut most, first) = (0, None, moved());
+        let mut done = 0;
+        let mut most = None;
+        let first = moved();
         let index = ids.iter().map(|id| id.index).max().unwrap_or_default();
         loop {
-            let (before, behind) = ((done, moved()), self.replication.behind(index));
+            let before = (done, moved());
+            let behind = self.replication.behind(index);
             let all = self.replica.changed.until(|| {
                 done += ids[done..]
                     .iter()

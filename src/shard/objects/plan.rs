@@ -5,19 +5,19 @@ use std::mem::take;
 use std::rc::Rc;
 
 use super::clock::following;
-use crate::growing::TAIL_LABEL;
-use crate::ids::{Digest, SegmentId, UnixNanos};
-use crate::journal::{Change, NewSegment};
-use crate::manifest::{
+use crate::base::ids::{Digest, SegmentId, UnixNanos};
+use crate::shard::commits::{FileError, Pending, check_path, registration};
+use crate::shard::growing::TAIL_LABEL;
+use crate::shard::types::batch::{Batch, Step};
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::condition::Condition;
+use crate::state::growing_rules::is_log_file;
+use crate::state::manifest::{
     Entry, InlineFile, NO_ORIGIN, Operation, PUTS_FOLDER, RENAME_REASON, Reason, Refusal, Registration,
     State, UploadPath, check_labels,
 };
-use crate::segment::CUTS_FOLDER;
-use crate::shard::commits::{FileError, Pending, check_path, registration};
-use crate::tail::is_log_file;
-use crate::types::batch::{Batch, Step};
-use crate::types::change::ChangeError;
-use crate::types::condition::Condition;
+use crate::store::records::{Change, NewSegment};
+use crate::store::segment::CUTS_FOLDER;
 
 /// Content of an object, for which no file is read.
 #[derive(Clone)]
@@ -76,8 +76,10 @@ impl Uploaded {
 impl Plan {
     /// Plans steps on a manifest. `uploaded` has the content of each put.
     pub(super) fn new(steps: &[Step], uploaded: &[Uploaded], state: &State) -> Result<Self, ChangeError> {
-        let (mut plan, mut uploaded) = (Self::default(), uploaded.iter());
-        let (mut last_changes, mut hidden) = (BTreeMap::new(), Vec::new());
+        let mut plan = Self::default();
+        let mut uploaded = uploaded.iter();
+        let mut last_changes = BTreeMap::new();
+        let mut hidden = Vec::new();
         for (at, step) in (0..).zip(steps) {
             match step {
                 Step::Register(new) => plan.push(at, Change::Update(new.clone()), None),
@@ -205,7 +207,8 @@ pub(super) fn check_batch(batch: &Batch) -> Result<(), ChangeError> {
             if batch.is_of_upload && UploadPath::parse(path).is_some() {
                 continue;
             }
-            let (top, is_deleted) = (path.split('/').next(), matches!(step, Step::Delete { .. }));
+            let top = path.split('/').next();
+            let is_deleted = matches!(step, Step::Delete { .. });
             if top == Some(PUTS_FOLDER) || (!is_deleted && (top == Some(CUTS_FOLDER) || is_log_file(path))) {
                 let why = "the name is reserved for the files of puts, cuts and logs".to_owned();
                 return Err(ChangeError::Path { path: path.to_owned(), why });

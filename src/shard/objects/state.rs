@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
 use super::clock::WritersClock;
-use crate::limits::PUT_BYTES_WAITING_MAX;
-use crate::manifest::Entry;
-use crate::replica::{Proposals, Replica, Turns};
+use crate::base::limits::PUT_BYTES_WAITING_MAX;
 use crate::shard::commits::Commits;
 use crate::shard::copies::Copies;
 use crate::shard::hidden::Hidden;
+use crate::shard::replica::{Proposals, Replica, Turns};
 use crate::shard::replication::Replication;
-use crate::shard::streams::{Outflow, Streams};
-use crate::types::content::StreamName;
+use crate::shard::streams::{Feed, Streams};
+use crate::shard::types::content::StreamName;
+use crate::state::manifest::Entry;
 use crate::uring::Core;
 
 /// Owner of the state of a shard's puts.
@@ -26,7 +26,7 @@ pub struct Objects {
     pub(super) copies: Rc<Copies>,
     pub(crate) hidden: Rc<Hidden>,
     /// Streams that have begun before their batches.
-    pub(super) open_streams: RefCell<BTreeMap<StreamName, Weak<Outflow>>>,
+    pub(super) open_streams: RefCell<BTreeMap<StreamName, Weak<Feed>>>,
     pub(super) clock: WritersClock,
     /// Turns of the calls that write private files.
     pub(super) turns: Rc<Turns>,

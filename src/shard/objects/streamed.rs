@@ -5,14 +5,14 @@ use std::rc::Rc;
 
 use super::plan::{ObjectContent, Uploaded};
 use super::state::Objects;
-use crate::cluster::Level;
-use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::shard::commits::Finished;
-use crate::shard::streams::Outflow;
-use crate::types::batch::{Batch, Step};
-use crate::types::change::ChangeError;
-use crate::types::content::{OpenStream, PutContent, StreamName, StreamWrite};
-use crate::uring::{Core, MailReceiver, Priority, mailbox};
+use crate::shard::streams::Feed;
+use crate::shard::types::batch::{Batch, Step};
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::content::{OpenStream, PutContent, StreamName};
+use crate::state::cluster::Level;
+use crate::uring::{Core, Priority, mailbox};
 
 /// Origin of the bytes of a stream that begins before its batch.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub(crate) enum StreamSource {
 
 /// Streams whose drafts one batch names, each with the path of its first put.
 #[derive(Default)]
-pub(super) struct BatchStreams(Vec<(Rc<Outflow>, String)>);
+pub(super) struct BatchStreams(Vec<(Rc<Feed>, String)>);
 
 impl Objects {
     /// Opens a stream that later batches may name.
@@ -36,16 +36,26 @@ impl Objects {
             return Err(ChangeError::NeedsLevel { level: Level::STREAMS.0 });
         }
         drop(self.admit(&[None]).await?);
-        let outflow = Rc::new(Outflow::open(&self.streams, timeout));
-        match source {
-            StreamSource::Writes { expected_bytes } => outflow.begin(expected_bytes),
-            StreamSource::Join(parts) => outflow.join(parts).await?,
-        }
+        let (feed, writes_beside) = match source {
+            StreamSource::Writes { expected_bytes } => {
+                Feed::open_for_writes(&self.streams, expected_bytes, timeout).await?
+            }
+            StreamSource::Join(parts) => {
+                let feed = Feed::open_here(&self.streams, timeout);
+                feed.join(parts).await?;
+                (feed, None)
+            }
+        };
+        let feed = Rc::new(feed);
         let id = StreamName(Core::current().random());
-        let (writes, inbox) = mailbox(1);
-        self.open_streams.borrow_mut().insert(id, Rc::downgrade(&outflow));
-        self.replica.spawn(Priority::Bulk, Rc::clone(self).take_writes(id, outflow, inbox));
-        Ok(OpenStream { id, writes })
+        let (held, inbox) = mailbox(1);
+        self.open_streams.borrow_mut().insert(id, Rc::downgrade(&feed));
+        let this = Rc::clone(self);
+        self.replica.spawn(Priority::Bulk, async move {
+            feed.take_writes(inbox).await;
+            this.open_streams.borrow_mut().remove(&id);
+        });
+        Ok(OpenStream { id, writes: writes_beside.unwrap_or_else(|| held.clone()), _held: held })
     }
 
     /// Streams the contents that `take_small` has left. Those in memory and in files share one stream.
@@ -56,58 +66,60 @@ impl Objects {
         timeout: Nanos,
     ) -> Result<BatchStreams, ChangeError> {
         let mut streams = BatchStreams::default();
-        let mut shared = None;
+        let shared = self.open_shared(batch, uploaded, timeout).await.map(Rc::new);
         let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));
         for ((step, content), uploaded) in puts.zip(&mut batch.contents).zip(uploaded) {
             if uploaded.is_some() {
                 continue;
             }
-            let outflow = match content {
+            let feed = match content {
                 PutContent::Streamed(stream) => self
                     .stream_named(stream.id)
                     .ok_or_else(|| ChangeError::NoMajority { path: step.path().to_owned() })?,
                 PutContent::Bytes(_) | PutContent::File(_) => {
-                    Rc::clone(shared.get_or_insert_with(|| Rc::new(Outflow::open(&self.streams, timeout))))
+                    shared.clone().expect("such a content has opened the stream")
                 }
             };
             let fed = match content {
-                PutContent::Bytes(bytes) => {
-                    outflow.begin(Some(bytes.len() as u64));
-                    outflow.write(&take(bytes)).await.and_then(|()| outflow.end())
-                }
-                PutContent::File(file) => Box::pin(outflow.add_file(file)).await,
-                PutContent::Streamed(_) => outflow.end(),
+                PutContent::Bytes(bytes) => feed.add(take(bytes)).await,
+                PutContent::File(file) => Box::pin(feed.add_file(file)).await,
+                PutContent::Streamed(_) => feed.end().await,
             };
             let fed = fed.map_err(|error| with_path(error, step.path()))?;
             *uploaded = Some(Uploaded::Drafted(ObjectContent::of(fed.bytes, fed.root)));
-            if fed.bytes > 0 && !streams.0.iter().any(|(known, _)| Rc::ptr_eq(known, &outflow)) {
-                streams.0.push((outflow, step.path().to_owned()));
+            if fed.bytes > 0 && !streams.0.iter().any(|(known, _)| Rc::ptr_eq(known, &feed)) {
+                streams.0.push((feed, step.path().to_owned()));
             }
         }
         Ok(streams)
     }
 
     /// Returns a stream, unless another shard or node has opened it, or this shard was closed since.
-    fn stream_named(&self, id: StreamName) -> Option<Rc<Outflow>> {
+    fn stream_named(&self, id: StreamName) -> Option<Rc<Feed>> {
         self.open_streams.borrow().get(&id)?.upgrade()
     }
 
-    async fn take_writes(
-        self: Rc<Self>,
-        id: StreamName,
-        outflow: Rc<Outflow>,
-        mut inbox: MailReceiver<StreamWrite>,
-    ) {
-        while let Some(StreamWrite { pieces, replier }) = inbox.receive().await {
-            let write = async {
-                for piece in pieces {
-                    outflow.write((*piece).as_ref()).await?;
-                }
-                Ok(())
-            };
-            replier.answer(write.await);
+    /// Opens the stream that a batch's contents in memory and in files share.
+    async fn open_shared(
+        &self,
+        batch: &Batch,
+        uploaded: &[Option<Uploaded>],
+        timeout: Nanos,
+    ) -> Option<Feed> {
+        let large = || {
+            batch
+                .contents
+                .iter()
+                .zip(uploaded)
+                .filter(|(_, small)| small.is_none())
+                .map(|(content, _)| content)
+        };
+        if large().any(|content| matches!(content, PutContent::File(_))) {
+            return Some(Feed::open_here(&self.streams, timeout));
         }
-        self.open_streams.borrow_mut().remove(&id);
+        large().find(|content| matches!(content, PutContent::Bytes(_)))?;
+        let bytes: usize = large().map(PutContent::memory_bytes).sum();
+        Some(Feed::open(&self.streams, bytes as u64, timeout).await)
     }
 }
 
@@ -115,16 +127,19 @@ impl BatchStreams {
     /// Waits until a majority keeps all contents. Returns the `since` of the entry, if it names any draft.
     pub(super) async fn confirm(&self) -> Result<Option<LogIndex>, ChangeError> {
         let mut earliest = None;
-        for (outflow, path) in &self.0 {
-            let since = Box::pin(outflow.confirm()).await.map_err(|error| with_path(error, path))?;
+        for (feed, path) in &self.0 {
+            let since = Box::pin(feed.confirm()).await.map_err(|error| with_path(error, path))?;
             earliest.get_or_insert(since);
         }
         Ok(earliest)
     }
 
     /// Notes that an entry names the drafts. They stay until a sweep, unless `note_finished` knows its outcome.
-    pub(super) fn note_proposed(&self) {
-        self.0.iter().for_each(|(outflow, _)| outflow.note_proposed());
+    pub(super) async fn note_proposed(&self) -> Result<(), ChangeError> {
+        for (feed, _) in &self.0 {
+            feed.note_proposed().await?;
+        }
+        Ok(())
     }
 
     pub(super) fn note_finished(&self, finished: &Result<Finished, ChangeError>) {
@@ -133,7 +148,7 @@ impl BatchStreams {
             Ok(Ok(committed)) => Some(committed.index),
             Ok(Err(_)) | Err(_) => None,
         };
-        self.0.iter().for_each(|(outflow, _)| outflow.note_decided(committed));
+        self.0.iter().for_each(|(feed, _)| feed.note_decided(committed));
     }
 }
 

@@ -6,22 +6,25 @@ use std::rc::Rc;
 
 use super::plan::{ObjectContent, Uploaded};
 use super::state::Objects;
-use crate::digest::TreeHasher;
-use crate::ids::Nanos;
-use crate::limits::{BATCH_OPERATIONS_MAX, INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
-use crate::replica::{FullDisks, disk_failure};
+use crate::base::digest::TreeHasher;
+use crate::base::ids::Nanos;
+use crate::base::limits::{
+    BATCH_OPERATIONS_MAX, INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX,
+};
+use crate::shard::replica::{FullDisks, disk_failure};
 use crate::shard::replication::{Grants, Replication};
-use crate::types::batch::{Batch, Step};
-use crate::types::change::ChangeError;
-use crate::types::content::{PrivateFile, PutContent};
-use crate::uring::{self, Priority, Room};
+use crate::shard::types::batch::{Batch, Step};
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::content::{PrivateFile, PutContent};
+use crate::state::manifest::UploadPath;
+use crate::uring::{self, Priority, Reach, Room};
 
 impl Objects {
     /// Creates an empty private file.
     pub(crate) async fn create_private(&self) -> Result<PrivateFile, ChangeError> {
         let _turn = self.turns.take().await;
-        let name = self.replica.store.create_private(&[]).await.map_err(disk_failure)?;
-        Ok(PrivateFile { folder: self.replica.store.checkpoints_folder(), name, arrival: None })
+        let name = self.replica.store.private_files.create_private(&[]).await.map_err(disk_failure)?;
+        Ok(PrivateFile { folder: self.replica.store.private_files.checkpoints_folder(), name, arrival: None })
     }
 
     /// Writes pieces into a private file, from an offset on.
@@ -30,9 +33,15 @@ impl Objects {
         file: &PrivateFile,
         offset: u64,
         pieces: Vec<&[u8]>,
+        reach: Reach,
     ) -> Result<(), ChangeError> {
         let _turn = self.turns.take().await;
-        self.replica.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk_failure)
+        self.replica
+            .store
+            .private_files
+            .write_private(&file.name, offset, pieces.into_iter(), reach)
+            .await
+            .map_err(disk_failure)
     }
 
     /// Returns so many bytes of a private file, or fewer if it ends.
@@ -43,7 +52,12 @@ impl Objects {
         bytes: usize,
     ) -> Result<Vec<u8>, ChangeError> {
         let _turn = self.turns.take().await;
-        self.replica.store.read_private_at(&file.name, offset, bytes).await.map_err(disk_failure)
+        self.replica
+            .store
+            .private_files
+            .read_private_at(&file.name, offset, bytes)
+            .await
+            .map_err(disk_failure)
     }
 
     /// Returns another private file with these parts of one, or with all of it.
@@ -51,11 +65,12 @@ impl Objects {
         &self,
         file: &PrivateFile,
         parts: Option<&[Range<u64>]>,
+        reach: Reach,
     ) -> Result<PrivateFile, ChangeError> {
         let _turn = self.turns.take().await;
         let name = match parts {
-            Some(parts) => self.replica.store.join_private(&file.name, parts).await,
-            None => self.replica.store.link_private(&file.name).await,
+            Some(parts) => self.replica.store.private_files.join_private(&file.name, parts, reach).await,
+            None => self.replica.store.private_files.link_private(&file.name).await,
         };
         Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk_failure)?, arrival: None })
     }
@@ -73,7 +88,7 @@ impl Objects {
             if let PutContent::File(file) = content
                 && self.owns(&file)
             {
-                Box::pin(self.replica.store.remove_private(&file.into_name())).await;
+                Box::pin(self.replica.store.private_files.remove_private(&file.into_name())).await;
             }
         }
     }
@@ -130,8 +145,12 @@ impl Objects {
         let copies = batch.steps.iter().filter_map(Step::source).count();
         let mut room = PUT_BYTES_INLINE_MAX.saturating_sub(copies * INLINE_FILE_BYTES_MAX as usize);
         let mut small = Vec::with_capacity(batch.contents.len());
-        for content in &mut batch.contents {
-            let fits = |bytes: &[u8]| bytes.len() <= room && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
+        let puts = batch.steps.iter().filter(|step| matches!(step, Step::Put(_)));
+        for (step, content) in puts.zip(&mut batch.contents) {
+            // A holder cannot refuse an entry, but it can refuse a stream.
+            let is_part = UploadPath::parse(step.path()).is_some_and(|of| of.part.is_some());
+            let most = if is_part && self.replication.lacks_room_for_parts() { 0 } else { room };
+            let fits = |bytes: &[u8]| bytes.len() <= most && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
             let bytes = match content {
                 PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),
                 PutContent::Streamed(_) => None,
@@ -140,7 +159,7 @@ impl Objects {
                     let is_sound = |bytes: &[u8]| {
                         file.arrival.as_ref().is_none_or(|arrival| arrival.crc == crc32fast::hash(bytes))
                     };
-                    let read = Box::pin(self.replica.store.read_private(&file.name)).await;
+                    let read = Box::pin(self.replica.store.private_files.read_private(&file.name)).await;
                     read.filter(|bytes| fits(bytes) && is_sound(bytes))
                 }
             };
@@ -153,7 +172,8 @@ impl Objects {
     pub(super) fn digest_inline(&self, content: Vec<u8>) -> ObjectContent {
         let mut hasher = TreeHasher::with_chunks(self.replica.store.kernel(), 1);
         hasher.update(&content);
-        let (bytes, root) = (content.len() as u64, hasher.finish().root);
+        let bytes = content.len() as u64;
+        let root = hasher.finish().root;
         ObjectContent {
             bytes,
             root,
@@ -176,6 +196,6 @@ impl Objects {
     }
 
     fn owns(&self, file: &PrivateFile) -> bool {
-        file.folder == self.replica.store.checkpoints_folder()
+        file.folder == self.replica.store.private_files.checkpoints_folder()
     }
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::state::Readers;
-use crate::broken::{self, Broken};
-use crate::config::Work;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
-use crate::manifest::{Entry, State};
-use crate::replica::segment_want;
+use crate::base::broken::{self, Broken};
+use crate::base::config::Work;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::{KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
+use crate::shard::replica::segment_want;
+use crate::state::manifest::{Entry, State};
 use crate::uring::{Core, Priority};
 
 /// Interval at which dropped views are noticed while files are kept for them. Readers drop views on any thread, and
@@ -30,7 +30,9 @@ impl Readers {
     /// Notes that a snapshot has replaced the manifest.
     pub(crate) fn retire_replaced(&self, previous: &State, state: &State) {
         self.keep_replaced_for_listings(previous, state);
-        let (mut readers, until, now) = (self.versions.borrow_mut(), state.applied(), Core::current().now());
+        let mut readers = self.versions.borrow_mut();
+        let until = state.applied();
+        let now = Core::current().now();
         if readers.is_unread() {
             return readers.skip_to(until);
         }
@@ -68,12 +70,15 @@ impl Readers {
         let this = Rc::clone(self);
         self.replica.spawn_to_end(Priority::Urgent, async move {
             for entry in kept {
-                let (id, root, store) = (entry.id, entry.root, &this.replica.store);
-                let is_here = match store.pin_deleted(id).await {
+                let id = entry.id;
+                let root = entry.root;
+                let store = &this.replica.store;
+                let is_here = match store.pins.pin_deleted(id).await {
                     Ok(false) => false,
                     Ok(true) if store.is_held(id, root) => true,
                     Ok(true) => {
-                        !this.replication.wait_for_pins().await || store.place_of_kept(id, root).is_some()
+                        !this.replication.wait_for_pins().await
+                            || store.pins.place_of_kept(id, root).is_some()
                     }
                     Err(error) => {
                         tracing::debug!(%error, segment = %id, "a deleted segment has its name only");
@@ -131,6 +136,7 @@ impl Readers {
             in_the_way.extend(
                 self.replica
                     .store
+                    .inventory
                     .older_in_the_way(&want)
                     .into_iter()
                     .filter(|id| self.replication.is_pinned(*id)),
@@ -139,7 +145,8 @@ impl Readers {
         if in_the_way.is_empty() {
             return self.replication.obtain(entry, work);
         }
-        let (this, entry) = (Rc::clone(self), Rc::clone(entry));
+        let this = Rc::clone(self);
+        let entry = Rc::clone(entry);
         self.replica.spawn_to_end(Priority::Urgent, async move {
             this.take_names(in_the_way, entry.id.index).await;
             // An origin pins its file all the same, because a rename may have removed the segment.
@@ -151,7 +158,7 @@ impl Readers {
 
     async fn take_names(self: &Rc<Self>, segments: Vec<SegmentId>, at: LogIndex) {
         for id in segments {
-            if let Err(error) = self.replica.store.take_name(id, at).await {
+            if let Err(error) = self.replica.store.removal.take_name(id, at).await {
                 tracing::debug!(%error, shard = %self.replica.id, segment = %id, "the segment stays in the way");
                 return self.give_up_kept("one of them was in the way of a new path");
             }
@@ -204,7 +211,8 @@ impl Readers {
             let free = self.versions.borrow_mut().release_unread();
             self.remove_free(free);
         }
-        let (bytes, oldest) = (self.kept_for_readers(), self.versions.borrow().oldest());
+        let bytes = self.kept_for_readers();
+        let oldest = self.versions.borrow().oldest();
         let listed = self.replica.manifest().bytes_total();
         if bytes > listed.max(KEPT_FOR_READERS_BYTES_MIN) {
             self.give_up_kept("they take more space than all segments of the manifest");

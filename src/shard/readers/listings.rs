@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::state::{OpenListing, Readers};
-use crate::ids::{LogIndex, SegmentId};
-use crate::manifest::{Entry, State};
+use crate::base::ids::{LogIndex, SegmentId};
+use crate::state::manifest::{Entry, State};
 
 impl Readers {
     /// Begins a listing of the present manifest. The listing is open for as long as the returned log index exists.
@@ -20,8 +20,12 @@ impl Readers {
             return same;
         }
         listings.retain(|listing| listing.index.strong_count() > 0);
-        let (index, (by_path, by_id)) = (Arc::new(applied), Default::default());
-        listings.push(OpenListing { index: Arc::downgrade(&index), by_path, by_id });
+        let index = Arc::new(applied);
+        listings.push(OpenListing {
+            index: Arc::downgrade(&index),
+            by_path: Default::default(),
+            by_id: Default::default(),
+        });
         index
     }
 
@@ -66,7 +70,8 @@ impl Readers {
         index: &Arc<LogIndex>,
         read: impl FnOnce(&State, &OpenListing) -> T,
     ) -> Option<T> {
-        let (machine, listings) = (self.replica.group().machine(), self.listings.borrow());
+        let machine = self.replica.group().machine();
+        let listings = self.listings.borrow();
         let listing = listings.iter().find(|listing| listing.index.as_ptr() == Arc::as_ptr(index))?;
         Some(read(&machine.borrow(), listing))
     }

@@ -10,11 +10,14 @@
 //!
 //! Readers of single objects need no complete version:
 //! - `listings` keeps the version of a listing.
-//! - `object` reads and verifies the bytes, and `chunk_cache` keeps verified chunks.
+//! - `object` finds the bytes, `file_read` verifies those of a file, and `chunk_cache` keeps verified ones.
+//! - `helper` reads the files of shards that run on other cores.
 //! - `remote` has other nodes keep a version that a reader on this one has begun to read, and does the same for them.
 //! - `state` has the values that these readers share.
 
 mod chunk_cache;
+mod file_read;
+mod helper;
 mod kept_files;
 mod listings;
 mod object;
@@ -26,6 +29,7 @@ mod versions;
 mod view;
 
 pub use chunk_cache::ChunkCache;
+pub(crate) use helper::ReadHelper;
 pub use object::{ObjectVersion, Unread};
 pub(crate) use record::open_readable;
 pub use record::{decode_readable, encode_readable};

@@ -1,6 +1,5 @@
 //! Reads one version of a segment, chunk by chunk. Each chunk comes from the first place that has it: the cache, a file
-//! on this disk, the log, a draft, the staging file, or a peer. Every chunk is verified before any byte of it is
-//! returned.
+//! on this disk, the log, a draft, the staging file, or a peer. Every byte is verified before it is returned.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -8,14 +7,14 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 
+use super::file_read::{ChunkPart, FileRead};
 use super::state::Readers;
-use crate::broken::{self, Broken};
-use crate::digest::{VerifiedChunks, chunk_offset};
-use crate::ids::{Nanos, NodeId};
-use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
-use crate::manifest::Entry;
-use crate::replica::segment_want;
-use crate::segment::{Identity, ReadError, Store, VersionFile, Want};
+use crate::base::digest::{VerifiedChunks, chunk_offset};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
+use crate::shard::replica::segment_want;
+use crate::state::manifest::Entry;
+use crate::store::segment::{Identity, ReadError, VersionFile, VersionPlace, Want};
 use crate::uring::{Buffer, Core, deadline, yield_now};
 
 /// Time in which a peer has to serve a chunk before the next peer is asked. It doubles after each late answer.
@@ -98,11 +97,9 @@ impl Readers {
             if is_given_up() {
                 return Err(Unread::Stopped);
             }
-            let index = u32::try_from(range.start / CHUNK_BYTES as u64).expect("a segment has fewer chunks");
-            let inside = |at: u64| (at - chunk_offset(index)).min(CHUNK_BYTES as u64) as usize;
-            let part = inside(range.start)..inside(range.end);
-            if reading.attempt(index, part.clone(), until).await? {
-                range.start += part.len() as u64;
+            let part = ChunkPart::first_of(&range);
+            if reading.attempt(&part, until).await? {
+                range.start = part.range().end;
                 until = Core::current().now().plus(within);
             }
             if !range.is_empty() {
@@ -142,11 +139,22 @@ impl Readers {
         version: &ObjectVersion,
         file: &VersionFile,
     ) -> Result<VerifiedChunks, Unread> {
-        let chunks = self.replica.store.version_chunks(&version.want, file).await;
+        let chunks = self.replica.store.files.version_chunks(&version.want, file).await;
         if chunks.is_err() {
             self.health.suspect(version.want.id);
         }
         chunks.map_err(Unread::Disk)
+    }
+
+    /// Returns the stored records of a version's leaves. Nothing has checked them.
+    pub(crate) async fn leaf_records(&self, version: &ObjectVersion) -> Vec<u8> {
+        let chunk_count = version.want.len.div_ceil(CHUNK_BYTES as u64) as usize;
+        self.replica.store.digests.stored_digests(&version.want).all_leaves(chunk_count).await
+    }
+
+    /// Returns the place at which another core finds the version's file.
+    pub(crate) fn place_of(&self, version: &ObjectVersion) -> Option<VersionPlace> {
+        self.replica.store.files.version_place(&version.want)
     }
 
     fn holds(&self, version: &ObjectVersion) -> bool {
@@ -155,13 +163,14 @@ impl Readers {
 
     fn has_private_file(&self, version: &ObjectVersion) -> bool {
         let Want { id, root, .. } = version.want;
-        self.replica.store.place_of_kept(id, root).is_some() || self.replica.store.has_draft(root)
+        self.replica.store.pins.place_of_kept(id, root).is_some() || self.replica.store.drafts.has_draft(root)
     }
 
     async fn open_here(&self, version: &ObjectVersion) -> Result<VersionFile, ReadError> {
-        let (want, verified) = (&version.want, &self.verified);
+        let want = &version.want;
+        let verified = &self.verified;
         let identity = verified.borrow().get(&want.id).copied().or(version.identity);
-        let file = self.replica.store.open_version(want, identity).await?;
+        let file = self.replica.store.files.open_version(want, identity).await?;
         if identity != Some(file.identity) && !self.holds(version) {
             let mut verified = verified.borrow_mut();
             if verified.len() >= PAGE_ENTRIES_MAX {
@@ -207,17 +216,17 @@ impl Readers {
 
 impl Reading<'_> {
     /// Looks for a part of a chunk on this node, and then at one peer. Returns whether the part was appended.
-    async fn attempt(&mut self, index: u32, part: Range<usize>, until: Nanos) -> Result<bool, Unread> {
-        let (readers, version) = (self.readers, self.version);
+    async fn attempt(&mut self, part: &ChunkPart, until: Nanos) -> Result<bool, Unread> {
+        let readers = self.readers;
+        let version = self.version;
         let was_held = readers.holds(version);
         if !was_held && Core::current().now() < until && !readers.has_private_file(version) {
             let _late = deadline(until, Box::pin(readers.borrow_version(&version.want))).await;
         }
-        if let Some(chunk) = readers.cache.chunk(version.want.root, index) {
-            self.out.extend_from_slice(&chunk[part]);
+        if readers.cache.append(version.want.root, part.range(), self.out) {
             return Ok(true);
         }
-        let Err(error) = self.read_here(index, part.clone()).await else { return Ok(true) };
+        let Err(error) = self.read_here(part).await else { return Ok(true) };
         let now = Core::current().now();
         let driver = readers.replication.driver().filter(|_| now < until);
         let source =
@@ -227,13 +236,13 @@ impl Reading<'_> {
             return readers.pause(version, error, was_held, until, true).await.map(|()| false);
         };
         let list = self.known_list();
-        let fetch = Box::pin(driver.fetch_chunk(source, &version.want, index, list));
+        let fetch = Box::pin(driver.fetch_chunk(source, &version.want, part.index, list));
         let landed = pin!(readers.until_landed(version, was_held));
         match deadline(now.plus(self.peer_time).min(until), select(landed, fetch)).await {
             Ok(Either::Left(_)) => return Ok(false),
             Ok(Either::Right((Ok(chunk), _))) => {
                 self.keep_list(chunk.list);
-                self.take(index, part, chunk.content);
+                self.take(part, chunk.content);
                 return Ok(true);
             }
             Ok(Either::Right((Err(failure), _))) => {
@@ -246,70 +255,48 @@ impl Reading<'_> {
     }
 
     /// Appends a part of a chunk that this node has. The error is that of the version's file.
-    async fn read_here(&mut self, index: u32, part: Range<usize>) -> Result<(), ReadError> {
+    async fn read_here(&mut self, part: &ChunkPart) -> Result<(), ReadError> {
         let _turn = self.readers.turns.take().await;
         let read = match self.readers.open_here(self.version).await {
-            Ok(file) => self.read_file(&file, index, part.clone()).await,
+            Ok(file) => self.read_file(&file, part).await,
             Err(error) => Err(error),
         };
         let Err(error) = read else { return Ok(()) };
-        let chunk = Box::pin(self.unlanded(index)).await.ok_or(error)?;
-        self.take(index, part, chunk.filled().to_vec());
+        let chunk = Box::pin(self.unlanded(part.index)).await.ok_or(error)?;
+        self.take(part, chunk.into_vector());
         Ok(())
     }
 
-    /// Appends a part of a verified chunk. The rest of the chunk is likely to be read next, so the cache keeps it. A
-    /// chunk that is read as a whole is not kept, because a scan would push all others out.
-    fn take(&mut self, index: u32, part: Range<usize>, chunk: Vec<u8>) {
-        self.out.extend_from_slice(&chunk[part.clone()]);
-        if part.len() < chunk.len() {
-            self.readers.cache.keep_chunk(self.version.want.root, index, chunk);
+    /// Appends a part of a verified chunk. The rest of the chunk is likely to be read next, so the cache keeps it.
+    fn take(&mut self, part: &ChunkPart, chunk: Vec<u8>) {
+        self.out.extend_from_slice(&chunk[part.bytes.clone()]);
+        if part.bytes.len() < chunk.len() {
+            self.readers.cache.keep_content(self.version.want.root, chunk_offset(part.index), chunk);
         }
     }
 
     /// Appends a part of a chunk of the version's file. A file that turns out to be damaged is repaired.
-    async fn read_file(
-        &mut self,
-        file: &VersionFile,
-        index: u32,
-        part: Range<usize>,
-    ) -> Result<(), ReadError> {
-        let (store, want, offset) = (&self.readers.replica.store, &self.version.want, chunk_offset(index));
-        let whole = 0..(want.len - offset).min(CHUNK_BYTES as u64) as usize;
-        if part != whole && broken::is(Broken::RangesUnverified) {
-            return file.read(offset, part, self.out).await;
-        }
+    async fn read_file(&mut self, file: &VersionFile, part: &ChunkPart) -> Result<(), ReadError> {
+        let store = &self.readers.replica.store;
+        let want = &self.version.want;
         let list = match self.known_list() {
-            None if want.len > CHUNK_BYTES as u64 => {
-                let list = Box::pin(store.version_chunks(want, file)).await;
+            _ if want.len <= CHUNK_BYTES as u64 => None,
+            Some(list) => Some(list),
+            None => {
+                let list = Box::pin(store.files.version_chunks(want, file)).await;
                 Some(self.keep_list(Rc::new(list.map_err(|error| self.damaged(error))?)))
             }
-            known => known,
         };
-        let is_sound = |chunk: &[u8]| match &list {
-            Some(list) => list.check(store.kernel(), index, chunk).is_ok(),
-            None => VerifiedChunks::of_content(store.kernel(), chunk, want.root).is_ok(),
+        let read = FileRead {
+            want,
+            file,
+            list: list.as_deref(),
+            stored: &store.digests.stored_digests(want),
+            cache: &self.readers.cache,
+            lanes: store.digests.lanes(),
+            kernel: store.kernel(),
         };
-        if part == whole && Store::is_short(want) {
-            if Box::pin(store.read_short(want, file, self.out)).await? {
-                return Ok(());
-            }
-        } else if part == whole {
-            let before = self.out.len();
-            file.read(offset, whole, self.out).await?;
-            if is_sound(&self.out[before..]) {
-                return Ok(());
-            }
-            self.out.truncate(before);
-        } else {
-            let mut chunk = Vec::with_capacity(whole.len());
-            file.read(offset, whole, &mut chunk).await?;
-            if is_sound(&chunk) {
-                self.take(index, part, chunk);
-                return Ok(());
-            }
-        }
-        Err(self.damaged(ReadError::NotHeld))
+        if read.append(part, self.out).await? { Ok(()) } else { Err(self.damaged(ReadError::NotHeld)) }
     }
 
     /// Has the version's file checked and repaired, and returns the error.
@@ -320,17 +307,18 @@ impl Reading<'_> {
 
     /// Returns a chunk from the log, a draft or the staging file.
     async fn unlanded(&self, index: u32) -> Option<Buffer> {
-        let (store, want) = (&self.readers.replica.store, &self.version.want);
+        let store = &self.readers.replica.store;
+        let want = &self.version.want;
         if want.len <= INLINE_FILE_BYTES_MAX
             && let Some(content) = self.readers.replication.logged_content(want.id).await
             && VerifiedChunks::of_content(store.kernel(), content.filled(), want.root).is_ok()
         {
             return Some(content);
         }
-        if let Some(chunk) = store.read_drafted(want.root, index).await {
+        if let Some(chunk) = store.drafts.read_drafted(want.root, index).await {
             return Some(chunk);
         }
-        let partial = store.partial(want.id, want.root).filter(|partial| partial.is_there(index))?;
+        let partial = store.staging.partial(want.id, want.root).filter(|partial| partial.is_there(index))?;
         let list = partial.chunks()?;
         let (read, chunk) = partial.read_chunk(index, Buffer::heap(CHUNK_BYTES)).await;
         // The staging file may have been given up and begun again during the read.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::state::Readers;
 use super::versions::HeldVersion;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::types::absence::AbsentFile;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::shard::types::absence::AbsentFile;
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the missing files. A look after each landing would take quadratic time.
@@ -59,7 +59,8 @@ impl Readers {
 
     /// Returns the files up to a log index that are not here. `None` if one of them is on its way.
     fn absent_to(&self, index: LogIndex) -> Option<Vec<AbsentFile>> {
-        let (machine, installed) = (self.replica.group().machine(), self.replication.installed());
+        let machine = self.replica.group().machine();
+        let installed = self.replication.installed();
         let is_listed = |id: &SegmentId| id.index <= index;
         let missing = || installed.missing().map(|(id, _)| id).take_while(is_listed);
         let damaged = || installed.damaged().iter().copied().take_while(is_listed);
@@ -71,7 +72,8 @@ impl Readers {
         }
         let file = |id| {
             let entry = state.entry(&id)?;
-            let (path, bytes) = (entry.path().as_str().to_owned(), entry.bytes);
+            let path = entry.path().as_str().to_owned();
+            let bytes = entry.bytes;
             Some(AbsentFile { id, path, bytes, why: self.replication.absence(id)? })
         };
         Some(lacked().filter_map(file).collect())

@@ -8,14 +8,14 @@ use std::rc::Rc;
 
 use super::state::Readers;
 use super::versions::ReadableVersions;
-use crate::cluster::Level;
-use crate::ids::SegmentId;
-use crate::journal::{read_start, replace};
-use crate::limits::ENTRY_BYTES_MAX;
-use crate::manifest::{Entry, ReadableVersion};
-use crate::segment::{DiskError, Store};
+use crate::base::ids::SegmentId;
+use crate::base::limits::ENTRY_BYTES_MAX;
+use crate::base::wire::{RecordFormat, RecordLayout};
+use crate::state::cluster::Level;
+use crate::state::manifest::{Entry, ReadableVersion};
+use crate::store::records::{read_start, replace};
+use crate::store::segment::{DiskError, Store};
 use crate::uring::{Core, Dir, Errno, OpenOptions};
-use crate::wire::{RecordFormat, RecordLayout};
 
 /// Name of the file in a shard's folder.
 const NAME: &str = "readable";
@@ -34,7 +34,7 @@ pub(crate) async fn open_readable(
     let Some(record) = load_readable(journal).await else { return Ok(None) };
     if !record.retired.is_empty() {
         // The files that readers still need may have nothing but their pins.
-        store.list_pins().await?;
+        store.pins.list_pins().await?;
     }
     Ok(Some(restore_readable(record, store)))
 }
@@ -71,7 +71,7 @@ pub fn decode_readable(bytes: &[u8]) -> Option<ReadableVersion> {
 fn restore_readable(record: ReadableVersion, store: &Store) -> ReadableVersions {
     let mut versions = ReadableVersions::default();
     let is_here = |entry: &Entry| {
-        store.is_held(entry.id, entry.root) || store.place_of_kept(entry.id, entry.root).is_some()
+        store.is_held(entry.id, entry.root) || store.pins.place_of_kept(entry.id, entry.root).is_some()
     };
     if let Some(index) = record.index.filter(|_| record.retired.iter().all(|(entry, _)| is_here(entry))) {
         versions.restore(index, record.applied, record.retired, Core::current().now());
@@ -143,7 +143,7 @@ impl Readers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::LogIndex;
+    use crate::base::ids::LogIndex;
 
     #[test]
     fn a_damaged_record_is_ignored() {

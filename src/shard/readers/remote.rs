@@ -9,10 +9,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::state::{Borrowed, Lent, Readers};
-use crate::broken::{self, Broken};
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::{CHUNK_BYTES, KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
-use crate::segment::{SegmentVersion, Want};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::{CHUNK_BYTES, KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
+use crate::store::segment::{SegmentVersion, Want};
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Interval of the requests to keep a version, and time for their answers.
@@ -26,6 +26,7 @@ impl Readers {
         let this = Rc::downgrade(self);
         self.replica
             .store
+            .pins
             .keep_for_peers_by(move |version| this.upgrade().is_some_and(|this| this.lend(version)));
     }
 
@@ -59,7 +60,8 @@ impl Readers {
             && self.replication.is_pinned(want.id)
             && !self.replica.store.is_held(want.id, want.root)
         {
-            let (asked, mut refusals) = (Core::current().now(), 0);
+            let asked = Core::current().now();
+            let mut refusals = 0;
             let others = self.replica.members().into_iter().filter(|node| *node != self.replica.node);
             let mut answers = FuturesUnordered::from_iter(
                 others.map(|node| timeout(ASK_EVERY, driver.ask_to_keep(node, &want))),
@@ -88,12 +90,13 @@ impl Readers {
     /// not here, or is about to go.
     fn lend(&self, SegmentVersion { id, root }: SegmentVersion) -> bool {
         let has_file =
-            self.replica.store.is_held(id, root) || self.replica.store.place_of_kept(id, root).is_some();
+            self.replica.store.is_held(id, root) || self.replica.store.pins.place_of_kept(id, root).is_some();
         let may_land = || !self.replica.manifest().has_removed(&id) || self.replication.is_being_rescued(id);
         if !(has_file || may_land()) || self.replication.is_being_removed(id) {
             return false;
         }
-        let (mut lent, asked) = (self.lent.borrow_mut(), Core::current().now());
+        let mut lent = self.lent.borrow_mut();
+        let asked = Core::current().now();
         let bytes = self.replica.store.record(id).map_or(0, |record| record.len);
         let lent = lent.entry(id).or_insert_with(|| Lent {
             _pin: self.replication.pin_for_reader(id),
@@ -102,13 +105,15 @@ impl Readers {
             removed: None,
         });
         (lent.asked, lent.bytes) = (asked, lent.bytes.max(bytes));
-        has_file || self.replica.store.has_draft(root)
+        has_file || self.replica.store.drafts.has_draft(root)
     }
 
     /// Releases the versions for which no node asks any more, and applies the limits.
     pub(super) fn review_kept_for_peers(&self) {
-        let (machine, now) = (self.replica.group().machine(), Core::current().now());
-        let (mut bytes, mut is_overdue) = (0, false);
+        let machine = self.replica.group().machine();
+        let now = Core::current().now();
+        let mut bytes = 0;
+        let mut is_overdue = false;
         self.lent.borrow_mut().retain(|id, lent| {
             let is_wanted = now.since(lent.asked) < KEPT_FOR;
             if is_wanted && machine.borrow().has_removed(id) {

@@ -7,12 +7,12 @@ use std::sync::{Arc, Weak};
 
 use super::chunk_cache::ChunkCache;
 use super::versions::ReadableVersions;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::manifest::Entry;
-use crate::replica::{Replica, Turns};
-use crate::segment::Identity;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
 use crate::shard::health::Health;
+use crate::shard::replica::{Replica, Turns};
 use crate::shard::replication::Replication;
+use crate::state::manifest::Entry;
+use crate::store::segment::Identity;
 use crate::uring::Notify;
 
 /// Owner of a shard's readable versions and of its reads.

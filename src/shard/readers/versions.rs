@@ -14,9 +14,9 @@ use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::manifest::Entry;
-use crate::types::absence::AbsentFile;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::shard::types::absence::AbsentFile;
+use crate::state::manifest::Entry;
 
 /// Version of the manifest that a reader holds. Its files stay for as long as the value exists, unless the version has
 /// ended: then some of its files had to go.
@@ -423,7 +423,8 @@ impl ReadableVersions {
     }
 
     fn add_gap(&mut self, start: LogIndex, end: LogIndex) {
-        let (mut start, mut end) = (start, end);
+        let mut start = start;
+        let mut end = end;
         if start >= end || self.index.is_some_and(|index| end <= index) {
             return;
         }

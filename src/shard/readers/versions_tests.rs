@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::ids::{Digest, NodeId, SessionId, UnixNanos};
-use crate::manifest::{Batch, Change, Command, Operation, Registration, State, Tier};
+use crate::base::ids::{Digest, NodeId, SessionId, UnixNanos};
+use crate::state::manifest::{Batch, Change, Command, Operation, Registration, State, Tier};
 
 /// Pseudo-random number generator: splitmix64.
 struct Chance(u64);
@@ -54,14 +54,16 @@ impl Replica {
         let mut versions = ReadableVersions::default();
         versions.begin_at(LogIndex(1));
         versions.advance(LogIndex(1));
-        let (missing, files) = (BTreeSet::new(), BTreeSet::new());
+        let missing = BTreeSet::new();
+        let files = BTreeSet::new();
         Self { state, versions, missing, files, listed: BTreeMap::from([(LogIndex(1), Vec::new())]) }
     }
 
     fn apply(&mut self, operations: Vec<Operation>) -> Vec<SegmentId> {
         let index = LogIndex(self.state.applied().0 + 1);
         let session = SessionId([1; 16]);
-        let (number, proposed_at) = (index.0, UnixNanos(1));
+        let number = index.0;
+        let proposed_at = UnixNanos(1);
         let batch = Batch { session, number, low_water: number, proposed_at, operations };
         let effect = self.state.apply(index, &Command::Batch(batch).encode());
         for change in &effect.changes.0 {
@@ -216,9 +218,11 @@ fn files_in_the_way_of_a_new_path_are_found() {
 /// Every version that is offered is complete when it is offered, and for as long as a view holds it.
 #[test]
 fn no_offered_version_ever_lacks_a_file() {
-    let (mut passed, mut held) = (0, 0);
+    let mut passed = 0;
+    let mut held = 0;
     for seed in 0..40 {
-        let (mut chance, mut replica) = (Chance(seed), Replica::new());
+        let mut chance = Chance(seed);
+        let mut replica = Replica::new();
         let mut views: Vec<Arc<HeldVersion>> = Vec::new();
         for round in 0..300 {
             match chance.below(6) {

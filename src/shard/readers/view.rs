@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::state::Readers;
 use super::versions::HeldVersion;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::PAGE_ENTRIES_MAX;
-use crate::manifest::Entry;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::PAGE_ENTRIES_MAX;
+use crate::state::manifest::Entry;
 use crate::uring::deadline;
 
 /// Page of the segments of one version.
@@ -59,7 +59,8 @@ impl Readers {
     /// Returns the segments of a version whose paths begin with `prefix`, after a path and in the order of paths.
     #[must_use]
     pub fn version_paths(&self, index: LogIndex, prefix: &str, after: Option<&str>) -> VersionPage {
-        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
+        let state = self.replica.manifest();
+        let readers = self.versions.borrow();
         // A page begins after a path, so the path that equals the prefix is looked up by itself.
         let first = after.is_none().then(|| {
             let listed = state.by_path(prefix).filter(|entry| entry.id.index <= index);
@@ -88,7 +89,8 @@ impl Readers {
         value: &str,
         after: Option<SegmentId>,
     ) -> VersionPage {
-        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
+        let state = self.replica.manifest();
+        let readers = self.versions.borrow();
         let listed = state.labelled(name, value, after).take_while(|entry| entry.id.index <= index);
         let has_label = |entry: &&Rc<Entry>| entry.labels().any(|label| label == (name, value));
         let retired = readers.retired().filter(|retired| retired.was_listed_at(index));
@@ -104,7 +106,8 @@ impl Readers {
     /// Returns a segment of a version by its id.
     #[must_use]
     pub fn version_entry(&self, index: LogIndex, id: SegmentId) -> Option<Rc<Entry>> {
-        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
+        let state = self.replica.manifest();
+        let readers = self.versions.borrow();
         let listed = state.entry(&id).filter(|entry| entry.id.index <= index);
         listed.or_else(|| readers.entry(id, index)).cloned()
     }
@@ -112,7 +115,8 @@ impl Readers {
     /// Returns the segment that a path had in a version.
     #[must_use]
     pub fn version_path(&self, index: LogIndex, path: &str) -> Option<Rc<Entry>> {
-        let (state, readers) = (self.replica.manifest(), self.versions.borrow());
+        let state = self.replica.manifest();
+        let readers = self.versions.borrow();
         let listed = state.by_path(path).filter(|entry| entry.id.index <= index);
         listed.or_else(|| readers.at_path(path, index)).cloned()
     }

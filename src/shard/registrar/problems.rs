@@ -4,10 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use super::state::Registrar;
-use crate::ids::{Nanos, UnixNanos};
-use crate::limits::REFUSALS_KEPT_MAX;
-use crate::manifest::State;
-use crate::problems::{Problem, ProblemKind};
+use crate::base::ids::{Nanos, UnixNanos};
+use crate::base::limits::REFUSALS_KEPT_MAX;
+use crate::base::problems::{Problem, ProblemKind};
+use crate::state::manifest::State;
 use crate::uring::Core;
 
 /// Longest time for which a dropped change is a problem. `Registrar::refused_after` still lists it afterwards.
@@ -65,7 +65,8 @@ impl Registrar {
     /// Returns the present problems of the registrar's queue.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        let (failures, depth) = (&self.failures, self.queue.figures().changes);
+        let failures = &self.failures;
+        let depth = self.queue.figures().changes;
         failures.forget(&self.replica.manifest(), Core::current().wall());
         let stuck = failures.attempt.borrow().as_ref().filter(|_| depth > 0).map(|why| {
             let message = format!("the queue cannot be proposed, with {depth} waiting: {why}");

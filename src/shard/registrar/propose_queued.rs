@@ -8,8 +8,8 @@
 //!    answers with the outcome of that number. If it has none, it records that nothing was applied under this number,
 //!    and never will be.
 //!
-//! A fence may end the session meanwhile. The node then has the outcomes from its own log. There is one exception: if
-//! the session is lost with its outcomes, the change is proposed again.
+//! A fence may end the session meanwhile. The node then has the outcomes from its own log. If the session is lost with
+//! its outcomes, the change leaves the queue and is named: a repetition could undo what has happened since.
 //!
 //! Success is recorded lazily. So the manifest may forget the outcome of a number that was applied, and then answers
 //! that the number has expired. The outcome of a number that was not applied is kept longer. The queue must first have
@@ -18,18 +18,21 @@
 use std::rc::Rc;
 
 use super::state::Registrar;
-use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, Nanos, SessionId};
-use crate::journal::Sent;
-use crate::limits::{
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, SessionId};
+use crate::base::limits::{
     ENTRY_BYTES_MAX, PROPOSE_TIMEOUT, REGISTRAR_BACKOFF_FIRST, REGISTRAR_BATCH_BYTES_MAX, REGISTRAR_BATCH_MAX,
 };
-use crate::manifest::{Operation, Outcome, Refusal};
-use crate::replica::{Answered, Encoded, Prepared, ProposalId};
+use crate::base::wire::ValueBytes;
 use crate::shard::commits::Drafts;
-use crate::types::change::ChangeError;
+use crate::shard::replica::{Answered, Encoded, Prepared, ProposalId};
+use crate::shard::types::change::ChangeError;
+use crate::state::manifest::{Operation, Outcome, Refusal};
+use crate::store::records::{Sent, decode_change};
 use crate::uring::{Core, Errno, Priority, timeout};
-use crate::wire::ValueBytes;
+
+/// Reason for a change whose session has ended before the node has heard the outcome.
+const OUTCOME_LOST: &str = "it may have been applied, and the shard no longer knows; look at the path first";
 
 /// Batch of queued changes that are proposed together.
 struct QueuedBatch {
@@ -100,7 +103,8 @@ impl Registrar {
             return;
         }
         self.replica.spawn(Priority::Urgent, Rc::clone(&self).prepare_forever());
-        let (mut most, mut rest) = (REGISTRAR_BATCH_MAX, REGISTRAR_BACKOFF_FIRST);
+        let mut most = REGISTRAR_BATCH_MAX;
+        let mut rest = REGISTRAR_BACKOFF_FIRST;
         loop {
             let next =
                 || self.replica.is_stopped().then_some(None).or_else(|| self.next_batch(most).map(Some));
@@ -140,7 +144,8 @@ impl Registrar {
         let answered = self.before_fence(session, number, Answered { is_first: false, ..answered }).await;
         match answered.outcome {
             Outcome::Applied { .. } | Outcome::Refused(Refusal::Expired { .. }) => {
-                let (queue, from) = (&self.queue, self.queue.done() + 1);
+                let queue = &self.queue;
+                let from = self.queue.done() + 1;
                 let count = (from..=last).filter(|number| !queue.is_refused(*number)).count() as u64;
                 self.count(|figures| figures.applied += count);
                 self.settled_at.set(answered.index);
@@ -148,11 +153,8 @@ impl Registrar {
             }
             // Under this number the proposal will never be applied.
             outcome @ (Outcome::Refused(_) | Outcome::SessionOpened | Outcome::SessionRetired) => {
-                let is_sure =
-                    matches!(outcome, Outcome::Refused(Refusal::BatchEmpty | Refusal::Operation { .. }));
-                if !is_sure && !answered.is_first {
-                    let shard = self.replica.id;
-                    tracing::warn!(%shard, %outcome, "a change proposed before the start may be applied twice");
+                if is_lost(outcome, answered.is_first) {
+                    self.refuse_earlier(last);
                 }
                 if !self.note_idle().await {
                     return false;
@@ -163,6 +165,18 @@ impl Registrar {
         self.proposals.hold_numbers(false);
         self.replica.changed.notify();
         true
+    }
+
+    /// Gives up the changes of an earlier process, up to `last`, whose outcome is lost.
+    fn refuse_earlier(&self, last: u64) {
+        let done = self.queue.done();
+        for held in self.queue.after(done, usize::try_from(last - done).unwrap_or(usize::MAX)) {
+            if !self.queue.is_refused(held.number) {
+                let path = decode_change(&held.content).map(|change| change.path().to_owned());
+                self.refuse(held.number, &path.unwrap_or_default(), &OUTCOME_LOST);
+            }
+        }
+        self.queue.settle(last);
     }
 
     /// Proposes one batch, and settles it if it was applied.
@@ -212,27 +226,30 @@ impl Registrar {
                 BatchOutcome::Refused
             }
             Outcome::Refused(refusal @ (Refusal::SessionUnknown | Refusal::SessionRetired)) => {
-                tracing::warn!(
-                    shard = %self.replica.id, %refusal,
-                    "the session is gone; its changes are proposed again"
-                );
                 self.proposals.forget_session(session);
-                BatchOutcome::Again(refusal.to_string())
+                self.end_unanswered(&numbers, refusal, answered.is_first).await
             }
             Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
                 self.proposals.leave_fenced(session, refusal, answered.index, true, until).await;
-                if answered.is_first {
-                    // This node may have lost only the right to compact. The next attempt looks at the fence.
-                    return BatchOutcome::Again(refusal.to_string());
-                }
-                self.refuse_fenced(&numbers, true).await;
-                BatchOutcome::Refused
+                // This node may have lost only the right to compact. A further attempt looks at the fence.
+                self.end_unanswered(&numbers, refusal, answered.is_first).await
             }
             outcome @ (Outcome::Refused(_) | Outcome::SessionOpened | Outcome::SessionRetired) => {
                 BatchOutcome::Again(format!("the leader answers: {outcome}"))
             }
         }
+    }
+
+    /// Decides about the changes of a batch whose session has ended.
+    async fn end_unanswered(&self, numbers: &[u64], refusal: Refusal, is_first: bool) -> BatchOutcome {
+        if !is_lost(Outcome::Refused(refusal), is_first) {
+            return BatchOutcome::Again(refusal.to_string());
+        }
+        for number in numbers {
+            self.refuse_one(*number, &OUTCOME_LOST).await;
+        }
+        BatchOutcome::Refused
     }
 
     /// Finishes the number under which nothing was applied, once the queue has recorded that no proposal is under way.
@@ -266,7 +283,8 @@ impl Registrar {
 
     /// Sends the same bytes until their outcome is known. Returns `None` if the shard stops first.
     async fn propose_until_known(&self, bytes: &ValueBytes) -> Option<Answered> {
-        let (mut rest, mut is_first) = (REGISTRAR_BACKOFF_FIRST, true);
+        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let mut is_first = true;
         loop {
             let until = Core::current().now().plus(PROPOSE_TIMEOUT);
             match self.proposals.propose_until_answered(Encoded::v1(bytes), until).await {
@@ -329,7 +347,7 @@ impl Registrar {
             drafts
         };
         for (path, root) in drafts {
-            self.replica.store.drop_draft(&path, root).await;
+            self.replica.store.pins.drop_draft(&path, root).await;
         }
     }
 
@@ -341,6 +359,12 @@ impl Registrar {
         self.replica.changed.until(is_here).await;
         self.commits.drop_unclaimed(&drafts).await;
     }
+}
+
+/// Returns whether an earlier attempt may have been applied in a session that has ended since. A log that does not know
+/// the session, as after a recovery, has none of its changes.
+fn is_lost(outcome: Outcome, is_first: bool) -> bool {
+    !is_first && matches!(outcome, Outcome::Refused(Refusal::Fenced { .. } | Refusal::SessionRetired))
 }
 
 /// Returns the bytes of a batch. The registrar sends them by itself, because it records their number first.

@@ -11,17 +11,17 @@ use std::rc::Rc;
 use futures_util::{StreamExt, stream};
 
 use super::state::{Item, Registrar};
-use crate::broken::{self, Broken};
-use crate::ids::{Digest, Nanos, NodeId, SessionId, UnixNanos};
-use crate::journal::{Change, Held, Refused, decode_change, encode_change};
-use crate::limits::{
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Digest, Nanos, NodeId, SessionId, UnixNanos};
+use crate::base::limits::{
     BACKOFF_MAX, FETCH_ATTEMPTS_MAX, QUEUE_WAITERS_MAX, REFUSAL_BYTES_MAX, REGISTRAR_BACKOFF_FIRST,
     REGISTRAR_BATCH_MAX, REGISTRAR_DIGESTS_MAX, REGISTRAR_READY_MAX,
 };
-use crate::manifest::{Batch, Command, Label, Operation, Refusal, Registration, Tier};
-use crate::segment::DigestError;
 use crate::shard::commits::{FileError, FileSource, check_path};
-use crate::types::registrar::{EnqueueError, RegistrarStatus};
+use crate::shard::types::registrar::{EnqueueError, RegistrarStatus};
+use crate::state::manifest::{Batch, Command, Label, Operation, Refusal, Registration, Tier};
+use crate::store::records::{Change, Held, Refused, decode_change, encode_change};
+use crate::store::segment::DigestError;
 use crate::uring::{Errno, deadline};
 
 /// Position of a caller among those that wait for space in the queue.
@@ -181,7 +181,8 @@ impl Registrar {
 
     /// Digests the file of one change and makes its operation. Returns `None` if the shard stops first.
     async fn prepare_held(&self, held: Held) -> Option<Item> {
-        let (number, bytes) = (held.number, held.content.len());
+        let number = held.number;
+        let bytes = held.content.len();
         let item = |path, operation, drafts| Some(Item { number, bytes, path, operation, drafts });
         let asked = match decode_change(&held.content) {
             Ok(asked) => asked,
@@ -191,7 +192,8 @@ impl Registrar {
             }
         };
         let path = asked.path().to_owned();
-        let (mut rest, mut attempts) = (REGISTRAR_BACKOFF_FIRST, 0);
+        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let mut attempts = 0;
         while !self.queue.is_refused(number) {
             let mut drafts = Vec::new();
             let error = match self.commits.operation_of(&asked, FileSource::File, &mut drafts).await {
@@ -200,7 +202,7 @@ impl Registrar {
             };
             let refusal = self.commits.blame_growing(std::slice::from_ref(&asked), &error);
             for (path, root) in drafts {
-                self.replica.store.drop_draft(&path, root).await;
+                self.replica.store.pins.drop_draft(&path, root).await;
             }
             attempts += 1;
             if refusal.is_some() || is_final(&error, attempts) {
@@ -257,7 +259,8 @@ fn check_form(asked: &Change, node: NodeId) -> Result<Vec<u8>, EnqueueError> {
             labels: new.labels.into_iter().map(|(name, value)| Label { name, value }).collect(),
         }),
     };
-    let (session, proposed_at) = (SessionId([0; 16]), UnixNanos(1));
+    let session = SessionId([0; 16]);
+    let proposed_at = UnixNanos(1);
     let batch = Batch { session, number: 0, low_water: 0, proposed_at, operations: vec![operation] };
     match Command::check(&Command::Batch(batch).encode()) {
         Ok(()) => Ok(content),

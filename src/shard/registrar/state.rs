@@ -5,13 +5,13 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use super::problems::Failures;
-use crate::ids::{LogIndex, SessionId};
-use crate::journal::Queue;
-use crate::manifest::Operation;
-use crate::replica::{Proposals, Replica};
+use crate::base::ids::{LogIndex, SessionId};
 use crate::shard::commits::{Commits, Drafts};
+use crate::shard::replica::{Proposals, Replica};
 use crate::shard::replication::Replication;
-use crate::types::registrar::RegistrarStatus;
+use crate::shard::types::registrar::RegistrarStatus;
+use crate::state::manifest::Operation;
+use crate::store::records::Queue;
 
 /// Registrar of one shard.
 pub struct Registrar {

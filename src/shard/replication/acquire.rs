@@ -4,13 +4,13 @@
 use std::rc::Rc;
 
 use super::state::Replication;
-use crate::config::Work;
-use crate::growing::{Grown, GrownCopy, Landing};
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
-use crate::manifest::Entry;
-use crate::replica::segment_want;
-use crate::segment::{DigestError, PinError, Want as SegmentWant};
+use crate::base::config::Work;
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::shard::growing::{Grown, GrownCopy, Landing};
+use crate::shard::replica::segment_want;
+use crate::state::manifest::Entry;
+use crate::store::segment::{DigestError, PinError, Want as SegmentWant};
 use crate::uring::{Core, Priority, timeout};
 
 /// Pause between two attempts at an own file after which a node fetches the registered content from others.
@@ -45,7 +45,7 @@ impl Replication {
         if self.is_being_checked(entry.id) {
             return;
         }
-        if self.replica.store.id_at(&want.path).is_some_and(|id| id > entry.id) {
+        if self.replica.store.inventory.id_at(&want.path).is_some_and(|id| id > entry.id) {
             return; // the log will come to the newer version that the store has
         }
         if entry.origin != self.replica.node {
@@ -91,10 +91,11 @@ impl Replication {
     /// So a disk that refuses is asked again. Other content under the name is left alone, because the engine may
     /// register it next. The segment is fetched if no file exists at all, or beside such a file if other nodes have it.
     async fn pin_own(self: Rc<Self>, entry: Rc<Entry>, want: SegmentWant) {
-        let (id, mut rest) = (want.id, BACKOFF_FIRST);
+        let id = want.id;
+        let mut rest = BACKOFF_FIRST;
         let is_listed = || self.replica.manifest().entry(&id).is_some();
         let pinned = loop {
-            match self.replica.store.pin(&want).await {
+            match self.replica.store.registration.pin(&want).await {
                 Ok(()) => break true,
                 Err(error) if error.is_gone() => break false,
                 // A folder or a link has the name, so there is no file of the engine to wait for.
@@ -102,7 +103,8 @@ impl Replication {
                 // Somebody has written to a file that was registered. It stays, and the registered content is fetched
                 // beside it.
                 Err(error)
-                    if error.is_other_content() && self.replica.store.id_at(&want.path) == Some(id) =>
+                    if error.is_other_content()
+                        && self.replica.store.inventory.id_at(&want.path) == Some(id) =>
                 {
                     tracing::warn!(%error, shard = %self.replica.id, segment = %id, "a registered file was changed");
                     break false;
@@ -111,9 +113,12 @@ impl Replication {
                     // The power may have failed before the file was durable. The log has its content.
                     tracing::warn!(%error, shard = %self.replica.id, segment = %id, "a file is taken from the log");
                     if let Some(file) = Box::pin(self.inline_file(&entry)).await
-                        && let Err(error) =
-                            Box::pin(self.replica.store.set_torn_aside(&want, file.inode, file.modified))
-                                .await
+                        && let Err(error) = Box::pin(self.replica.store.removal.set_torn_aside(
+                            &want,
+                            file.inode,
+                            file.modified,
+                        ))
+                        .await
                     {
                         tracing::warn!(%error, segment = %id, "a damaged file cannot be moved aside");
                     }
@@ -123,7 +128,7 @@ impl Replication {
                 // node has no pin any more: the shard was away, or a recovery has dropped the update. Or a block is
                 // bad.
                 Err(error) if rest > OTHERS_AFTER && self.is_better_fetched(&entry, &error) => {
-                    self.replica.store.expect_engine_file(id);
+                    self.replica.store.lander.expect_engine_file(id);
                     tracing::warn!(
                         %error, shard = %self.replica.id, segment = %id,
                         "a registered file is fetched again"

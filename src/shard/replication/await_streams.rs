@@ -4,10 +4,10 @@
 use std::rc::Rc;
 
 use super::state::Replication;
-use crate::cluster::Level;
-use crate::config::Work;
-use crate::ids::{Digest, Nanos, SegmentId};
-use crate::segment::{Arrival, Want};
+use crate::base::config::Work;
+use crate::base::ids::{Digest, Nanos, SegmentId};
+use crate::state::cluster::Level;
+use crate::store::segment::{Arrival, Want};
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Time after its entry in which a stream is expected to open.
@@ -57,10 +57,13 @@ impl Replication {
                 && one.began <= start
                 && one.progressed.is_none_or(|at| at.plus(OPENS_WITHIN) > start)
         };
-        let is_over =
-            || (store.has_unused_draft(want.root) || !store.arrivals().iter().any(is_busy)).then_some(());
-        if is_over().is_none() && self.may_be_streamed(want.id) && store.may_have_content(want.root) {
-            let _either = timeout(OPENS_WITHIN, store.drafts_changed().until(is_over)).await;
+        let is_over = || {
+            (store.drafts.has_unused_draft(want.root) || !store.drafts.arrivals().iter().any(is_busy))
+                .then_some(())
+        };
+        if is_over().is_none() && self.may_be_streamed(want.id) && store.inventory.may_have_content(want.root)
+        {
+            let _either = timeout(OPENS_WITHIN, store.drafts.drafts_changed().until(is_over)).await;
         }
     }
 
@@ -74,7 +77,7 @@ impl Replication {
         while !self.streaming.borrow().is_empty() && !self.replica.is_stopped() {
             sleep(LOOK).await;
             let now = Core::current().now();
-            let arrivals = self.replica.store.arrivals();
+            let arrivals = self.replica.store.drafts.arrivals();
             let state = self.replica.manifest();
             self.streaming.borrow_mut().retain(|id, since| {
                 let entry =

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::inline_queue::InlineQueue;
-use crate::ids::{Digest, SegmentId};
+use crate::base::ids::{Digest, SegmentId};
 
 /// Missing objects of one shard.
 #[derive(Default)]

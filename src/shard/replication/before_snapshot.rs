@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 
 use super::inline::{files_in, root_of};
 use super::state::Replication;
-use crate::broken::{self, Broken};
-use crate::ids::{Digest, LogIndex, SegmentId};
-use crate::limits::INLINE_FILE_BYTES_MAX;
-use crate::manifest::{Entry, State};
-use crate::segment::SegmentVersion;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Digest, LogIndex, SegmentId};
+use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::state::manifest::{Entry, State};
+use crate::store::segment::SegmentVersion;
 use crate::uring::yield_now;
 
 /// Contents that are written at a time. They share their flushes.
@@ -81,8 +81,9 @@ impl Replication {
 
     async fn save_contents(&self, contents: Vec<(SegmentVersion, Vec<u8>)>) -> Result<(), String> {
         for some in contents.chunks(WRITES_MAX) {
-            let pins =
-                some.iter().map(|(version, content)| self.replica.store.pin_content(*version, content));
+            let pins = some
+                .iter()
+                .map(|(version, content)| self.replica.store.private_files.pin_content(*version, content));
             let pinned: Result<(), _> = join_all(pins).await.into_iter().collect();
             pinned.map_err(|error| error.to_string())?;
         }

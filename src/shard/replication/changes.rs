@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use super::state::{Replication, ReplicationEvent};
 use super::watermark::MissingSegment;
-use crate::broken;
-use crate::broken::Broken;
-use crate::ids::{LogIndex, SegmentId};
-use crate::manifest::{Entry, State};
-use crate::segment::SegmentVersion;
+use crate::base::broken;
+use crate::base::broken::Broken;
+use crate::base::ids::{LogIndex, SegmentId};
+use crate::state::manifest::{Entry, State};
+use crate::store::segment::SegmentVersion;
 use crate::uring::Core;
 
 impl Replication {
@@ -93,7 +93,7 @@ impl Replication {
 
     /// Returns whether this node has the file of a segment, or is about to have it.
     pub(super) fn has_file_of(&self, entry: &Entry) -> bool {
-        self.replica.store.has_file_of(SegmentVersion { id: entry.id, root: entry.root })
+        self.replica.store.staging.has_file_of(SegmentVersion { id: entry.id, root: entry.root })
             || self.is_arriving(entry.id)
     }
 

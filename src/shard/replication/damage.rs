@@ -4,8 +4,8 @@ use std::cell::Ref;
 use std::collections::BTreeSet;
 
 use super::state::{Replication, ReplicationEvent};
-use crate::ids::SegmentId;
-use crate::manifest::Entry;
+use crate::base::ids::SegmentId;
+use crate::state::manifest::Entry;
 
 impl Replication {
     /// Adds segments whose files are to be hashed, and returns all of them.
@@ -55,7 +55,9 @@ impl Replication {
 
     /// Returns whether a segment is repaired, or its file is yet to be hashed.
     pub(super) fn is_being_checked(&self, id: SegmentId) -> bool {
-        self.is_repairing(id) || self.checking().contains(&id) || self.replica.store.is_found_damaged(id)
+        self.is_repairing(id)
+            || self.checking().contains(&id)
+            || self.replica.store.files.is_found_damaged(id)
     }
 
     /// Makes the landing of a segment due at once, and its fetch if that rests.

@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
 use super::state::Replication;
-use crate::ids::SegmentId;
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
-use crate::segment::DiskError;
-use crate::uring::release_freed_memory;
+use crate::base::ids::SegmentId;
+use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::store::segment::DiskError;
+use crate::uring::{release_freed_memory, yield_now};
 
 /// Reader's pin on a segment, which keeps the file and its name. Dropping it releases the pin, on any thread.
 #[derive(Debug)]
@@ -55,12 +55,26 @@ impl Replication {
     /// # Errors
     /// A disk operation fails. A repeated call continues.
     pub async fn delete_segments(&self) -> Result<(), DiskError> {
+        self.replica.store.custody.end_custody().await?;
         self.tails.move_to_trash().await?;
         self.note_all_for_trash().await;
-        while let Some(id) = self.replica.store.next_held(None) {
-            self.replica.store.remove(id).await?;
+        self.disown_objects().await;
+        self.replica.store.remove_all().await
+    }
+
+    /// Lets each object take its name and its folders with it, also beside an engine, as at its deletion.
+    async fn disown_objects(&self) {
+        let mut after = None;
+        loop {
+            let page =
+                Vec::from_iter(self.replica.manifest().entries(after).take(self.deriving.page).cloned());
+            let Some(last) = page.last() else { return };
+            after = Some(last.id);
+            for entry in page.iter().filter(|entry| entry.is_object()) {
+                self.replica.store.removal.disown(entry.id);
+            }
+            yield_now().await;
         }
-        self.replica.store.remove_kept().await
     }
 
     /// Lists the pins of a store that has opened without them, and removes those of deleted segments.
@@ -69,7 +83,7 @@ impl Replication {
             return;
         }
         release_freed_memory();
-        let mut left = self.replica.store.kept();
+        let mut left = self.replica.store.inventory.kept();
         left.retain(|id| self.replica.manifest().has_removed(id));
         left.into_iter().for_each(|id| self.remove(id));
     }
@@ -77,7 +91,7 @@ impl Replication {
     /// Waits until the store knows the pins of earlier processes. Returns false if the shard stops first.
     pub(crate) async fn wait_for_pins(&self) -> bool {
         let mut rest = BACKOFF_FIRST;
-        while let Err(error) = self.replica.store.list_pins().await {
+        while let Err(error) = self.replica.store.pins.list_pins().await {
             tracing::warn!(%error, shard = %self.replica.id, "the pins could not be listed yet");
             if self.replica.stops_within(rest).await {
                 return false;

@@ -7,17 +7,19 @@ use std::collections::BTreeSet;
 
 use super::awaited::Content;
 use super::state::Replication;
-use crate::ids::{Digest, LogIndex, SegmentId};
-use crate::limits::INLINE_FILE_BYTES_MAX;
-use crate::manifest::{Change, Changes, Entry, RENAME_REASON, State};
-use crate::segment::RelativePath;
+use crate::base::ids::{Digest, LogIndex, SegmentId};
+use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::state::manifest::{Change, Changes, Entry, RENAME_REASON, State};
+use crate::store::segment::RelativePath;
 
 impl Replication {
     /// Returns whether a path has an object, or a file that is about to go because of a change of objects.
     pub(crate) fn is_object_path(&self, path: &str) -> bool {
         match self.replica.manifest().by_path(path) {
             Some(entry) => entry.is_object(),
-            None => RelativePath::parse(path).is_ok_and(|path| self.replica.store.is_disowned_at(&path)),
+            None => {
+                RelativePath::parse(path).is_ok_and(|path| self.replica.store.removal.is_disowned_at(&path))
+            }
         }
     }
 
@@ -31,6 +33,7 @@ impl Replication {
         let open = self
             .replica
             .store
+            .staging
             .unsettled_among(objects, |entry| (entry.id, entry.root, entry.path().as_str()));
         for entry in open.into_iter().filter(|entry| !self.replica.store.is_held(entry.id, entry.root)) {
             awaited.add(entry.id, entry.root, entry.bytes);
@@ -82,7 +85,7 @@ impl Replication {
             state.after_path(Some(&folder)).next().filter(|entry| entry.path().as_str().starts_with(&folder));
         let above = path.match_indices('/').filter_map(|(end, _)| state.by_path(&path[..end]));
         if above.chain(below).any(|entry| entry.is_object()) {
-            self.replica.store.disown(id);
+            self.replica.store.removal.disown(id);
         }
     }
 
@@ -122,7 +125,7 @@ impl Replication {
     pub(super) fn offer_content(&self, id: SegmentId) {
         let mut awaited = self.awaited.borrow_mut();
         if !awaited.contents.is_empty()
-            && let Some(root) = self.replica.store.root_of(id)
+            && let Some(root) = self.replica.store.inventory.root_of(id)
         {
             awaited.offer(root);
             drop(awaited);
@@ -134,10 +137,10 @@ impl Replication {
     /// root of a segment that has only a pin is known once `remove_left_pins` has listed them.
     pub(super) fn offer_as_donor(&self, id: SegmentId) -> bool {
         let mut awaited = self.awaited.borrow_mut();
-        if let Some(root) = self.replica.store.root_of(id) {
+        if let Some(root) = self.replica.store.inventory.root_of(id) {
             awaited.add_donor(id, root);
         }
-        awaited.contents.is_empty() || self.replica.store.knows_pins()
+        awaited.contents.is_empty() || self.replica.store.pins.knows_pins()
     }
 
     /// Returns the first index that the log has to keep for objects whose own entries lack their content.
@@ -146,7 +149,7 @@ impl Replication {
         if awaited.is_log_unsearched {
             return Some(LogIndex(0));
         }
-        let is_needed = |content: &&Content| !content.objects.iter().all(|id| self.is_served_by_others(*id));
+        let is_needed = |content: &&Content| !content.objects.iter().all(|id| self.is_left_to_others(*id));
         awaited
             .contents
             .values()
@@ -175,23 +178,23 @@ impl Replication {
         self.awaited.borrow().contents.iter().any(|(root, content)| {
             content.former.is_some_and(|former| former.index <= index)
                 && is_later(&content.objects)
-                && !self.replica.store.may_have_content(*root)
+                && !self.replica.store.inventory.may_have_content(*root)
         })
     }
 
     /// Notes a segment that the manifest has removed. `is_displaced` tells that an object has its path or its content.
     fn note_gone(&self, entry: &Entry, is_displaced: bool, is_renamed: bool) {
         if is_displaced || entry.is_object() {
-            self.replica.store.disown(entry.id);
+            self.replica.store.removal.disown(entry.id);
         }
         if is_renamed || entry.is_interim() {
-            self.replica.store.skip_trash(entry.id, true);
+            self.replica.store.trash.skip_trash(entry.id, true);
         }
         let mut awaited = self.awaited.borrow_mut();
         let donors = awaited.remove(entry.id, entry.root);
         if !is_displaced {
             // The object is deleted before it has landed, so the trash gets the content under its former name.
-            donors.into_iter().for_each(|donor| self.replica.store.skip_trash(donor, false));
+            donors.into_iter().for_each(|donor| self.replica.store.trash.skip_trash(donor, false));
         }
         let Some(content) = awaited.add_donor(entry.id, entry.root) else { return };
         if !entry.is_hidden() {

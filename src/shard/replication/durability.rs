@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::state::Replication;
-use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
-use crate::types::change::{Committed, Durability};
+use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use crate::shard::types::change::{Committed, Durability};
 use crate::uring::deadline;
 
 impl Replication {
@@ -35,9 +35,8 @@ impl Replication {
                 self.landed_on(&members, segments) >= wanted.min(count(&members).max(1))
             }
             Durability::LandedQuorum => {
-                let (sets, has_most) = (self.replica.group().voter_sets(), |set: Vec<_>| {
-                    self.landed_on(&set, segments) > count(&set) / 2
-                });
+                let sets = self.replica.group().voter_sets();
+                let has_most = |set: Vec<_>| self.landed_on(&set, segments) > count(&set) / 2;
                 !sets.is_empty() && sets.into_iter().map(Vec::from_iter).all(has_most)
             }
         }

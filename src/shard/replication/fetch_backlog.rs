@@ -3,9 +3,10 @@
 use std::rc::Rc;
 
 use super::state::{Replication, ReplicationEvent};
-use crate::config::Work;
-use crate::manifest::Entry;
-use crate::transfer::{Failure, Want};
+use crate::base::config::Work;
+use crate::base::ids::SegmentId;
+use crate::net::transfer::{Failure, Plan, Want};
+use crate::state::manifest::Entry;
 use crate::uring::Core;
 
 impl Replication {
@@ -30,7 +31,7 @@ impl Replication {
     fn plan(&self, entry: &Entry, work: Work) -> bool {
         let Some(driver) = self.driver() else { return true };
         if entry.origin == self.replica.node {
-            self.replica.store.expect_engine_file(entry.id);
+            self.replica.store.lander.expect_engine_file(entry.id);
         }
         self.pinning.borrow().contains(&entry.id)
             || driver.want(Want {
@@ -60,14 +61,16 @@ impl Replication {
         }
     }
 
-    fn is_paused(&self) -> bool {
-        self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.paused_until().is_some()))
+    fn waits_for_room(&self) -> bool {
+        self.driver().is_some_and(|driver| driver.with_plan(Plan::waits_for_room))
     }
 
     /// Notes that the disk is full, or that it has space again.
-    pub(super) fn note_disk_space(self: &Rc<Self>, done: Result<(), Failure>) {
+    pub(super) fn note_disk_space(self: &Rc<Self>, id: SegmentId, done: Result<(), Failure>) {
         let shard = self.replica.id;
-        if done == Err(Failure::DiskFull) {
+        // A disk that refuses a part may have room for puts, unless such parts fill the plan.
+        let is_part = || self.replica.manifest().entry(&id).is_some_and(|entry| entry.of_upload().is_some());
+        if done == Err(Failure::DiskFull) && (!is_part() || self.left_out.get().is_some()) {
             self.refused_at.set(Core::current().now());
             self.replica.changed.notify();
         }
@@ -77,7 +80,8 @@ impl Replication {
                 self.tell(ReplicationEvent::DiskFull);
             }
             // A fetch that was in progress may still succeed during the pause.
-            Ok(()) if !self.is_paused() && self.is_full.replace(false) => {
+            Ok(()) if self.is_full.get() && !self.waits_for_room() => {
+                self.is_full.set(false);
                 tracing::warn!(%shard, "the disk has room again");
             }
             Ok(()) | Err(_) => {}

@@ -4,11 +4,11 @@
 use std::cell::Cell;
 
 use super::state::Replication;
-use crate::cluster::Level;
-use crate::config::Work;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::manifest::Entry;
-use crate::types::change::Durability;
+use crate::base::config::Work;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::shard::types::change::Durability;
+use crate::state::cluster::Level;
+use crate::state::manifest::Entry;
 use crate::uring::{Notify, timeout};
 
 /// Longest wait of a landing for others.

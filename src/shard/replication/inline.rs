@@ -9,20 +9,18 @@ use std::rc::Rc;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::state::Replication;
-use crate::cluster::Level;
-use crate::config::Work;
-use crate::digest::{Kernel, TreeHasher};
-use crate::ids::{Digest, LogIndex, Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
-use crate::manifest::{CommandV7, CommandV9, CommandV13, CommandV16, Entry, InlineFile};
+use crate::base::config::Work;
+use crate::base::digest::{Kernel, TreeHasher};
+use crate::base::ids::{Digest, LogIndex, Nanos, SegmentId};
+use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
+use crate::net::transfer::{Failure, Fetched};
 use crate::raft::{CommandBytes, CommandFormat};
-use crate::replica::segment_want;
-use crate::segment::Want;
-use crate::transfer::{Failure, Fetched};
+use crate::shard::replica::segment_want;
+use crate::state::cluster::Level;
+use crate::state::manifest::{CommandV7, CommandV9, CommandV13, CommandV16, Entry, InlineFile};
+use crate::store::segment::Want;
 use crate::uring::{Buffer, Core, Permit, deadline, sleep, yield_now};
 
-/// Pause after a landing while files come faster than they land. The next landing then shares its flushes among more.
-const GATHER: Nanos = Nanos::from_millis(5);
 /// Files of one round, and rounds at a time. One round is written while another waits for the disk.
 const ROUND_FILES_MAX: usize = 512;
 const ROUNDS_MAX: usize = 2;
@@ -71,7 +69,8 @@ impl Replication {
     }
 
     pub(super) async fn land_from_log_forever(self: Rc<Self>) {
-        let (mut rest, spare) = (BACKOFF_FIRST, Core::current().spare_descriptors().clone());
+        let mut rest = BACKOFF_FIRST;
+        let spare = Core::current().spare_descriptors().clone();
         while !self.replica.is_stopped() {
             let due = self.inline_due.until(|| {
                 let most = (INLINE_CHANGES_MAX + spare.free()).min(ROUND_FILES_MAX);
@@ -87,12 +86,8 @@ impl Replication {
                 self.gather(*first).await;
                 continue;
             }
-            let count = ids.len();
             if self.land_rounds(ids).await {
                 rest = BACKOFF_FIRST;
-                if (2..INLINE_CHANGES_MAX).contains(&count) {
-                    sleep(GATHER).await;
-                }
                 continue;
             }
             // The disk is full, which holds for all files.
@@ -113,7 +108,9 @@ impl Replication {
             self.inline_memory.borrow_mut().drop_before(first.map(|id| id.index));
             (ids.len(), is_written)
         };
-        let (mut last, mut taken, mut is_written) = (ids.iter().max().copied(), ids.len(), true);
+        let mut last = ids.iter().max().copied();
+        let mut taken = ids.len();
+        let mut is_written = true;
         let first = round(ids, descriptors(taken.saturating_sub(INLINE_CHANGES_MAX)));
         if taken < ROUND_FILES_MAX {
             return first.await.1;
@@ -204,7 +201,7 @@ impl Replication {
     }
 
     /// Returns whether another node holds a refused segment, and only this disk has made the latest fetch fail.
-    pub(super) fn is_served_by_others(&self, id: SegmentId) -> bool {
+    fn is_served_by_others(&self, id: SegmentId) -> bool {
         self.driver().is_some_and(|driver| driver.with_plan(|plan| plan.is_blocked(id)))
             && self.is_offered(id)
     }
@@ -216,10 +213,10 @@ impl Replication {
         let mut files = Vec::with_capacity(found.len());
         for (entry, want, content) in found {
             if entry.origin == self.replica.node {
-                self.replica.store.expect_engine_file(entry.id);
+                self.replica.store.lander.expect_engine_file(entry.id);
             }
             if entry.is_object()
-                && let Err(error) = Box::pin(self.replica.store.clear_way(&want)).await
+                && let Err(error) = Box::pin(self.replica.store.removal.clear_way(&want)).await
             {
                 tracing::debug!(%error, segment = %entry.id, "a renamed file stays in the way");
             }
@@ -229,7 +226,7 @@ impl Replication {
         let mut is_written = true;
         for (id, done) in driver.fetcher().land_contents(files).await {
             let Some(entry) = entries.get(&id) else { continue };
-            self.note_disk_space(done.map(drop));
+            self.note_disk_space(id, done.map(drop));
             match done {
                 Err(Failure::DiskFull) => {
                     is_written = false;
@@ -270,15 +267,19 @@ impl Replication {
         let is_kept = |(id, bytes): &(SegmentId, u64)| {
             (1..=INLINE_FILE_BYTES_MAX).contains(bytes)
                 && self.replica.group().has_files(id.index)
-                && !self.is_served_by_others(*id)
                 && !self.is_known_absent_from_log(*id)
-                // A log that filled the disk could not take the deletions that free it.
-                && !(self.is_full.get() && self.have_others(&[*id]))
+                && !self.is_left_to_others(*id)
         };
         let missing = self.installed().missing().find(is_kept).map(|(id, _)| id.index);
-        let unsynced = self.replica.store.first_unsynced().map(|id| id.index);
+        let unsynced = self.replica.store.inventory.first_unsynced().map(|id| id.index);
         let removed = self.first_to_rescue().map(|id| id.index);
         missing.into_iter().chain(unsynced).chain(removed).chain(self.first_logged_for_objects()).min()
+    }
+
+    /// Returns whether the log need not keep the content of a missing segment, because this node can fetch it.
+    pub(super) fn is_left_to_others(&self, id: SegmentId) -> bool {
+        // A log that filled the disk could not take the deletions that free it.
+        self.is_served_by_others(id) || (self.is_full.get() && self.have_others(&[id]))
     }
 
     /// Returns whether a missing object has no content in its entry, although other files of that entry have.

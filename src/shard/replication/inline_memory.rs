@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-use crate::ids::LogIndex;
+use crate::base::ids::LogIndex;
 use crate::raft::CommandBytes;
 
 /// Bytes of such commands in all shards of one core. Further ones are read from the log.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 
-use crate::broken::{self, Broken};
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::FETCH_ATTEMPTS_MAX;
-use crate::transfer::back_off;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::FETCH_ATTEMPTS_MAX;
+use crate::net::transfer::back_off;
 
 /// Segments whose content is in the log, and that have not landed yet.
 #[derive(Debug, Default)]
@@ -102,13 +102,15 @@ impl InlineQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::BACKOFF_MAX;
+    use crate::base::limits::BACKOFF_MAX;
 
     #[test]
     fn no_number_of_refused_files_delays_another_file_and_each_is_tried_again() {
         let id = |ordinal| SegmentId { ordinal, ..SegmentId::default() };
         for seed in 1..=20_u32 {
-            let (mut queue, blocked, mut now) = (InlineQueue::default(), seed * 17, Nanos(0));
+            let mut queue = InlineQueue::default();
+            let blocked = seed * 17;
+            let mut now = Nanos(0);
             for ordinal in 0..blocked {
                 queue.add(id(ordinal));
                 queue.fail(id(ordinal), now);

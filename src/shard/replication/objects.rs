@@ -6,13 +6,13 @@ use std::rc::Rc;
 
 use super::inline::{content_in, files_in, root_of};
 use super::state::Replication;
-use crate::config::Work;
-use crate::ids::{LogIndex, SegmentId};
-use crate::limits::{BACKOFF_MAX, FETCH_QUEUE_MAX};
-use crate::manifest::Entry;
-use crate::replica::segment_want;
-use crate::segment::Want;
-use crate::transfer::{Driver, Failure, Fetched};
+use crate::base::config::Work;
+use crate::base::ids::{LogIndex, SegmentId};
+use crate::base::limits::{BACKOFF_MAX, FETCH_QUEUE_MAX};
+use crate::net::transfer::{Driver, Failure, Fetched};
+use crate::shard::replica::segment_want;
+use crate::state::manifest::Entry;
+use crate::store::segment::Want;
 use crate::uring::{Core, Priority, sleep, yield_now};
 
 /// Objects that land at a time. They share their flushes, and each has two files open.
@@ -65,9 +65,11 @@ impl Replication {
 
     /// Finds the log entries with awaited content, after a start or a snapshot. The manifest no longer names them.
     pub(super) async fn search_log(&self) {
-        let (awaited, manifest) = (&self.awaited, self.deriving.manifests.get());
+        let awaited = &self.awaited;
+        let manifest = self.deriving.manifests.get();
         let sizes = BTreeSet::from_iter(awaited.borrow().contents.values().map(|content| content.bytes));
-        let (mut from, applied) = (LogIndex(0), self.replica.manifest().applied());
+        let mut from = LogIndex(0);
+        let applied = self.replica.manifest().applied();
         while let Some(index) = self.replica.group().next_with_files(from).filter(|index| *index <= applied)
             && !awaited.borrow().contents.is_empty()
         {
@@ -81,8 +83,8 @@ impl Replication {
             for file in
                 files_in(&command).values().filter(|file| sizes.contains(&(file.content.len() as u64)))
             {
-                let (root, mut awaited) =
-                    (root_of(self.replica.store.kernel(), &file.content), awaited.borrow_mut());
+                let root = root_of(self.replica.store.kernel(), &file.content);
+                let mut awaited = awaited.borrow_mut();
                 if let Some(content) = awaited.contents.get_mut(&root) {
                     content.logged.insert(SegmentId { index, ordinal: file.ordinal });
                     awaited.offer(root);
@@ -125,18 +127,20 @@ impl Replication {
     async fn land_from_here(&self, driver: &Driver, want: &Want) -> Result<Option<Fetched>, Failure> {
         let awaited = &self.awaited;
         self.prefer_stream(want).await;
-        if !self.replica.store.has_draft(want.root) && !self.replica.store.may_have_content(want.root) {
+        if !self.replica.store.drafts.has_draft(want.root)
+            && !self.replica.store.inventory.may_have_content(want.root)
+        {
             let donors = awaited.borrow().contents.get(&want.root).map(|content| content.donors.clone());
             for donor in donors.into_iter().flatten() {
                 let is_pinned = || (!self.pinning.borrow().contains(&donor)).then_some(());
                 self.replica.changed.until(is_pinned).await;
-                self.replica.store.inherit_staged(donor, want).await;
+                self.replica.store.staging.inherit_staged(donor, want).await;
             }
         }
         let gathered = async {
             self.gather(want.id).await;
             // A reader may have found the draft damaged. The next attempt hashes it.
-            let is_trusted = self.replica.store.has_draft(want.root);
+            let is_trusted = self.replica.store.drafts.has_draft(want.root);
             if !is_trusted {
                 awaited.borrow_mut().offer(want.root);
             }
@@ -166,7 +170,8 @@ impl Replication {
     }
 
     fn object_ended(self: &Rc<Self>, driver: &Driver, entry: &Entry, done: Result<Option<Fetched>, Failure>) {
-        let (id, awaited) = (entry.id, &self.awaited);
+        let id = entry.id;
+        let awaited = &self.awaited;
         if self.replica.manifest().entry(&id).is_none() {
             return self.remove(id);
         }
@@ -182,7 +187,7 @@ impl Replication {
                     Fetched::Landed => self.stats.landed.count(),
                     Fetched::Linked(_) | Fetched::Held => self.count_linked(entry.bytes),
                 }
-                self.note_disk_space(Ok(()));
+                self.note_disk_space(id, Ok(()));
                 self.landed(id);
                 self.refill();
             }
@@ -196,7 +201,7 @@ impl Replication {
                 self.fetch_from_others(entry, if is_late { Work::CatchUp } else { self.work_of_applied() });
             }
             Err(failure) => {
-                self.note_disk_space(Err(failure));
+                self.note_disk_space(id, Err(failure));
                 let is_first = !awaited.borrow().resting.contains(&id);
                 awaited.borrow_mut().resting.fail(id, Core::current().now());
                 // The source may have lost its name during the attempt, and has a pin now.

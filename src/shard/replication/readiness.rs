@@ -7,8 +7,8 @@ use futures_util::future::join;
 
 use super::state::{Replication, ReplicationEvent};
 use super::status::ShardBehind;
-use crate::ids::{LogIndex, Nanos};
-use crate::limits::READY_LAG;
+use crate::base::ids::{LogIndex, Nanos};
+use crate::base::limits::READY_LAG;
 use crate::uring::sleep;
 
 /// Time limit for one answer of the leader, and for applying the log up to the index in this answer.

@@ -9,11 +9,11 @@
 use std::rc::Rc;
 
 use super::state::{Replication, ReplicationEvent};
-use crate::broken::{self, Broken};
-use crate::config::Work;
-use crate::ids::SegmentId;
-use crate::limits::DERIVE_INTERVAL;
-use crate::manifest::{Difference, Entry, State, difference};
+use crate::base::broken::{self, Broken};
+use crate::base::config::Work;
+use crate::base::ids::SegmentId;
+use crate::base::limits::DERIVE_INTERVAL;
+use crate::state::manifest::{Difference, Entry, State, difference};
 use crate::uring::{Core, Priority, sleep, yield_now};
 
 /// Differences in one range of ids. They are acted on when the manifest is no longer borrowed.
@@ -45,7 +45,8 @@ impl Replication {
     pub(super) async fn derive(self: Rc<Self>) {
         let walk = &self.stats.walk;
         walk.began.set(Core::current().wall());
-        let (mut after, mut manifest) = (None, self.deriving.manifests.get());
+        let mut after = None;
+        let mut manifest = self.deriving.manifests.get();
         while !self.replica.is_stopped() {
             let page = self.page(after);
             let to = page.to;
@@ -81,13 +82,20 @@ impl Replication {
     fn page(&self, after: Option<SegmentId>) -> Page {
         let most = self.deriving.page;
         let state = self.replica.manifest();
-        let held: Vec<_> =
-            self.replica.store.held_after(after).take(most).map(|held| (held.id, held.root)).collect();
+        let held: Vec<_> = self
+            .replica
+            .store
+            .inventory
+            .held_after(after)
+            .take(most)
+            .map(|held| (held.id, held.root))
+            .collect();
         let last_held = (held.len() == most).then(|| held.last().expect("it is full").0);
         let last_listed = state.entries(after).nth(most - 1).map(|entry| entry.id);
         let to = last_held.into_iter().chain(last_listed).min();
         let is_in = |id: &SegmentId| to.is_none_or(|to| *id <= to);
-        let (mut missing, mut surplus) = (Vec::new(), Vec::new());
+        let mut missing = Vec::new();
+        let mut surplus = Vec::new();
         let held = held.into_iter().take_while(|(id, _)| is_in(id));
         let in_page = difference(&state, after, held).take_while(|found| match found {
             Difference::Missing(entry) => is_in(&entry.id),
@@ -129,7 +137,8 @@ impl Replication {
     fn end_walk(self: &Rc<Self>) {
         let state = self.replica.manifest();
         let is_gone = |id: &SegmentId| state.has_removed(id);
-        let left = self.replica.store.unfinished().into_iter().chain(self.replica.store.kept());
+        let left =
+            self.replica.store.inventory.unfinished().into_iter().chain(self.replica.store.inventory.kept());
         let left: Vec<SegmentId> = left.filter(is_gone).collect();
         // A snapshot reports no deletions. So the plan may have fetches of segments that are gone from the manifest.
         let planned =

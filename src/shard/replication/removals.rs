@@ -6,11 +6,13 @@
 
 use std::rc::Rc;
 
-use super::state::{Removal, Replication};
-use crate::broken::{self, Broken};
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, PAGE_ENTRIES_MAX};
-use crate::segment::CUTS_FOLDER;
+use super::state::{Removal, Replication, ReplicationEvent};
+use crate::base::broken::{self, Broken};
+use crate::base::buckets::{BUCKET_RECORDS, bucket_of, is_bucket_state};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX, PAGE_ENTRIES_MAX};
+use crate::state::manifest::Entry;
+use crate::store::segment::{CUTS_FOLDER, Past, TrashCause};
 use crate::uring::{Core, Permit, Priority, deadline, yield_now};
 
 /// Interval at which a segment that has to stay is checked. Readers release pins on any thread, and without a
@@ -30,8 +32,44 @@ impl Replication {
         }
     }
 
+    /// Removes the files of listed segments that later entries have deleted. The log has no room for those entries.
+    pub(crate) async fn remove_ahead_of_log(self: &Rc<Self>, ids: &[SegmentId]) {
+        let new = Vec::from_iter(ids.iter().filter(|id| !self.removals.all.borrow().contains(id)));
+        if new.is_empty() {
+            return;
+        }
+        tracing::warn!(
+            shard = %self.replica.id, files = new.len(),
+            "the log has no room for the deletions that the other nodes have committed; their files are removed first"
+        );
+        self.tell(ReplicationEvent::DiskFull);
+        for page in new.chunks(PAGE_ENTRIES_MAX) {
+            for id in page {
+                let Some(entry) = self.replica.manifest().entry(id).cloned() else { continue };
+                if entry.is_object() {
+                    self.replica.store.removal.disown(entry.id);
+                }
+                if is_bucket_state(entry.path().as_str()) {
+                    self.replica.store.trash.skip_trash(entry.id, true);
+                }
+                self.expect_in_trash(&entry, TrashCause::Deleted, self.past_ahead_of_log(&entry));
+                self.remove_file(entry.id);
+            }
+            yield_now().await;
+        }
+    }
+
+    /// Returns the place of a segment whose deletion has no time yet. `--keep` protects only the versions of a bucket.
+    fn past_ahead_of_log(&self, entry: &Entry) -> Past {
+        let state = self.replica.manifest();
+        let record = bucket_of(entry.path().as_str()).map(|name| format!("{BUCKET_RECORDS}{name}"));
+        let is_of_bucket = record.is_some_and(|record| state.by_path(&record).is_some());
+        if is_of_bucket && state.clock().is_some() { Past::Undated } else { Past::None }
+    }
+
     fn wait_to_remove(self: &Rc<Self>, removal: Removal, time: Nanos) {
-        let (removals, item) = (&self.removals, (Core::current().now().plus(time), removal));
+        let removals = &self.removals;
+        let item = (Core::current().now().plus(time), removal);
         removals.waiting.borrow_mut().insert(item);
         if !removals.is_watched.replace(true) {
             self.replica.spawn_to_end(Priority::Bulk, Rc::clone(self).watch_removals());
@@ -65,7 +103,8 @@ impl Replication {
     }
 
     fn add_worker(self: &Rc<Self>) {
-        let (workers, core) = (&self.removals.workers, Core::current());
+        let workers = &self.removals.workers;
+        let core = Core::current();
         let permit = match workers.get() {
             _ if broken::is(Broken::RemovalsUnbounded) => None,
             ..WORKERS_MIN => None,
@@ -92,7 +131,7 @@ impl Replication {
             self.pins.borrow_mut().remove(&id);
             let is_alone = removals.active.borrow_mut().insert(id);
             debug_assert!(is_alone && removals.all.borrow().contains(&id), "each segment has one removal");
-            let removed = self.replica.store.remove_or_release(id, self.has_cuts()).await;
+            let removed = self.replica.store.removal.remove_or_release(id, self.has_cuts()).await;
             removals.active.borrow_mut().remove(&id);
             if let Err(error) = removed {
                 tracing::warn!(

@@ -8,14 +8,14 @@ use futures_util::future::join_all;
 use super::inline::root_of;
 use super::state::Replication;
 use super::trash_notes::note_of;
-use crate::broken::{self, Broken};
-use crate::cluster::Level;
-use crate::config::Work;
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::INLINE_FILE_BYTES_MAX;
-use crate::manifest::Entry;
-use crate::replica::segment_want;
-use crate::segment::{DiskError, Past, SegmentVersion, TrashCause};
+use crate::base::broken::{self, Broken};
+use crate::base::config::Work;
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::shard::replica::segment_want;
+use crate::state::cluster::Level;
+use crate::state::manifest::Entry;
+use crate::store::segment::{DiskError, Past, SegmentVersion, TrashCause};
 use crate::uring::{Priority, sleep};
 
 /// Versions that get their pins at a time. They share their flushes.
@@ -38,28 +38,28 @@ impl Replication {
     pub(super) fn rescue(&self, entry: &Rc<Entry>, cause: TrashCause, past: Past) {
         let store = &self.replica.store;
         if !entry.is_object()
-            || store.root_of(entry.id).is_some()
+            || store.inventory.root_of(entry.id).is_some()
             || broken::is(Broken::UnlandedVersionDropped)
         {
             return;
         }
         let is_live = self.replica.level() >= Level::STREAMS && self.work_of_applied() == Work::Live;
         // The note of a bucket's version tells whether a start or a catch-up has met its removal before.
-        let is_for_bucket = past.life().is_some() && store.trash_wants(&note_of(entry, cause, past));
+        let is_for_bucket = past.life().is_some() && store.trash.trash_wants(&note_of(entry, cause, past));
         let is_read = self.is_pinned(entry.id);
         let is_logged = if is_for_bucket {
             // A start applies entries before the shard has its group, which knows the log.
             entry.bytes <= INLINE_FILE_BYTES_MAX
         } else {
-            is_live && (is_read || store.has_trash()) && (entry.bytes == 0 || self.is_inline(entry))
+            is_live && (is_read || store.trash.has_trash()) && (entry.bytes == 0 || self.is_inline(entry))
         };
-        let is_copy = is_for_bucket && store.may_have_content(entry.root);
-        let is_wanted = is_read || !(entry.is_interim() || store.skips_trash(entry.id));
-        if !is_wanted || !(is_logged || is_copy || store.may_have_draft(entry.root, entry.bytes)) {
+        let is_copy = is_for_bucket && store.inventory.may_have_content(entry.root);
+        let is_wanted = is_read || !(entry.is_interim() || store.trash.skips_trash(entry.id));
+        if !is_wanted || !(is_logged || is_copy || store.drafts.may_have_draft(entry.root, entry.bytes)) {
             return;
         }
         if entry.is_interim() {
-            store.skip_trash(entry.id, true);
+            store.trash.skip_trash(entry.id, true);
         }
         let mut rescues = self.rescues.borrow_mut();
         if let Some(this) = self.this.upgrade().filter(|_| rescues.is_empty() && !self.replica.is_stopped()) {
@@ -85,7 +85,7 @@ impl Replication {
             for (Rescue { entry, cause, past, .. }, pinned) in due.into_iter().zip(pinned) {
                 self.rescues.borrow_mut().remove(&entry.id);
                 if let Err(error) = pinned {
-                    self.replica.store.report_untrashed(&error);
+                    self.replica.store.trash.report_untrashed(&error);
                 }
                 self.expect_in_trash(&entry, cause, past);
                 if !self.replica.is_stopped() && self.has_file_of(&entry) {
@@ -107,10 +107,10 @@ impl Replication {
 
     async fn pin_unlanded(&self, rescue: &Rescue) -> Result<(), DiskError> {
         let store = &self.replica.store;
-        let want = segment_want(&rescue.entry).filter(|want| store.root_of(want.id).is_none());
+        let want = segment_want(&rescue.entry).filter(|want| store.inventory.root_of(want.id).is_none());
         let Some(want) = want else { return Ok(()) };
         // The trash takes nothing from the reserve, and readers have the log.
-        if store.pin_from_draft(&want, rescue.is_new).await?
+        if store.drafts.pin_from_draft(&want, rescue.is_new).await?
             || !rescue.is_new
             || self.replica.is_stopped()
             || self.replica.is_reserve_reached()
@@ -120,9 +120,9 @@ impl Replication {
         let logged = if self.is_inline(&rescue.entry) { self.logged_content(want.id).await } else { None };
         let content = logged.as_ref().map_or(&[][..], |content| content.filled());
         if root_of(store.kernel(), content) == want.root {
-            store.pin_content(SegmentVersion { id: want.id, root: want.root }, content).await?;
+            store.private_files.pin_content(SegmentVersion { id: want.id, root: want.root }, content).await?;
         } else if rescue.past.life().is_some() {
-            store.pin_from_content(&want).await?;
+            store.reuse.pin_from_content(&want).await?;
         }
         Ok(())
     }

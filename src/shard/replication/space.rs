@@ -2,13 +2,15 @@
 //! their announcements.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use super::state::Replication;
-use crate::cluster::Level;
-use crate::ids::{Nanos, NodeId};
-use crate::limits::INLINE_FILE_BYTES_MAX;
-use crate::problems::{Problem, ProblemKind};
-use crate::replica::FullDisks;
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::base::problems::{Problem, ProblemKind};
+use crate::net::transfer::Driver;
+use crate::shard::replica::FullDisks;
+use crate::state::cluster::Level;
 use crate::uring::{Core, Grant, Reach, Room};
 
 /// Time for which a file that did not fit makes the node count as full. The file is tried again before that.
@@ -54,6 +56,17 @@ impl Replication {
         self.lacks_space_in_majority(false)
     }
 
+    /// Returns whether this node or another one may have no room for a small part of an upload.
+    pub(crate) fn lacks_room_for_parts(&self) -> bool {
+        let is_other_full = |driver: &Rc<Driver>| {
+            driver.with_sources(|all| {
+                all.nodes().any(|node| all.announced(node).is_some_and(|told| told.is_full))
+            })
+        };
+        !self.replica.reserves.files.has_room(Room::of_file(INLINE_FILE_BYTES_MAX), Reach::BeforeReserve)
+            || self.driver().is_some_and(is_other_full)
+    }
+
     /// Returns whether this node takes puts although it is full, because the other voters are a majority with room.
     /// Its log has to take their entries anyway.
     pub(crate) fn passes_puts_on(&self) -> bool {
@@ -94,7 +107,7 @@ impl Replication {
             self.replica.changed.notify();
             FullDisks::Own
         };
-        let for_files = self.replica.store.grant(files, Reach::ToReserve).await.map_err(|_| own())?;
+        let for_files = self.replica.store.space.grant(files, Reach::ToReserve).await.map_err(|_| own())?;
         if !self.replica.reserves.files.has_room(waiting, Reach::IntoReserve) {
             self.replica.reserves.files.look_if_due().await;
             self.replica

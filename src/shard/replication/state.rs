@@ -11,16 +11,16 @@ use super::inline_memory::InlineMemory;
 use super::inline_queue::InlineQueue;
 use super::rescue::Rescue;
 use super::watermark::Installed;
-use crate::config::Spread;
-use crate::growing::Tails;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::manifest::Entry;
-use crate::problems::ProblemReporter;
-use crate::replica::{Proposals, Replica};
-use crate::segment::{Identity, PinError};
-use crate::stats::TransferStats;
-use crate::transfer::{Driver, Failure, Helpers, LocalShards, Pacer, Resolver};
-use crate::types::absence::Absence;
+use crate::base::config::Spread;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::problems::ProblemReporter;
+use crate::base::stats::TransferStats;
+use crate::net::transfer::{Driver, Failure, Helpers, LocalShards, Pacer, Resolver};
+use crate::shard::growing::Tails;
+use crate::shard::replica::{Proposals, Replica};
+use crate::shard::types::absence::Absence;
+use crate::state::manifest::Entry;
+use crate::store::segment::{Identity, PinError};
 use crate::uring::Notify;
 
 /// Owner of the driver of fetches, and of the difference between manifest and files.
@@ -176,7 +176,7 @@ impl Replication {
     ) -> Rc<Self> {
         let awaited = Rc::<RefCell<Awaited>>::default();
         let table = Rc::clone(&awaited);
-        replica.store.find_awaited_by(move |root| table.borrow().has(root));
+        replica.store.pins.find_awaited_by(move |root| table.borrow().has(root));
         Rc::new_cyclic(|this| Self {
             replica: Rc::clone(replica),
             proposals: Rc::clone(proposals),

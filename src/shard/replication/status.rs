@@ -4,14 +4,14 @@ use std::rc::Rc;
 
 use super::state::Replication;
 use super::watermark::Watermarks;
-use crate::cluster::Level;
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
-use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
-use crate::stats::TransferStats;
-use crate::transfer::{Announced, Driver};
-use crate::types::status_counters::Transfers;
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::base::limits::ANNOUNCE_EXCEPTIONS_MAX;
+use crate::base::stats::TransferStats;
+use crate::base::wire::Announce;
+use crate::net::transfer::{Announced, Driver};
+use crate::shard::types::status_counters::Transfers;
+use crate::state::cluster::Level;
 use crate::uring::Core;
-use crate::wire::Announce;
 
 /// Bit of the load that tells a full disk. An earlier build takes such a node for a busy one.
 pub(crate) const LOAD_FULL: u32 = 1 << 31;
@@ -62,7 +62,7 @@ impl Replication {
                 transfers.unavailable_since = plan.unavailable().map(|lost| lost.since).min();
                 let by_walk = plan.unavailable().filter(|lost| installed.lacks_by_walk(lost.id));
                 transfers.catching_up = (lag.by_walk, by_walk.count() as u64);
-                transfers.paused = plan.paused_until().is_some();
+                transfers.paused = plan.waits_for_room();
             });
         }
         transfers

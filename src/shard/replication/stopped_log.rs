@@ -6,15 +6,16 @@ use std::rc::Rc;
 
 use super::inline::{files_in, root_of};
 use super::state::Replication;
-use crate::broken::{self, Broken};
-use crate::ids::{Digest, LogIndex, NodeId, ShardId};
-use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
-use crate::manifest::State;
+use crate::base::broken::{self, Broken};
+use crate::base::digest::Kernel;
+use crate::base::ids::{Digest, LogIndex, NodeId, SegmentId, ShardId};
+use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
+use crate::net::transfer::{Failure, Fetcher};
+use crate::net::transport::Transport;
 use crate::raft::{CommandBytes, LogPosition, commands_after};
-use crate::replica::segment_want;
-use crate::segment::{Store, Want, folders_above};
-use crate::transfer::{Failure, Fetcher};
-use crate::transport::Transport;
+use crate::shard::replica::segment_want;
+use crate::state::manifest::State;
+use crate::store::segment::{Store, Want, folders_above};
 use crate::uring::{Buffer, Dir};
 
 /// Lands the files that a manifest lists and the store lacks, from the entries after `after` of a stopped log.
@@ -37,7 +38,7 @@ pub(crate) async fn land_logged_files(
     }
     // No landing may replace the only file with the content of an object.
     let awaited = BTreeSet::from_iter(objects.keys().copied());
-    store.find_awaited_by(move |root| awaited.contains(&root));
+    store.pins.find_awaited_by(move |root| awaited.contains(&root));
     let objects = RefCell::new(objects);
     let mut wanted: BTreeMap<LogIndex, Vec<Want>> = BTreeMap::new();
     for entry in missing().filter(|entry| (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)) {
@@ -65,7 +66,7 @@ pub(crate) async fn land_logged_files(
     for some in files.chunks(INLINE_CHANGES_MAX) {
         let own =
             some.iter().filter(|(want, _)| state.entry(&want.id).is_some_and(|entry| entry.origin == node));
-        own.for_each(|(want, _)| store.expect_engine_file(want.id));
+        own.for_each(|(want, _)| store.lander.expect_engine_file(want.id));
         let contents = some.iter().map(|(want, content)| (want.clone(), Buffer::from_bytes(content)));
         for (id, done) in fetcher.land_contents(contents.collect()).await {
             // Another root's log may have another entry at the same index.
@@ -85,22 +86,39 @@ pub(crate) async fn land_logged_files(
             tracing::warn!(path = %want.path, why = failure.word(), "an object stays under its former name");
         }
     }
-    store.write_records().await;
+    store.pins.write_records().await;
     Ok(())
+}
+
+/// Returns the roots of the small files in a stopped log, by the segments that their entries have registered.
+pub(crate) async fn logged_contents(
+    kernel: Kernel,
+    shard: ShardId,
+    log: &Dir,
+) -> Result<BTreeMap<SegmentId, Digest>, String> {
+    let read = |index, command: &CommandBytes| {
+        let files = command.format().has_files().then(|| files_in(command))?.into_values();
+        let roots =
+            files.map(|file| (SegmentId { index, ordinal: file.ordinal }, root_of(kernel, &file.content)));
+        Some(Vec::from_iter(roots))
+    };
+    let found = commands_after(log, shard.group(), LogPosition::START, &read).await;
+    Ok(found.map_err(|why| why.to_string())?.0.into_iter().flat_map(|(_, roots)| roots).collect())
 }
 
 /// Removes the deleted segments that have the name of a folder of one of these files, or lie in a folder of its name.
 async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) -> Result<(), String> {
     for (want, _) in files {
-        store.clear_way(want).await.map_err(|error| error.to_string())?;
+        store.removal.clear_way(want).await.map_err(|error| error.to_string())?;
     }
     let names: BTreeSet<&str> = files.iter().map(|(want, _)| want.path.as_str()).collect();
     let above: BTreeSet<&str> = names.iter().flat_map(|name| folders_above(name)).collect();
-    let deleted = store.held_after(None).filter(|held| !names.is_empty() && state.entry(&held.id).is_none());
+    let deleted =
+        store.inventory.held_after(None).filter(|held| !names.is_empty() && state.entry(&held.id).is_none());
     for record in deleted.filter_map(|held| store.record(held.id)).collect::<Vec<_>>() {
         let path = record.path.as_str();
         if above.contains(path) || folders_above(path).any(|folder| names.contains(folder)) {
-            store.remove(record.id).await.map_err(|error| error.to_string())?;
+            store.removal.remove(record.id).await.map_err(|error| error.to_string())?;
         }
     }
     Ok(())
@@ -109,7 +127,8 @@ async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) 
 impl Replication {
     /// Returns the number of listed files that this node has neither on its disk nor in its log, and the first paths.
     pub(crate) fn files_beyond_log(&self, paths: usize) -> (u64, Vec<String>) {
-        let (state, installed) = (self.replica.manifest(), self.installed());
+        let state = self.replica.manifest();
+        let installed = self.installed();
         let lacking = || {
             installed
                 .missing()

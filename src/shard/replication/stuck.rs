@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::state::Replication;
-use crate::config::Work;
-use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
-use crate::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
-use crate::problems::{Problem, ProblemKind};
-use crate::replica::segment_want;
-use crate::transfer::{Announced, Driver, Sources, Trouble};
-use crate::types::absence::Absence;
+use crate::base::config::Work;
+use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use crate::base::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
+use crate::base::problems::{Problem, ProblemKind};
+use crate::net::transfer::{Announced, Driver, Sources, Trouble};
+use crate::shard::replica::segment_want;
+use crate::shard::types::absence::Absence;
 use crate::uring::{Core, Priority};
 
 /// Time for which attempts have to fail before a segment is stuck. An origin may be about to pin its file.
@@ -54,7 +54,8 @@ impl Replication {
         self.make_space(driver, now);
         self.look_for_returned();
         let (count, overdue) = {
-            let (installed, stuck) = (self.installed(), self.stuck.borrow());
+            let installed = self.installed();
+            let stuck = self.stuck.borrow();
             let due = self.due.get().filter(|_| !stuck.reasons.is_empty());
             let is_late = |id: &SegmentId| !stuck.reasons.contains_key(id);
             let first = due.and_then(|_| installed.missing().map(|(id, _)| id).find(is_late));
@@ -79,9 +80,14 @@ impl Replication {
         let mut written = BTreeMap::new();
         driver.with_plan(|plan| {
             for trouble in plan.troubles().filter(|trouble| is_lasting(trouble.since)) {
-                let (id, before) = (trouble.want.id, stuck.reasons.get(&trouble.want.id).copied());
-                let chunks =
-                    self.replica.store.partial(id, trouble.want.root).map(|partial| partial.written_count());
+                let id = trouble.want.id;
+                let before = stuck.reasons.get(&trouble.want.id).copied();
+                let chunks = self
+                    .replica
+                    .store
+                    .staging
+                    .partial(id, trouble.want.root)
+                    .map(|partial| partial.written_count());
                 let first = stuck.written.get(&id).copied().or(chunks);
                 written.extend(chunks.and(first).map(|first| (id, first)));
                 let why = driver.with_sources(|sources| self.reason(&trouble, sources, before));
@@ -175,18 +181,23 @@ impl Replication {
     async fn take_returned(self: &Rc<Self>, id: SegmentId) {
         let listed = || self.replica.manifest().entry(&id).and_then(|entry| segment_want(entry));
         let Some(want) = listed().filter(|_| !self.replica.is_stopped()) else { return };
-        let found =
-            self.replica.store.unknown_file_at(&want.path).await.filter(|found| found.bytes == want.len);
+        let found = self
+            .replica
+            .store
+            .directory
+            .unknown_file_at(&want.path)
+            .await
+            .filter(|found| found.bytes == want.len);
         let Some(found) = found.filter(|_| self.lacks(id)) else { return };
         if self.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
             return;
         }
-        let is_taken = match self.replica.store.is_suspect(id) {
+        let is_taken = match self.replica.store.inventory.is_suspect(id) {
             true => {
-                self.replica.store.recognise_suspect(id).await.unwrap_or(false)
-                    || self.replica.store.recognise_beside_pin(&want).await.unwrap_or(false)
+                self.replica.store.reconciler.recognise_suspect(id).await.unwrap_or(false)
+                    || self.replica.store.reconciler.recognise_beside_pin(&want).await.unwrap_or(false)
             }
-            false => self.replica.store.pin(&want).await.is_ok(),
+            false => self.replica.store.registration.pin(&want).await.is_ok(),
         };
         if !is_taken {
             return;
@@ -199,8 +210,10 @@ impl Replication {
     }
 
     fn file_problems(&self, driver: &Driver) -> Vec<Problem> {
-        let (machine, stuck) = (self.replica.group().machine(), self.stuck.borrow());
-        let (state, installed) = (machine.borrow(), self.installed());
+        let machine = self.replica.group().machine();
+        let stuck = self.stuck.borrow();
+        let state = machine.borrow();
+        let installed = self.installed();
         let repairing = installed.damaged().iter().filter(|id| !stuck.reasons.contains_key(id));
         let full = installed.missing().next().filter(|_| self.is_full.get());
         let files = (stuck.reasons.iter().map(|(id, why)| (*id, *why)))

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use futures_util::future::select;
 
 use super::state::Replication;
-use crate::ids::Nanos;
-use crate::limits::PROPOSE_TIMEOUT;
-use crate::problems::{Problem, ProblemKind};
-use crate::segment::{Applied, Needs};
+use crate::base::ids::Nanos;
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::problems::{Problem, ProblemKind};
+use crate::store::segment::{Applied, Needs};
 use crate::uring::{Core, sleep, timeout};
 
 /// Shortest pause between two looks at the drafts, and its addition for each draft or content that a look has visited.
@@ -30,7 +30,7 @@ const UNSWEPT_MAX: Nanos = Nanos::from_secs(30);
 impl Replication {
     /// Returns the problem of drafts that take space and cannot go.
     pub(crate) fn draft_problem(&self) -> Option<Problem> {
-        if let Some(error) = self.replica.store.draft_error() {
+        if let Some(error) = self.replica.store.drafts.draft_error() {
             let what = format!("the disk refuses the draft of a put: {error}");
             let remedy = "repair the disk or its permissions; the node tries again";
             return Some(Problem::new(ProblemKind::FileBlocked, what, remedy));
@@ -47,14 +47,15 @@ impl Replication {
         let store = &self.replica.store;
         loop {
             store
+                .drafts
                 .drafts_changed()
-                .until(|| (store.has_ended_drafts() || self.replica.is_stopped()).then_some(()))
+                .until(|| (store.drafts.has_ended_drafts() || self.replica.is_stopped()).then_some(()))
                 .await;
             if self.replica.is_stopped() {
                 return;
             }
             let changed = pin!(self.replica.changed.notified());
-            let ended = pin!(store.drafts_changed().notified());
+            let ended = pin!(store.drafts.drafts_changed().notified());
             let visited = Box::pin(self.remove_free_drafts()).await;
             sleep(PAUSE.plus(Nanos(PAUSE_EACH.0 * visited as u64))).await;
             let _either = timeout(PAUSE_MAX, select(changed, ended)).await;
@@ -63,12 +64,13 @@ impl Replication {
 
     pub(super) async fn sweep_drafts_forever(self: Rc<Self>) {
         let replica = &self.replica;
-        let has_orphans = || replica.store.has_orphans(self.applied_for_drafts());
+        let has_orphans = || replica.store.drafts.has_orphans(self.applied_for_drafts());
         loop {
             replica
                 .store
+                .drafts
                 .drafts_changed()
-                .until(|| (replica.store.has_ended_drafts() || replica.is_stopped()).then_some(()))
+                .until(|| (replica.store.drafts.has_ended_drafts() || replica.is_stopped()).then_some(()))
                 .await;
             let floor = has_orphans().then(|| replica.manifest().floor());
             let rank = replica.members().iter().filter(|node| **node < replica.node).count() as u64;
@@ -84,7 +86,7 @@ impl Replication {
 
     /// Removes the drafts that may go now. Returns the number of items that the decision has visited.
     pub(super) async fn remove_free_drafts(&self) -> usize {
-        let visited = Cell::new(self.replica.store.draft_count());
+        let visited = Cell::new(self.replica.store.drafts.draft_count());
         let removal = {
             let awaited = self.awaited.borrow();
             let rescues = self.rescues.borrow();
@@ -106,7 +108,7 @@ impl Replication {
                 let content = awaited.contents.get(&root);
                 content.is_some_and(|content| content.objects.iter().any(|id| self.is_offered(*id)))
             };
-            self.replica.store.remove_drafts(&Needs {
+            self.replica.store.drafts.remove_drafts(&Needs {
                 applied: self.applied_for_drafts(),
                 of_root: &|root| listed(root) + rescued.get(&root).unwrap_or(&0),
                 of_length: &|bytes| lengths.get(&bytes).map_or(&[], Vec::as_slice),

@@ -4,8 +4,8 @@
 use std::rc::Rc;
 
 use super::state::Replication;
-use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::types::sync::{Behind, SyncError, Synced};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
+use crate::shard::types::sync::{Behind, SyncError, Synced};
 use crate::uring::{Core, deadline};
 
 impl Replication {
@@ -18,7 +18,8 @@ impl Replication {
     /// `SyncError`.
     pub async fn sync(self: &Rc<Self>, within: Nanos) -> Result<Synced, SyncError> {
         let until = Core::current().now().plus(within);
-        let (landed, fetched) = (self.stats.landed.get(), self.stats.bytes_fetched.get());
+        let landed = self.stats.landed.get();
+        let fetched = self.stats.bytes_fetched.get();
         let snapshot = self.installed_snapshot.get();
         let due = self.replica.committed_index(until).await?;
         let _impatience = self.hurry_here();

@@ -3,11 +3,11 @@
 use std::rc::Rc;
 
 use super::state::Replication;
-use crate::broken::{self, Broken};
-use crate::buckets::is_bucket_state;
-use crate::ids::LogIndex;
-use crate::manifest::{Change, Entry, State};
-use crate::segment::{
+use crate::base::broken::{self, Broken};
+use crate::base::buckets::is_bucket_state;
+use crate::base::ids::LogIndex;
+use crate::state::manifest::{Change, Entry, State};
+use crate::store::segment::{
     ATTRIBUTES_LABEL, CUT_OUTDATED, Past, SegmentVersion, TrashCause, TrashNote, is_cut_file,
 };
 use crate::uring::{Core, yield_now};
@@ -46,7 +46,8 @@ impl Replication {
     /// Notes the segments that a snapshot has removed.
     pub(crate) fn note_snapshot_for_trash(&self, previous: &State, state: &State, past_of: PastOf<'_>) {
         let store = &self.replica.store;
-        let entries = previous.entries(None).take_while(|_| store.has_trash() || store.draft_count() > 0);
+        let entries =
+            previous.entries(None).take_while(|_| store.trash.has_trash() || store.drafts.draft_count() > 0);
         for entry in entries.filter(|entry| state.entry(&entry.id).is_none()) {
             let is_replaced = state.by_path(entry.path().as_str()).is_some();
             let cause = if is_replaced { TrashCause::Replaced } else { TrashCause::Deleted };
@@ -57,7 +58,7 @@ impl Replication {
     /// Notes all segments, because this node gives its copy of the shard up.
     pub(super) async fn note_all_for_trash(&self) {
         let mut after = None;
-        while self.replica.store.has_trash() {
+        while self.replica.store.trash.has_trash() {
             let page: Vec<_> =
                 self.replica.manifest().entries(after).take(self.deriving.page).cloned().collect();
             page.iter().for_each(|entry| self.note_for_trash(entry, TrashCause::GivenUp, Past::None));
@@ -66,12 +67,12 @@ impl Replication {
             yield_now().await;
         }
         Box::pin(self.rescue_all()).await;
-        self.replica.store.expect_all_in_trash().await;
+        self.replica.store.trash.expect_all_in_trash().await;
     }
 
     fn note_for_trash(&self, entry: &Rc<Entry>, cause: TrashCause, past: Past) {
         if cause != TrashCause::GivenUp && is_bucket_state(entry.path().as_str()) {
-            return self.replica.store.skip_trash(entry.id, true);
+            return self.replica.store.trash.skip_trash(entry.id, true);
         }
         self.rescue(entry, cause, past);
         self.expect_in_trash(entry, cause, past);
@@ -85,15 +86,15 @@ impl Replication {
         let is_useless = cause != TrashCause::GivenUp
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
-        if !store.has_trash() || is_useless || entry.is_interim() {
+        if !store.trash.has_trash() || is_useless || entry.is_interim() {
             return;
         }
         let is_dated = past.life().is_some();
         let is_coming = self.has_file_of(entry) || (is_dated && self.is_being_rescued(entry.id));
-        if is_coming && !store.skips_trash(entry.id) {
-            store.expect_in_trash(note_of(entry, cause, past));
+        if is_coming && !store.trash.skips_trash(entry.id) {
+            store.trash.expect_in_trash(note_of(entry, cause, past));
         } else if is_dated && !broken::is(Broken::NotesNeedFiles) {
-            store.note_without_file(note_of(entry, cause, past));
+            store.trash.note_without_file(note_of(entry, cause, past));
         }
     }
 }

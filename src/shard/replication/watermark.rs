@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::ops::Bound;
 
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
-use crate::transfer::Announced;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::ANNOUNCE_EXCEPTIONS_MAX;
+use crate::net::transfer::Announced;
 
 /// Watermarks at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

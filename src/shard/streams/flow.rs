@@ -4,31 +4,30 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use super::home::Home;
 use super::message::{Answer, Step};
 use super::script::{Cursor, Ending, Script};
 use super::sink::Sink;
-use super::state::{Memory, Streams};
+use super::site::{Memory, WINDOW_BYTES};
+use super::stream_draft::StreamDraft;
 use super::tally::{Phase, Tally};
-use crate::digest::VerifiedChunks;
-use crate::ids::{Nanos, NodeId};
-use crate::segment::Draft;
-use crate::types::change::ChangeError;
+use crate::base::digest::VerifiedChunks;
+use crate::base::ids::{Nanos, NodeId};
+use crate::shard::types::change::ChangeError;
 use crate::uring::{Buffer, Notify};
 
 /// Time by which a lane may outlast its put, and for which the own lane may hold a majority of the others up.
 pub(super) const BEHIND_TIME_MAX: Nanos = Nanos::from_secs(2);
 /// Bytes by which a lane may trail the majority, unless the put has needed it.
 pub(super) const BEHIND_BYTES_MAX: u64 = 64 << 20;
-/// Bytes by which a writer may be ahead of the majority.
-const WINDOW_BYTES: u64 = 8 << 20;
-/// Such bytes of all streams of a shard, from which on each stream has one piece at a time.
+/// Bytes of a shard's streams that a majority has not written, from which on each has one piece at a time.
 const NEEDED_BYTES_MAX: u64 = 32 << 20;
-/// Bytes that all streams of a shard keep for slower holders. These get further pieces from the own draft.
+/// Bytes that these streams keep for slower holders. These get further pieces from the own draft.
 const TRAILING_BYTES_MAX: u64 = 32 << 20;
 
 /// One stream at its proposer.
 pub(super) struct Flow {
-    pub(super) streams: Rc<Streams>,
+    pub(super) home: Home,
     pub(super) script: RefCell<Script>,
     pub(super) tally: RefCell<Tally>,
     /// Number of the holders' answers.
@@ -47,16 +46,16 @@ pub(super) struct Flow {
 pub(super) struct Own {
     pub(super) sink: Sink,
     /// Drafts that have their bytes already, by the positions of their contents.
-    pub(super) adopted: RefCell<BTreeMap<usize, Rc<Draft>>>,
+    pub(super) adopted: RefCell<BTreeMap<usize, Rc<StreamDraft>>>,
     /// Chunk lists of the contents that have ended, and are yet to be flushed.
     pub(super) chunks: RefCell<VecDeque<VerifiedChunks>>,
     pub(super) error: RefCell<Option<ChangeError>>,
 }
 
 impl Flow {
-    pub(super) fn new(streams: &Rc<Streams>) -> Self {
+    pub(super) fn new(home: Home) -> Self {
         Self {
-            streams: Rc::clone(streams),
+            home,
             script: RefCell::default(),
             tally: RefCell::default(),
             answers: Cell::default(),
@@ -119,7 +118,7 @@ impl Flow {
         }
         drop(tally);
         self.answers.update(|count| count + 1);
-        self.streams.link(node).answers.update(|count| count + 1);
+        self.home.site().link(node).answers.update(|count| count + 1);
         self.free_pieces();
         self.answered.notify();
     }
@@ -133,7 +132,9 @@ impl Flow {
     /// Returns whether the writer may feed another piece.
     pub(super) fn has_room(&self) -> bool {
         let ahead = self.script.borrow().bytes() - self.secured();
-        ahead == 0 || (ahead < WINDOW_BYTES && self.streams.memory.get().needed < NEEDED_BYTES_MAX)
+        ahead == 0
+            || (ahead < WINDOW_BYTES
+                && self.home.site().memory.get().needed < self.home.site().share(NEEDED_BYTES_MAX))
     }
 
     /// Returns the position up to which a majority has the stream, and this node too unless its draft has failed.
@@ -141,7 +142,7 @@ impl Flow {
         let tally = self.tally.borrow();
         let script = self.script.borrow();
         let majority = if script.ending.is_some() { script.bytes() } else { tally.written_by_majority() };
-        let own = tally.lane(self.streams.replica.node);
+        let own = tally.lane(self.home.terms().node);
         if own.phase == Phase::Running { majority.min(own.written) } else { majority }
     }
 
@@ -149,8 +150,8 @@ impl Flow {
     fn free_pieces(&self) {
         let secured = self.secured();
         let slowest = self.tally.borrow().running().map(|(_, lane)| lane.taken).min().unwrap_or(secured);
-        let of_others = self.streams.memory.get().trailing - self.counted.get().trailing;
-        let allowed = TRAILING_BYTES_MAX.saturating_sub(of_others);
+        let of_others = self.home.site().memory.get().trailing - self.counted.get().trailing;
+        let allowed = self.home.site().share(TRAILING_BYTES_MAX).saturating_sub(of_others);
         let mut script = self.script.borrow_mut();
         script.free_to(slowest.clamp(secured.saturating_sub(allowed), secured));
         let first = script.first_in_memory();
@@ -162,7 +163,7 @@ impl Flow {
 
     fn count(&self, now: Memory) {
         let before = self.counted.replace(now);
-        self.streams.memory.update(|all| Memory {
+        self.home.site().memory.update(|all| Memory {
             needed: all.needed + now.needed - before.needed,
             trailing: all.trailing + now.trailing - before.trailing,
         });

@@ -2,14 +2,15 @@
 
 use std::cell::Cell;
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
+use crate::base::limits::CHUNK_BYTES;
 use crate::uring::{Core, Permit, Semaphore, yield_now};
 
 /// Size up to which a piece or a put is small.
 pub(super) const SMALL_PIECE_BYTES_MAX: usize = 256 << 10;
 /// Pieces that a peer has not written yet. They bound its memory for any number of streams.
 const SMALL_PIECES_MAX: usize = 64;
-const LARGE_PIECES_MAX: usize = 16;
+pub(super) const LARGE_PIECES_BYTES_MAX: u64 = 16 << 20;
 /// Time for which a peer that has fallen behind gets only the streams that need it. Streams that are cut before their
 /// end would take the bandwidth with which it fetches.
 const REST: Nanos = Nanos::from_secs(5);
@@ -31,20 +32,18 @@ struct Gate {
     waiting: Semaphore,
 }
 
-impl Default for Link {
-    fn default() -> Self {
+impl Link {
+    pub(super) fn new(large_bytes_max: u64) -> Self {
         let gate = |most| Gate { permits: Semaphore::new(most), waiting: Semaphore::new(0) };
         Self {
             small_puts: gate(SMALL_PIECES_MAX),
             small: gate(SMALL_PIECES_MAX),
-            large: gate(LARGE_PIECES_MAX),
+            large: gate(large_bytes_max as usize / CHUNK_BYTES),
             answers: Cell::default(),
             rests_until: Cell::default(),
         }
     }
-}
 
-impl Link {
     /// Waits until a piece of this size may leave. The lane keeps the permit until the peer has written the piece.
     pub(super) async fn admit(&self, bytes: usize, is_small_put: bool) -> Permit {
         let gate = match bytes {

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use super::script::Digested;
-use crate::ids::{Digest, LogIndex, SegmentId};
-use crate::wire::{Body, Put, PutAnswer, PutReply, PutStep, Text, field_at};
+use crate::base::ids::{Digest, LogIndex, SegmentId};
+use crate::base::wire::{Body, Put, PutAnswer, PutReply, PutStep, Text, field_at};
 
 /// Bytes of a segment's id in a join.
 const ID_BYTES: usize = 12;

@@ -1,28 +1,30 @@
-//! Handle of a stream at its proposer. Feeds the contents at the pace of a majority, and gets their confirmations.
+//! End of a stream at its proposer. Feeds the contents at the pace of a majority, and gets their confirmations.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use super::flow::Flow;
+use super::home::Home;
 use super::majority::{begin_lanes, wait_for};
 use super::message::Step;
 use super::script::{Digested, Ending};
-use super::sink::{chunks_of, pad};
-use super::state::Streams;
-use crate::broken::{self, Broken};
-use crate::digest::TreeHasher;
-use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::{CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
-use crate::replica::disk_failure;
-use crate::types::change::ChangeError;
-use crate::types::content::PrivateFile;
-use crate::uring::{Buffer, Core, yield_now};
+use super::sink::piece_of;
+use super::site::Holders;
+use super::stream_draft::StreamDraft;
+use crate::base::broken::{self, Broken};
+use crate::base::digest::TreeHasher;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::{CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
+use crate::shard::replica::disk_failure;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::content::{PrivateFile, StreamWrite};
+use crate::uring::{Buffer, MailReceiver, yield_now};
 
 /// Rate at which a slow disk flushes what went through its page cache.
 const FLUSHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
 
 /// Stream of one or more contents to all holders. Dropping the value ends the stream.
-pub(crate) struct Outflow {
+pub(super) struct Outflow {
     flow: Rc<Flow>,
     /// Limit of each wait in which no bytes move.
     timeout: Nanos,
@@ -50,9 +52,9 @@ struct OpenContent {
 
 impl Outflow {
     /// Opens a stream to the holders of the shard.
-    pub(crate) fn open(streams: &Rc<Streams>, timeout: Nanos) -> Self {
-        let flow = Rc::new(Flow::new(streams));
-        begin_lanes(&flow);
+    pub(super) fn open(home: Home, holders: Holders, timeout: Nanos) -> Self {
+        let flow = Rc::new(Flow::new(home));
+        begin_lanes(&flow, holders);
         Self {
             flow,
             timeout,
@@ -64,7 +66,7 @@ impl Outflow {
     }
 
     /// Begins a content, whose bytes come by `write`.
-    pub(crate) fn begin(&self, expected_bytes: Option<u64>) {
+    pub(super) fn begin(&self, expected_bytes: Option<u64>) {
         let hasher = self.begin_content(expected_bytes);
         self.feeding.replace(Feeding::Open(Box::new(OpenContent {
             hasher,
@@ -74,7 +76,7 @@ impl Outflow {
     }
 
     /// Appends to the content. Returns before the holders have written the last bytes.
-    pub(crate) async fn write(&self, mut bytes: &[u8]) -> Result<(), ChangeError> {
+    pub(super) async fn write(&self, mut bytes: &[u8]) -> Result<(), ChangeError> {
         let Feeding::Open(mut content) = self.feeding.replace(Feeding::Incomplete) else {
             return Err(refused("the stream has failed, or its content has ended"));
         };
@@ -100,8 +102,21 @@ impl Outflow {
         Ok(())
     }
 
+    /// Appends the writes of a mailbox to the content, until its last sender is dropped.
+    pub(super) async fn take_writes(&self, mut inbox: MailReceiver<StreamWrite>) {
+        while let Some(StreamWrite { pieces, replier }) = inbox.receive().await {
+            let write = async {
+                for piece in pieces {
+                    self.write((*piece).as_ref()).await?;
+                }
+                Ok(())
+            };
+            replier.answer(write.await);
+        }
+    }
+
     /// Ends the last content, unless it has ended. The holders flush it.
-    pub(crate) fn end(&self) -> Result<Digested, ChangeError> {
+    pub(super) fn end(&self) -> Result<Digested, ChangeError> {
         match self.feeding.replace(Feeding::Incomplete) {
             Feeding::Open(mut content) => {
                 if !content.rest.is_empty() {
@@ -122,18 +137,26 @@ impl Outflow {
     }
 
     /// Adds a private file as a content. The file itself becomes the own draft.
-    pub(crate) async fn add_file(&self, file: &PrivateFile) -> Result<Digested, ChangeError> {
-        let (draft, bytes) =
-            self.flow.streams.replica.store.adopt_draft(&file.name).await.map_err(disk_failure)?;
+    pub(super) async fn add_file(&self, file: &PrivateFile) -> Result<Digested, ChangeError> {
+        let (draft, bytes) = self
+            .flow
+            .home
+            .here()?
+            .replica
+            .store
+            .drafts
+            .adopt_draft(&file.name)
+            .await
+            .map_err(disk_failure)?;
         check_size(bytes)?;
-        let draft = Rc::new(draft);
+        let draft = Rc::new(StreamDraft::Here(draft));
         self.flow.own.adopted.borrow_mut().insert(self.contents.get(), Rc::clone(&draft));
         let mut hasher = self.begin_content(Some(bytes));
         let mut sum = crc32fast::Hasher::new();
         for offset in (0..bytes).step_by(CHUNK_BYTES) {
             self.wait_for_room().await?;
             let size = (bytes - offset).min(CHUNK_BYTES as u64) as usize;
-            let piece = draft.read(offset, size).await.map_err(disk_failure)?;
+            let piece = draft.read(offset, size).await?;
             sum.update(piece.filled());
             self.push(&mut hasher, piece);
         }
@@ -144,21 +167,23 @@ impl Outflow {
     }
 
     /// Has each holder join segments into the only content. Returns when the first one knows the root.
-    pub(crate) async fn join(&self, parts: Vec<SegmentId>) -> Result<(), ChangeError> {
+    pub(super) async fn join(&self, parts: Vec<SegmentId>) -> Result<(), ChangeError> {
         self.flow.feed(|script| script.begin(Step::Join(parts.into())));
         wait_for(&self.flow, self.timeout, || self.flow.script.borrow().last_end().is_some()).await
     }
 
     /// Waits until a majority keeps all contents durably. Returns the `since` with which an entry may name them.
-    pub(crate) async fn confirm(&self) -> Result<LogIndex, ChangeError> {
+    pub(super) async fn confirm(&self) -> Result<LogIndex, ChangeError> {
         let flow = &self.flow;
-        let replica = &flow.streams.replica;
         let last = flow.script.borrow().last_end().map_or(0, |content| content.bytes);
         let timeout = self.timeout_with_flush_of(flow.script.borrow().bytes().max(last));
         loop {
             // These are the voters at `since`. Any later change of them raises the floor above it.
-            let since = replica.manifest().applied();
-            let voters = replica.group().applied_voter_sets();
+            let applied = flow.home.call(|shard| {
+                let since = shard.replica.manifest().applied();
+                (since, shard.replica.group().applied_voter_sets())
+            });
+            let (since, voters) = applied.await?;
             flow.tally.borrow_mut().voters.clone_from(&voters);
             flow.feed(|script| script.since = Some(since));
             let has_other_voters = || flow.tally.borrow().voters != voters;
@@ -170,12 +195,12 @@ impl Outflow {
     }
 
     /// Notes that an entry with the contents is about to be proposed.
-    pub(crate) fn note_proposed(&self) {
+    pub(super) fn note_proposed(&self) {
         self.undecided.update(|count| count + 1);
     }
 
     /// Notes that such an entry was committed at this index, or that it never will be.
-    pub(crate) fn note_decided(&self, committed: Option<LogIndex>) {
+    pub(super) fn note_decided(&self, committed: Option<LogIndex>) {
         self.undecided.update(|count| count - 1);
         self.committed.update(|earlier| earlier.max(committed));
     }
@@ -183,7 +208,7 @@ impl Outflow {
     fn begin_content(&self, expected_bytes: Option<u64>) -> TreeHasher {
         self.contents.update(|count| count + 1);
         self.flow.feed(|script| script.begin(Step::Begin { expected_bytes }));
-        TreeHasher::new(self.flow.streams.replica.store.kernel())
+        TreeHasher::keeping_leaves(self.flow.home.terms().kernel)
     }
 
     fn push(&self, hasher: &mut TreeHasher, piece: Buffer) {
@@ -192,7 +217,7 @@ impl Outflow {
     }
 
     fn end_content(&self, hasher: TreeHasher) -> Digested {
-        let chunks = chunks_of(hasher);
+        let chunks = hasher.finish_list();
         let content = Digested { bytes: chunks.len(), root: chunks.root() };
         self.flow.own.chunks.borrow_mut().push_back(chunks);
         self.flow.feed(|script| script.end(content));
@@ -222,15 +247,6 @@ impl Drop for Outflow {
         };
         self.flow.feed(|script| script.ending = Some(ending));
     }
-}
-
-/// Returns a padded piece with two runs of bytes, in a registered buffer if one is spare.
-fn piece_of(first: &[u8], second: &[u8]) -> Buffer {
-    let mut piece = Core::current().slab().spare_or_scratch(first.len() + second.len());
-    piece.append(first);
-    piece.append(second);
-    pad(&mut piece);
-    piece
 }
 
 fn check_size(bytes: u64) -> Result<(), ChangeError> {

@@ -11,10 +11,10 @@ use super::flow::{BEHIND_TIME_MAX, Flow};
 use super::message::{Answer, Step};
 use super::script::{Cursor, Digested};
 use super::sink::{Done, Job};
+use super::stream_draft::StreamDraft;
 use super::tally::Phase;
-use crate::ids::{Nanos, SegmentId};
-use crate::replica::disk_failure;
-use crate::types::change::ChangeError;
+use crate::base::ids::{Nanos, SegmentId};
+use crate::shard::types::change::ChangeError;
 use crate::uring::sleep;
 
 /// Unwritten bytes of all streams of a shard, from which on an answered put no longer waits for this node's disk.
@@ -25,19 +25,19 @@ const BEHIND_LOOKS: u64 = 8;
 /// Follows the script of a stream until it ends. After a failure, the put goes on with the other holders.
 pub(super) async fn run(flow: Rc<Flow>) {
     let flow = &*flow;
-    let replica = &flow.streams.replica;
+    let node = flow.home.terms().node;
     let jobs = stream::unfold(Cursor::default(), move |mut cursor| async move {
         let step = flow.next_step(&mut cursor).await?;
         Some((job_of(flow, step, &mut cursor).await, cursor))
     });
-    let run = pin!(flow.own.sink.run(jobs, async |answer| flow.note_answer(replica.node, &answer)));
+    let run = pin!(flow.own.sink.run(jobs, async |answer| flow.note_answer(node, &answer)));
     let phase = match select(run, select(pin!(until_behind(flow)), pin!(until_needless(flow)))).await {
         Either::Left((Ok(()), _)) => return,
         Either::Left((Err(error), _)) => note_failure(flow, error),
         Either::Right(_) => Phase::Failed,
     };
     flow.own.sink.give_up();
-    flow.end_lane(replica.node, phase);
+    flow.end_lane(node, phase);
 }
 
 /// Returns once this disk has been the only one at work for some time. A disk that is a little slower than the others
@@ -62,41 +62,39 @@ fn is_last_at_work(flow: &Flow) -> bool {
 async fn until_needless(flow: &Flow) {
     flow.until_ended().await;
     let is_burden = written(flow) < flow.script.borrow().bytes()
-        && flow.streams.memory.get().needed >= UNWRITTEN_BYTES_MAX;
-    if !is_burden && !flow.joins_in_vain(flow.streams.replica.node) {
+        && flow.home.site().memory.get().needed >= flow.home.site().share(UNWRITTEN_BYTES_MAX);
+    if !is_burden && !flow.joins_in_vain(flow.home.terms().node) {
         pending::<()>().await;
     }
 }
 
 fn written(flow: &Flow) -> u64 {
-    flow.tally.borrow().lane(flow.streams.replica.node).written
+    flow.tally.borrow().lane(flow.home.terms().node).written
 }
 
 fn note_failure(flow: &Flow, error: ChangeError) -> Phase {
-    let replica = &flow.streams.replica;
     let is_full = matches!(error, ChangeError::DiskFull { .. });
     if is_full {
-        replica.changed.notify();
-    } else {
-        tracing::warn!(%error, shard = %replica.id, "this node cannot store the content of a put");
+        flow.home.tell(|shard| shard.replica.changed.notify());
+    } else if error != ChangeError::Stopped {
+        tracing::warn!(%error, shard = %flow.home.terms().shard, "this node cannot store the content of a put");
     }
     flow.own.error.replace(Some(error));
     if is_full { Phase::Full } else { Phase::Failed }
 }
 
 async fn job_of(flow: &Flow, step: Step, cursor: &mut Cursor) -> Result<Job, ChangeError> {
-    let replica = &flow.streams.replica;
     let sink = &flow.own.sink;
     let adopted = flow.own.adopted.borrow().get(&cursor.content).cloned();
     Ok(match step {
         Step::Begin { expected_bytes } => sink.begin(match adopted {
             Some(draft) => draft,
-            None => Rc::new(replica.store.create_draft(expected_bytes).await.map_err(disk_failure)?),
+            None => Rc::new(flow.home.create_draft(expected_bytes).await?),
         }),
         Step::Join(parts) => Box::pin(join(flow, &parts)).await?,
         Step::Data { offset } => {
             let bytes = flow.script.borrow().piece_bytes(cursor);
-            let piece = flow.take_piece(replica.node, cursor, bytes);
+            let piece = flow.take_piece(flow.home.terms().node, cursor, bytes);
             match adopted {
                 Some(_) => Job::Ready(Done::Written(bytes)),
                 None => sink.write(offset, piece.expect("a piece stays until this node has written it")),
@@ -117,10 +115,10 @@ async fn job_of(flow: &Flow, step: Step, cursor: &mut Cursor) -> Result<Job, Cha
 }
 
 async fn join(flow: &Flow, parts: &[SegmentId]) -> Result<Job, ChangeError> {
-    let node = flow.streams.replica.node;
+    let node = flow.home.terms().node;
     let progress = || flow.note_answer(node, &Answer::Written(0));
-    let (draft, chunks) = flow.streams.joiner.join(parts, &progress).await?;
+    let (draft, chunks) = flow.home.here()?.joiner.join(parts, &progress).await?;
     flow.note_answer(node, &Answer::Joined(Digested { bytes: chunks.len(), root: chunks.root() }));
     flow.own.chunks.borrow_mut().push_back(chunks);
-    Ok(flow.own.sink.begin(Rc::new(draft)))
+    Ok(flow.own.sink.begin(Rc::new(StreamDraft::Here(draft))))
 }

@@ -12,9 +12,9 @@ use super::link::{Link, SMALL_PIECE_BYTES_MAX};
 use super::message::{Answer, Step};
 use super::script::Cursor;
 use super::tally::Phase;
-use crate::ids::NodeId;
-use crate::transport::{Class, Purpose, StreamError, StreamReceiver, StreamSender};
-use crate::uring::{Buffer, Permit, Priority, sleep};
+use crate::base::ids::NodeId;
+use crate::net::transport::{StreamError, StreamReceiver, StreamSender};
+use crate::uring::{Buffer, Permit, sleep};
 
 /// Reason why a lane has ended early.
 enum Failure {
@@ -41,7 +41,7 @@ struct PeerLane {
 
 /// Sends a stream from its beginning. `is_needed` tells that the put has made no progress without this peer.
 pub(super) async fn run(flow: Rc<Flow>, node: NodeId, is_needed: bool) {
-    let link = flow.streams.link(node);
+    let link = flow.home.site().link(node);
     let lane = PeerLane { flow, node, link, is_needed, unwritten: RefCell::default() };
     let overdue = async {
         lane.flow.until_ended().await;
@@ -66,9 +66,9 @@ pub(super) async fn run(flow: Rc<Flow>, node: NodeId, is_needed: bool) {
 
 impl PeerLane {
     async fn talk(&self) -> Result<(), Failure> {
-        let replica = &self.flow.streams.replica;
-        let peer = replica.peer(self.node).ok_or(Failure::Broken)?;
-        let opened = replica.transport.open_stream(peer, replica.id.group(), Class::Bulk, Purpose::Put).await;
+        let node = self.node;
+        let peer = self.flow.home.call(move |shard| shard.replica.peer(node)).await;
+        let opened = self.flow.home.open_stream(peer.ok().flatten().ok_or(Failure::Broken)?).await;
         let (sender, receiver) = opened.map_err(|_| Failure::Broken)?.split();
         try_join(self.hear(receiver), self.send(sender)).await.map(drop)
     }
@@ -97,7 +97,7 @@ impl PeerLane {
         cursor: &mut Cursor,
         offset: u64,
     ) -> Result<(), Failure> {
-        let streams = &self.flow.streams;
+        let home = &self.flow.home;
         if !self.is_needed && self.flow.secured() > cursor.position + BEHIND_BYTES_MAX {
             return Err(Failure::Behind);
         }
@@ -106,7 +106,7 @@ impl PeerLane {
         sender.ready().await?;
         let is_small_put = self.flow.script.borrow().ends_within(SMALL_PIECE_BYTES_MAX as u64);
         let permit = self.link.admit(bytes, is_small_put).await;
-        streams.sending.pass(bytes).await;
+        home.terms().sending.pass(bytes).await;
         let load = if bytes > SMALL_PIECE_BYTES_MAX { Some(sender.load().await?) } else { None };
         let piece = match self.flow.take_piece(self.node, cursor, bytes) {
             Some(piece) => piece,
@@ -117,10 +117,10 @@ impl PeerLane {
             sender.start_payload(Step::Data { offset }.encode(&mut Vec::new()), piece, 0..bytes).await;
         let delivery = started.map_err(|(error, _)| error)?;
         if let Some(load) = load {
-            streams.replica.spawn(Priority::Bulk, async move { drop((delivery.await, load)) });
+            home.begin_task(async move { drop((delivery.await, load)) });
         }
-        streams.stats.bytes_served.add(bytes as u64);
-        streams.stats.peers.count(self.node, |peer| peer.bytes_served.add(bytes as u64));
+        let node = self.node;
+        home.tell(move |shard| shard.count_sent(node, bytes));
         Ok(())
     }
 
@@ -128,7 +128,7 @@ impl PeerLane {
     async fn read_piece(&self, content: usize, offset: u64, bytes: usize) -> Result<Buffer, Failure> {
         let draft = self.flow.own.sink.draft(content).ok_or(Failure::PieceLost)?;
         draft.read(offset, bytes).await.map_err(|error| {
-            tracing::warn!(%error, shard = %self.flow.streams.replica.id, "the draft of a put cannot be read");
+            tracing::warn!(%error, shard = %self.flow.home.terms().shard, "the draft of a put cannot be read");
             Failure::PieceLost
         })
     }
@@ -145,7 +145,7 @@ impl PeerLane {
                 Answer::Full => return Err(Failure::Full),
                 Answer::Behind if !self.is_needed => return Err(Failure::Behind),
                 Answer::Failed(why) => {
-                    let shard = self.flow.streams.replica.id;
+                    let shard = self.flow.home.terms().shard;
                     tracing::warn!(%shard, peer = %self.node, ?why, "a node has refused the content of a put");
                     return Err(Failure::Broken);
                 }

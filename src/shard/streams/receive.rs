@@ -8,25 +8,26 @@ use std::rc::Rc;
 use futures_util::future::{Either, select};
 use futures_util::stream;
 
+use super::home::Home;
 use super::message::{Answer, Step};
 use super::script::Digested;
-use super::sink::{Done, Job, Sink, chunks_of, pad};
+use super::sink::{Done, Job, Sink, pad};
 use super::state::Streams;
-use crate::broken::{self, Broken};
-use crate::digest::{TreeHasher, VerifiedChunks};
-use crate::ids::{Nanos, NodeId, SegmentId};
-use crate::limits::{BATCH_OPERATIONS_MAX, CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
-use crate::replica::disk_failure;
-use crate::transport::{Message, Stream, StreamSender};
-use crate::types::change::ChangeError;
+use super::stream_draft::StreamDraft;
+use crate::base::broken::{self, Broken};
+use crate::base::digest::{TreeHasher, VerifiedChunks};
+use crate::base::ids::{Nanos, NodeId, SegmentId};
+use crate::base::limits::{BATCH_OPERATIONS_MAX, CHUNK_BYTES, LEAF_BYTES, SEGMENT_BYTES_MAX};
+use crate::net::transport::{Message, Stream, StreamSender};
+use crate::shard::types::change::ChangeError;
 use crate::uring::{Buffer, timeout};
 
 /// Interval at which a join reports its progress.
 const REPORT_INTERVAL: Nanos = Nanos::from_millis(100);
 
 /// One stream at a holder.
-struct Inflow<'a> {
-    streams: &'a Streams,
+struct Inflow {
+    home: Home,
     peer: NodeId,
     sender: StreamSender,
     sink: Sink,
@@ -42,51 +43,56 @@ enum Content {
 }
 
 impl Streams {
-    /// Serves a peer's stream until it ends.
+    /// Serves a peer's stream on the shard's own core, until it ends.
     pub(crate) async fn receive(self: Rc<Self>, peer: NodeId, stream: Stream) {
-        let (sender, mut receiver) = stream.split();
-        let inflow =
-            Inflow { streams: &self, peer, sender, sink: Sink::default(), is_asked: Cell::default() };
-        if self.is_behind() {
-            inflow.answer(Answer::Behind).await;
-        }
-        let this = &inflow;
-        let jobs =
-            stream::unfold((&mut receiver, Content::Ended), move |(receiver, mut content)| async move {
-                let message = receiver.receive().await.ok()?;
-                Some((this.job_of(message, &mut content).await, (receiver, content)))
-            });
-        let run = inflow.sink.run(jobs, async |answer| this.answer(answer).await);
-        let ended = match select(pin!(run), pin!(inflow.sender.until_over())).await {
-            Either::Left((ended, _)) => ended,
-            // The proposer no longer counts the pieces that wait here, so they must not stay in memory.
-            Either::Right(_) => return,
-        };
-        match ended {
-            Ok(()) => {}
-            Err(ChangeError::DiskFull { .. }) => {
-                self.replica.changed.notify();
-                inflow.answer(Answer::Full).await;
-            }
-            Err(error) => {
-                tracing::warn!(%error, shard = %self.replica.id, %peer, "this node cannot store the content of a put");
-                inflow.answer(Answer::Failed(error.to_string())).await;
-            }
-        }
-        // A reset would drop the last answer.
-        inflow.sender.close();
+        receive(Home::Here(self), peer, stream).await;
     }
 }
 
-impl Inflow<'_> {
+/// Serves a peer's stream until it ends.
+pub(super) async fn receive(home: Home, peer: NodeId, stream: Stream) {
+    let (sender, mut receiver) = stream.split();
+    let owned = Inflow { home, peer, sender, sink: Sink::default(), is_asked: Cell::default() };
+    let inflow = &owned;
+    if inflow.home.call(Streams::is_behind).await == Ok(true) {
+        inflow.answer(Answer::Behind).await;
+    }
+    let jobs = stream::unfold((&mut receiver, Content::Ended), move |(receiver, mut content)| async move {
+        let message = receiver.receive().await.ok()?;
+        Some((inflow.job_of(message, &mut content).await, (receiver, content)))
+    });
+    let run = inflow.sink.run(jobs, async |answer| inflow.answer(answer).await);
+    let over = inflow.sender.until_over();
+    let ended = match select(pin!(run), select(pin!(over), pin!(inflow.home.until_closed()))).await {
+        Either::Left((ended, _)) => ended,
+        // The proposer no longer counts the pieces that wait here, so they must not stay in memory.
+        Either::Right(_) => return,
+    };
+    match ended {
+        Ok(()) => {}
+        Err(ChangeError::Stopped) => return,
+        Err(ChangeError::DiskFull { .. }) => {
+            inflow.home.tell(|shard| shard.replica.changed.notify());
+            inflow.answer(Answer::Full).await;
+        }
+        Err(error) => {
+            let shard = inflow.home.terms().shard;
+            tracing::warn!(%error, %shard, %peer, "this node cannot store the content of a put");
+            inflow.answer(Answer::Failed(error.to_string())).await;
+        }
+    }
+    // A reset would drop the last answer.
+    owned.sender.close();
+}
+
+impl Inflow {
     async fn job_of(&self, message: Message, content: &mut Content) -> Result<Job, ChangeError> {
-        let store = &self.streams.replica.store;
         let step = message.decode().ok().as_ref().and_then(Step::decode).ok_or_else(out_of_order)?;
         let may_begin = !self.is_asked.get() && self.sink.count() < BATCH_OPERATIONS_MAX;
         match (step, replace(content, Content::Ended), message.payload) {
             (Step::Begin { expected_bytes }, Content::Ended, None) if may_begin => {
-                let draft = store.create_draft(expected_bytes).await.map_err(disk_failure)?;
-                *content = Content::Arriving(Box::new(TreeHasher::new(store.kernel())));
+                let draft = self.home.create_draft(expected_bytes).await?;
+                *content = Content::Arriving(Box::new(TreeHasher::keeping_leaves(self.home.terms().kernel)));
                 Ok(self.sink.begin(Rc::new(draft)))
             }
             (Step::Join(parts), Content::Ended, None) if may_begin => {
@@ -97,11 +103,11 @@ impl Inflow<'_> {
                 *content = Content::Arriving(hasher);
                 job
             }
-            (Step::End(sent), Content::Arriving(hasher), None) => self.end(sent, chunks_of(*hasher)),
+            (Step::End(sent), Content::Arriving(hasher), None) => self.end(sent, hasher.finish_list()),
             (Step::End(sent), Content::Joined(chunks), None) => self.end(sent, chunks),
             (Step::Confirm(since), Content::Ended, None) => {
                 self.is_asked.set(true);
-                self.streams.note_proposer_at(since);
+                self.home.tell(move |shard| shard.note_proposer_at(since));
                 Ok(Job::Ready(Done::Confirm(since)))
             }
             (Step::Release(index), Content::Ended, None) => Ok(Job::Ready(Done::Release(index))),
@@ -120,10 +126,9 @@ impl Inflow<'_> {
         if !follows || offset + bytes as u64 > SEGMENT_BYTES_MAX {
             return Err(out_of_order());
         }
-        self.streams.receiving.pass(bytes).await;
-        self.streams.bytes_received.add(bytes as u64);
-        self.streams.stats.bytes_fetched.add(bytes as u64);
-        self.streams.stats.peers.count(self.peer, |peer| peer.bytes_fetched.add(bytes as u64));
+        self.home.terms().receiving.pass(bytes).await;
+        let peer = self.peer;
+        self.home.tell(move |shard| shard.count_received(peer, bytes));
         hasher.update(piece.filled());
         pad(&mut piece);
         Ok(self.sink.write(offset, piece))
@@ -138,10 +143,11 @@ impl Inflow<'_> {
     }
 
     async fn join(&self, parts: &[SegmentId], content: &mut Content) -> Result<Job, ChangeError> {
-        let _counted = self.streams.joins.take();
+        let shard = self.home.here()?;
+        let _counted = shard.joins.take();
         let has_moved = Cell::new(false);
         let progress = || has_moved.set(true);
-        let mut joining = pin!(self.streams.joiner.join(parts, &progress));
+        let mut joining = pin!(shard.joiner.join(parts, &progress));
         let (draft, chunks) = loop {
             if let Ok(joined) = timeout(REPORT_INTERVAL, joining.as_mut()).await {
                 break joined?;
@@ -152,7 +158,7 @@ impl Inflow<'_> {
         };
         self.answer(Answer::Joined(Digested { bytes: chunks.len(), root: chunks.root() })).await;
         *content = Content::Joined(chunks);
-        Ok(self.sink.begin(Rc::new(draft)))
+        Ok(self.sink.begin(Rc::new(StreamDraft::Here(draft))))
     }
 
     async fn answer(&self, answer: Answer) {

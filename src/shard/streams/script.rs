@@ -5,8 +5,8 @@
 use std::collections::VecDeque;
 
 use super::message::Step;
-use crate::ids::{Digest, LogIndex};
-use crate::limits::CHUNK_BYTES;
+use crate::base::ids::{Digest, LogIndex};
+use crate::base::limits::CHUNK_BYTES;
 use crate::uring::Buffer;
 
 /// Length and root of a complete content.

@@ -7,13 +7,12 @@ use std::rc::Rc;
 use futures_util::{Stream, TryStreamExt};
 
 use super::message::Answer;
-use crate::digest::{ChunkList, TreeHasher, VerifiedChunks};
-use crate::ids::LogIndex;
-use crate::limits::IO_ALIGNMENT;
-use crate::replica::disk_failure;
-use crate::segment::Draft;
-use crate::types::change::ChangeError;
-use crate::uring::{Buffer, Permit, Semaphore};
+use super::stream_draft::StreamDraft;
+use crate::base::digest::VerifiedChunks;
+use crate::base::ids::LogIndex;
+use crate::base::limits::IO_ALIGNMENT;
+use crate::shard::types::change::ChangeError;
+use crate::uring::{Buffer, Core, Permit, Semaphore};
 
 /// Jobs of one stream at a time. The contents of a batch then share their flushes.
 const JOBS_MAX: usize = 32;
@@ -24,7 +23,7 @@ pub(super) struct Sink(RefCell<Vec<Rc<Filling>>>);
 
 /// Draft with its writes in progress.
 pub(super) struct Filling {
-    draft: Rc<Draft>,
+    draft: Rc<StreamDraft>,
     writes: Semaphore,
     has_gap: Cell<bool>,
 }
@@ -52,7 +51,7 @@ pub(super) enum Done {
 
 impl Sink {
     /// Begins the next content.
-    pub(super) fn begin(&self, draft: Rc<Draft>) -> Job {
+    pub(super) fn begin(&self, draft: Rc<StreamDraft>) -> Job {
         self.0.borrow_mut().push(Rc::new(Filling {
             draft,
             writes: Semaphore::new(0),
@@ -88,12 +87,20 @@ impl Sink {
                     answer(Answer::Written(written)).await;
                 }
                 Done::Confirm(since) => {
-                    if !self.0.borrow().iter().all(|one| one.draft.confirm(since)) {
-                        return Err(ChangeError::Disk { why: "the draft of the put is damaged".to_owned() });
+                    for draft in self.drafts() {
+                        if !draft.confirm(since).await? {
+                            return Err(ChangeError::Disk {
+                                why: "the draft of the put is damaged".to_owned(),
+                            });
+                        }
                     }
                     answer(Answer::Confirmed(since)).await;
                 }
-                Done::Release(index) => self.0.borrow().iter().for_each(|one| one.draft.release(index)),
+                Done::Release(index) => {
+                    for draft in self.drafts() {
+                        draft.release(index).await?;
+                    }
+                }
             }
         }
         Ok(())
@@ -104,12 +111,16 @@ impl Sink {
         self.0.take();
     }
 
-    pub(super) fn draft(&self, content: usize) -> Option<Rc<Draft>> {
+    pub(super) fn draft(&self, content: usize) -> Option<Rc<StreamDraft>> {
         self.0.borrow().get(content).map(|one| Rc::clone(&one.draft))
     }
 
     pub(super) fn count(&self) -> usize {
         self.0.borrow().len()
+    }
+
+    fn drafts(&self) -> impl Iterator<Item = Rc<StreamDraft>> {
+        (0..).map_while(|content| self.draft(content))
     }
 
     fn last(&self) -> Rc<Filling> {
@@ -123,14 +134,14 @@ impl Job {
             Self::Write { to, offset, piece, _in_progress } => {
                 let bytes = piece.filled().len();
                 let written = to.draft.write(offset, piece).await;
-                written.inspect_err(|_| to.has_gap.set(true)).map_err(disk_failure)?;
+                written.inspect_err(|_| to.has_gap.set(true))?;
                 Ok(Done::Written(bytes))
             }
             Self::Finish(of, chunks) => {
                 of.writes.until(|| (of.writes.taken() == 0).then_some(())).await;
                 // The failed write comes first in the order, and reports the error. An empty object needs no draft.
                 if !of.has_gap.get() && !chunks.is_empty() {
-                    of.draft.finish(chunks).await.map_err(disk_failure)?;
+                    of.draft.finish(chunks).await?;
                 }
                 Ok(Done::Nothing)
             }
@@ -145,9 +156,11 @@ pub(super) fn pad(piece: &mut Buffer) {
     piece.memory_mut()[bytes..bytes.next_multiple_of(IO_ALIGNMENT)].fill(0);
 }
 
-/// Returns the chunk list of a content that is within the limit of a segment.
-pub(super) fn chunks_of(hasher: TreeHasher) -> VerifiedChunks {
-    let tree = hasher.finish();
-    let root = tree.root;
-    ChunkList::from(tree).verify(root).expect("a list hashes to its root")
+/// Returns a padded piece with two runs of bytes, in a registered buffer if one is spare.
+pub(super) fn piece_of(first: &[u8], second: &[u8]) -> Buffer {
+    let mut piece = Core::current().slab().spare_or_scratch(first.len() + second.len());
+    piece.append(first);
+    piece.append(second);
+    pad(&mut piece);
+    piece
 }

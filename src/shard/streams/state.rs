@@ -1,16 +1,16 @@
 //! State that all streams of a shard share on this node.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
-use super::link::Link;
-use crate::config::Work;
-use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::replica::Replica;
+use super::cores::StreamCores;
+use super::site::{Holders, Site, Terms};
+use crate::base::config::Work;
+use crate::base::ids::{LogIndex, Nanos, NodeId};
+use crate::base::stats::{Counter, TransferStats};
+use crate::net::transfer::Pacer;
 use crate::shard::join::Joiner;
-use crate::stats::{Counter, TransferStats};
-use crate::transfer::{Pace, Pacer};
+use crate::shard::replica::Replica;
 use crate::uring::{Core, Semaphore};
 
 /// Time by which this node's log may trail that of a proposer. Each draft stays until its entry is applied.
@@ -22,27 +22,16 @@ const JOINS_MAX: usize = 64;
 pub struct Streams {
     pub(super) replica: Rc<Replica>,
     pub(super) joiner: Rc<Joiner>,
-    pub(super) stats: Rc<TransferStats>,
+    stats: Rc<TransferStats>,
     /// Part of the received bytes of the shard that streams have brought.
     pub bytes_received: Counter,
-    /// Limits on the rate. A put waits for its stream, so that is live work, also for a node that catches up.
-    pub(super) receiving: Pace,
-    pub(super) sending: Pace,
-    /// Pieces of all streams that begin here.
-    pub(super) memory: Cell<Memory>,
+    /// State of the streams that run on the shard's own core.
+    pub(super) site: Site,
+    /// Other cores for large streams, if the node has any.
+    pub(super) cores: OnceCell<StreamCores>,
     pub(super) joins: Semaphore,
     /// Index that a proposer had applied, and the time at which this node heard of it.
     awaited: Cell<(LogIndex, Nanos)>,
-    links: RefCell<BTreeMap<NodeId, Rc<Link>>>,
-}
-
-/// Bytes of pieces in memory.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Memory {
-    /// Bytes that a majority has yet to write.
-    pub(super) needed: u64,
-    /// Bytes that only wait for slower holders.
-    pub(super) trailing: u64,
 }
 
 impl Streams {
@@ -53,18 +42,39 @@ impl Streams {
         receiving: &Pacer,
         sending: &Pacer,
     ) -> Self {
+        let terms = Terms {
+            shard: replica.id,
+            node: replica.node,
+            kernel: replica.store.kernel(),
+            receiving: receiving.of(Work::Live),
+            sending: sending.of(Work::Live),
+        };
         Self {
             replica: Rc::clone(replica),
             joiner: Rc::clone(joiner),
             stats: Rc::clone(stats),
-            receiving: receiving.of(Work::Live),
-            sending: sending.of(Work::Live),
             bytes_received: Counter::default(),
-            memory: Cell::default(),
+            site: Site::new(terms, replica.transport.clone(), 1),
+            cores: OnceCell::new(),
             joins: Semaphore::new(JOINS_MAX),
             awaited: Cell::default(),
-            links: RefCell::default(),
         }
+    }
+
+    /// Lets large streams run on these cores.
+    pub(crate) fn spread_to(&self, cores: StreamCores) {
+        self.cores.get_or_init(|| cores);
+    }
+
+    pub(super) fn count_sent(&self, peer: NodeId, bytes: usize) {
+        self.stats.bytes_served.add_bytes(bytes);
+        self.stats.peers.count(peer, |peer| peer.bytes_served.add_bytes(bytes));
+    }
+
+    pub(super) fn count_received(&self, peer: NodeId, bytes: usize) {
+        self.bytes_received.add_bytes(bytes);
+        self.stats.bytes_fetched.add_bytes(bytes);
+        self.stats.peers.count(peer, |peer| peer.bytes_fetched.add_bytes(bytes));
     }
 
     /// Notes an index that a proposer has applied, unless this node still lacks an earlier one.
@@ -82,7 +92,7 @@ impl Streams {
         lags || !self.joins.has_room()
     }
 
-    pub(super) fn link(&self, node: NodeId) -> Rc<Link> {
-        Rc::clone(self.links.borrow_mut().entry(node).or_default())
+    pub(super) fn holders(&self) -> Holders {
+        Holders { members: self.replica.members(), voters: self.replica.group().applied_voter_sets() }
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, NodeId};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, NodeId};
 
 /// Lanes to one peer that may fail after the peer has answered. Each one sends all bytes again.
 const FAILURES_MAX: u32 = 3;

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use super::message::{Answer, Step};
 use super::script::{Cursor, Digested, Ending, Script};
 use super::tally::{Phase, Tally};
-use crate::ids::{Digest, LogIndex, NodeId, SegmentId};
+use crate::base::ids::{Digest, LogIndex, NodeId, SegmentId};
+use crate::base::wire::chance::Chance;
+use crate::base::wire::{Put, PutStep};
 use crate::uring::Buffer;
-use crate::wire::chance::Chance;
-use crate::wire::{Put, PutStep};
 
 #[test]
 fn steps_and_answers_return_from_their_frames_and_no_other_frame_is_a_step() {

@@ -5,11 +5,11 @@
 
 use std::collections::VecDeque;
 
-use crate::ids::{LogIndex, UnixNanos};
-use crate::journal::{read_whole, replace};
-use crate::manifest::Entry;
+use crate::base::ids::{LogIndex, UnixNanos};
+use crate::base::wire::{RecordFormat, RecordLayout};
+use crate::state::manifest::Entry;
+use crate::store::records::{read_whole, replace};
 use crate::uring::{Dir, Errno};
-use crate::wire::{RecordFormat, RecordLayout};
 
 /// Hours without a use after which an upload ends.
 const UNUSED_HOURS_MAX: usize = 7 * 24;
@@ -85,7 +85,7 @@ impl Ages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::chance::Chance;
+    use crate::base::wire::chance::Chance;
 
     #[test]
     fn a_use_is_old_after_seven_days_whatever_its_time_and_a_reused_index_is_not() {

@@ -4,10 +4,16 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use super::table::{Table, parts_after};
-use crate::ids::{Nanos, SegmentId};
-use crate::manifest::{Changes, Entry, State, UploadPath};
-use crate::replica::{Proposals, Replica};
-use crate::types::upload_record::UploadRecord;
+use crate::base::ids::{Nanos, SegmentId};
+use crate::shard::replica::{Proposals, Replica};
+use crate::shard::types::upload_record::UploadRecord;
+use crate::state::manifest::{Changes, Entry, State, UploadPath};
+use crate::uring::Core;
+
+/// Time-out of the read barrier that shows whether an upload is open.
+const BARRIER: Nanos = Nanos::from_secs(2);
+/// Time after the last use of an upload for which a new stream may bring a part.
+const USE_LASTS: Nanos = Nanos::from_secs(60);
 
 /// Owner of the index of a shard's uploads, and of the tasks that delete them.
 pub struct Uploads {
@@ -16,6 +22,8 @@ pub struct Uploads {
     pub(super) table: RefCell<Table>,
     /// Whether the table follows the manifest. The start reads the manifest as a whole.
     is_following: Cell<bool>,
+    /// Time up to which a new stream may bring a part.
+    used_until: Cell<Nanos>,
     pub(super) is_sweeping: Cell<bool>,
     pub(super) is_ageing: Cell<bool>,
     pub(super) hour: Cell<Nanos>,
@@ -28,6 +36,7 @@ impl Uploads {
             proposals: Rc::clone(proposals),
             table: RefCell::default(),
             is_following: Cell::default(),
+            used_until: Cell::default(),
             is_sweeping: Cell::default(),
             is_ageing: Cell::default(),
             hour: Cell::new(Nanos::from_secs(3600)),
@@ -38,13 +47,40 @@ impl Uploads {
     pub(crate) fn follow(self: &Rc<Self>, state: &State) {
         self.is_following.set(true);
         self.table.replace(Table::of(state));
+        self.note_use();
         self.begin_tasks();
+    }
+
+    /// Lets the store ask whether an upload is in use, so that it knows which streams may be parts.
+    pub(crate) fn answer_store(self: &Rc<Self>) {
+        let this = Rc::downgrade(self);
+        self.replica.store.drafts.find_uploads_by(Box::new(move |began| {
+            let this = this.upgrade();
+            Box::pin(async move {
+                let Some(this) = this else { return true };
+                let is_used = || this.count() > 0 && began < this.used_until.get();
+                // The first part may arrive before the entry of its upload. A full log does not get that entry.
+                if !is_used() && !this.replica.group().waits_for_room() {
+                    let _as_far_as_it_is_known = this.replica.group().read_barrier(BARRIER).await;
+                }
+                is_used()
+            })
+        }));
+    }
+
+    fn note_use(&self) {
+        if self.count() > 0 {
+            self.used_until.set(Core::current().now().plus(USE_LASTS));
+        }
     }
 
     /// Notes the changes of an applied entry.
     pub(crate) fn note(self: &Rc<Self>, changes: &Changes, state: &State) {
         if self.is_following.get() {
             self.table.borrow_mut().apply(changes, state);
+            if changes.came().any(|entry| entry.of_upload().is_some()) {
+                self.note_use();
+            }
             self.begin_tasks();
         }
     }
@@ -56,9 +92,11 @@ impl Uploads {
         self.replica.changed.notify();
     }
 
-    /// Returns an upload if it is open.
+    /// Returns an upload if it is open. That counts as a use, because a part may follow.
     pub(crate) fn find(&self, name: &str) -> Option<UploadRecord> {
-        Some(self.table.borrow().open.get(name)?.record.clone())
+        let record = self.table.borrow().open.get(name)?.record.clone();
+        self.note_use();
+        Some(record)
     }
 
     /// Returns the first open uploads of an owner, from a key and a name on.
@@ -83,6 +121,11 @@ impl Uploads {
     /// Returns the number of an owner's open uploads.
     pub(crate) fn count_of(&self, owner: SegmentId) -> u64 {
         self.table.borrow().of_owner(owner, String::new(), String::new()).count() as u64
+    }
+
+    /// Returns the bytes of the parts of an owner's open uploads.
+    pub(crate) fn bytes_of(&self, owner: SegmentId) -> u64 {
+        self.table.borrow().bytes_by_owner.get(&owner).copied().unwrap_or(0)
     }
 
     /// Returns the number of open uploads.

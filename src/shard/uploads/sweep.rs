@@ -7,10 +7,10 @@ use std::rc::Rc;
 use super::ages::{Ages, Moment};
 use super::state::Uploads;
 use super::table::objects_of;
-use crate::broken::{self, Broken};
-use crate::ids::{Nanos, SegmentId};
-use crate::limits::PROPOSE_TIMEOUT;
-use crate::manifest::UPLOADS_PREFIX;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Nanos, SegmentId};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::state::manifest::UPLOADS_PREFIX;
 use crate::uring::{Core, Priority, sleep, timeout};
 
 /// Pause before each deletion. Uploads that end meanwhile share its entry.
@@ -40,7 +40,7 @@ impl Uploads {
         self.replica.spawn(Priority::Bulk, async move {
             let is_listed = |path: &str| replica.manifest().by_path(path).is_some();
             let folder = UPLOADS_PREFIX.trim_end_matches('/');
-            if let Err(error) = replica.store.set_strays_aside(folder, is_listed).await {
+            if let Err(error) = replica.store.quarantine.set_strays_aside(folder, is_listed).await {
                 tracing::warn!(%error, shard = %replica.id, "parts of ended uploads may stay until the next start");
             }
         });

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::ages::Moment;
-use crate::broken::{self, Broken};
-use crate::ids::SegmentId;
-use crate::manifest::{Changes, Entry, State, UPLOADS_PREFIX, UploadPath};
-use crate::types::upload_record::UploadRecord;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::SegmentId;
+use crate::shard::types::upload_record::UploadRecord;
+use crate::state::manifest::{Changes, Entry, State, UPLOADS_PREFIX, UploadPath};
 
 #[derive(Default)]
 pub(super) struct Table {
@@ -18,6 +18,8 @@ pub(super) struct Table {
     pub(super) ended: BTreeSet<String>,
     /// Bytes of all parts.
     pub(super) bytes: u64,
+    /// Bytes of the parts of each owner's open uploads.
+    pub(super) bytes_by_owner: BTreeMap<SegmentId, u64>,
 }
 
 pub(super) struct Open {
@@ -25,6 +27,8 @@ pub(super) struct Open {
     pub(super) id: SegmentId,
     /// Moment of the record, or of the latest part.
     pub(super) used: Moment,
+    /// Bytes of its parts.
+    bytes: u64,
 }
 
 impl Table {
@@ -58,13 +62,15 @@ impl Table {
         let Some(UploadPath { name, part }) = entry.of_upload() else { return };
         if part.is_some() {
             self.bytes += entry.bytes;
+            self.recount(name, |bytes| bytes + entry.bytes);
         } else if let Some(record) =
             UploadRecord::of(entry).filter(|record| state.entry(&record.owner).is_some())
         {
             self.close(name);
             self.ended.remove(name);
             self.sorted.insert((record.owner, record.key.clone(), name.to_owned()));
-            self.open.insert(name.to_owned(), Open { record, id: entry.id, used: Moment::of(entry) });
+            self.open
+                .insert(name.to_owned(), Open { record, id: entry.id, used: Moment::of(entry), bytes: 0 });
         }
         match self.open.get_mut(name) {
             Some(_) if broken::is(Broken::UploadUseIgnored) => {}
@@ -79,6 +85,7 @@ impl Table {
         let Some(UploadPath { name, part }) = entry.of_upload() else { return };
         if part.is_some() {
             self.bytes -= entry.bytes;
+            self.recount(name, |bytes| bytes.saturating_sub(entry.bytes));
         } else if self.open.get(name).is_some_and(|open| open.id == entry.id) {
             self.close(name);
         }
@@ -87,7 +94,18 @@ impl Table {
         }
     }
 
+    /// Changes the bytes of an upload, if that is open, and those of its owner.
+    fn recount(&mut self, name: &str, change: impl Fn(u64) -> u64) {
+        let Some(open) = self.open.get_mut(name) else { return };
+        let of_others = self.bytes_by_owner.remove(&open.record.owner).unwrap_or(0) - open.bytes;
+        open.bytes = change(open.bytes);
+        if of_others + open.bytes > 0 {
+            self.bytes_by_owner.insert(open.record.owner, of_others + open.bytes);
+        }
+    }
+
     fn close(&mut self, name: &str) {
+        self.recount(name, |_| 0);
         if let Some(Open { record, .. }) = self.open.remove(name) {
             self.sorted.remove(&(record.owner, record.key, record.name));
         }

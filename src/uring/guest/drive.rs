@@ -10,7 +10,7 @@ use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::thread::panicking;
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::uring::core::{Core, Turn};
 use crate::uring::host::AbortOnPanic;
 use crate::uring::ring::SignalReads;

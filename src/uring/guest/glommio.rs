@@ -14,7 +14,7 @@ use futures_util::future::{Either, select};
 use glommio::io::BufferedFile;
 use glommio::timer::Timer;
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::uring::ring::SignalReads;
 
 use super::drive::Hosting;

@@ -11,7 +11,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::uring::ring::SignalReads;
 
 use super::drive::Hosting;

@@ -129,7 +129,9 @@ impl AccessRules {
 /// The ACL cannot be read or stored, or a quota is used up.
 pub fn take_over_access(new: &File, former: &File) -> io::Result<()> {
     let facts = former.metadata()?;
-    let (owner, group, mode) = (facts.uid(), facts.gid(), facts.mode() & 0o777);
+    let owner = facts.uid();
+    let group = facts.gid();
+    let mode = facts.mode() & 0o777;
     AccessRules { owner, group, mode, acl: Acl::of(former)? }.give_to(new)
 }
 
@@ -160,7 +162,8 @@ mod tests {
                     value.extend(seed.to_le_bytes());
                 }
             }
-            let (acl, middle) = (Acl(value), if has_mask { mask } else { group });
+            let acl = Acl(value);
+            let middle = if has_mask { mask } else { group };
             assert_eq!(acl.mode(), (owner << 6) | (middle << 3) | others, "seed {seed}");
             let truncated = Acl(acl.0[..seed as usize % acl.0.len()].to_vec());
             let [denied, denied_by_truncated] =

@@ -6,7 +6,7 @@ use std::io::IoSliceMut;
 
 use rustix::io::{ReadWriteFlags, preadv2};
 
-use crate::limits::INLINE_FILE_BYTES_MAX;
+use crate::base::limits::INLINE_FILE_BYTES_MAX;
 use crate::uring::errno::Errno;
 use crate::uring::op::{Op, OpenOptions, Outcome};
 

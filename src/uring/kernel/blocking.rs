@@ -208,7 +208,8 @@ const STATS_SHARED_MIN: usize = 256;
 /// in memory. The results are then created in sorted order.
 fn list(dir: i32, filter: Option<&dyn NameFilter>) -> Result<Vec<Name>, Errno> {
     let own = sys::reopen_directory(dir)?;
-    let (mut listed, mut text) = (Vec::new(), Vec::new());
+    let mut listed = Vec::new();
+    let mut text = Vec::new();
     let mut records = vec![0; RECORDS_BYTES];
     loop {
         if filter.is_some_and(NameFilter::is_given_up) {
@@ -250,7 +251,8 @@ struct Listed {
 impl Listed {
     fn new(dir: i32, record: &Record<'_>, text: &mut Vec<u8>) -> Result<Self, Errno> {
         let (is_dir, is_regular) = kind(dir, record)?;
-        let (bytes, start) = (record.name.to_bytes(), text.len());
+        let bytes = record.name.to_bytes();
+        let start = text.len();
         text.extend_from_slice(bytes);
         let mut padded = [[0; 16]; 2];
         let some = bytes.len().min(32);

@@ -107,7 +107,8 @@ impl Call {
             }
             Op::StatName { dir, name } => Self::StatName(dir.raw(), name.clone()),
             Op::Rename { from_dir, from, to_dir, to, taken } => {
-                let (from, to) = ((from_dir.raw(), from.clone()), (to_dir.raw(), to.clone()));
+                let from = (from_dir.raw(), from.clone());
+                let to = (to_dir.raw(), to.clone());
                 Self::Rename { from, to, taken: *taken }
             }
             Op::Unlink { dir, name } => Self::Unlink(dir.raw(), name.clone(), AtFlags::empty()),

@@ -10,7 +10,7 @@ use std::ffi::CStr;
 use io_uring::types::{Fd, FsyncFlags, OpenHow};
 use io_uring::{opcode, squeue};
 
-use crate::broken::{self, Broken};
+use crate::base::broken::{self, Broken};
 
 use crate::uring::buffer::{Buffer, Span};
 use crate::uring::errno::Errno;
@@ -51,7 +51,8 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         // See kernel-notes/directory-changes.md.
         Op::Create { .. } => Route::Beside(job(op)),
         Op::Rename { from_dir, from, to_dir, to, taken: Taken::Kept } => {
-            let (from, to) = ((from_dir.raw(), from.clone()), (to_dir.raw(), to.clone()));
+            let from = (from_dir.raw(), from.clone());
+            let to = (to_dir.raw(), to.clone());
             Route::Beside(Job::RenameNew { from, to })
         }
         // See kernel-notes/many-names.md.
@@ -116,7 +117,8 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
 fn job(op: &Op) -> Job {
     match op {
         Op::Link { from_dir, from, to_dir, to } => {
-            let (from, to) = ((from_dir.raw(), from.clone()), (to_dir.raw(), to.clone()));
+            let from = (from_dir.raw(), from.clone());
+            let to = (to_dir.raw(), to.clone());
             Job::Link { from, to }
         }
         Op::Create { dir, name, direct, room, mode } => {
@@ -243,7 +245,8 @@ fn content(op: &mut Op, registered: &Registration) -> squeue::Entry {
             let slot = registered.index(buffer);
             let (start, bytes) = source(buffer, span);
             let flushed = *flushed && !broken::is(Broken::FlushesSkipped);
-            let (file, flags) = (Fd(file.raw()), if flushed { libc::RWF_DSYNC } else { 0 });
+            let file = Fd(file.raw());
+            let flags = if flushed { libc::RWF_DSYNC } else { 0 };
             match slot {
                 Some(slot) => {
                     opcode::WriteFixed::new(file, start, bytes, slot).offset(*offset).rw_flags(flags).build()
@@ -336,7 +339,8 @@ fn names(op: &Op, kept: &mut Kept) -> squeue::Entry {
                 Taken::Kept => libc::RENAME_NOREPLACE,
                 Taken::Exchanged => libc::RENAME_EXCHANGE,
             };
-            let (from_dir, to_dir) = (Fd(from_dir.raw()), Fd(to_dir.raw()));
+            let from_dir = Fd(from_dir.raw());
+            let to_dir = Fd(to_dir.raw());
             opcode::RenameAt::new(from_dir, path(from), to_dir, path(to)).flags(flags).build()
         }
         (Op::Unlink { dir, name }, _) => opcode::UnlinkAt::new(Fd(dir.raw()), path(name)).build(),

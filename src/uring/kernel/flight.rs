@@ -6,7 +6,7 @@
 
 use io_uring::types::OpenHow;
 
-use crate::limits::OPERATIONS_IN_FLIGHT_MAX;
+use crate::base::limits::OPERATIONS_IN_FLIGHT_MAX;
 use crate::uring::op::Op;
 
 use super::address::Address;

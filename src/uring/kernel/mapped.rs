@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::fd::AsFd;
 use std::os::fd::AsRawFd;
 
 use super::sys::check;
@@ -63,11 +64,11 @@ pub(crate) fn is_on_plain_disk(file: &File) -> bool {
 }
 
 /// Returns whether a file is on ext4 or XFS.
-pub(crate) fn is_on_ext4_or_xfs(file: &File) -> bool {
+pub(crate) fn is_on_ext4_or_xfs(file: impl AsFd) -> bool {
     matches!(magic(file), Ok(EXT4 | XFS))
 }
 
-pub(super) fn magic(file: &File) -> io::Result<u32> {
+pub(super) fn magic(file: impl AsFd) -> io::Result<u32> {
     // The field's type differs from architecture to architecture; the magic numbers have 32 bits.
     Ok(rustix::fs::fstatfs(file)?.f_type as u32)
 }

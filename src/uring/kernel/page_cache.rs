@@ -1,8 +1,13 @@
-//! State of a file in the page cache, by cachestat(2). See kernel-notes/mappings.md.
+//! State of a file in the page cache, by cachestat(2), and the ways past the cache. See kernel-notes/mappings.md and
+//! kernel-notes/direct-io.md.
 
 use std::fs::File;
-use std::os::fd::AsRawFd;
+use std::num::NonZeroU64;
+use std::os::fd::{AsFd, AsRawFd};
 
+use rustix::fs::{Advice, AtFlags, Statx, StatxFlags, fadvise, statx};
+
+use super::mapped::is_on_ext4_or_xfs;
 use crate::uring::errno::Errno;
 
 /// Number of cachestat(2) (Linux 6.5), the same on all architectures.
@@ -45,6 +50,20 @@ pub(super) fn unwritten(raw: i32) -> Result<usize, Errno> {
         return Err(Errno::NOT_SUPPORTED);
     }
     usize::try_from(facts.dirty + facts.writeback).map_err(|_| Errno::INVALID)
+}
+
+/// Returns whether every direct read of a file is known to reach the disk. Some file systems accept O_DIRECT and use
+/// the page cache: btrfs for compressed files, and ext4 with `data=journal`.
+pub(crate) fn has_true_direct_io(file: impl AsFd) -> bool {
+    let denies =
+        |facts: Statx| facts.stx_mask & StatxFlags::DIOALIGN.bits() != 0 && facts.stx_dio_offset_align == 0;
+    is_on_ext4_or_xfs(&file)
+        && !statx(&file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN).is_ok_and(denies)
+}
+
+/// Drops the clean pages of a range that no process has mapped. A length of 0 reaches to the end of the file.
+pub(crate) fn drop_cached(file: impl AsFd, offset: u64, bytes: u64) {
+    let _fails_only_for_a_pipe = fadvise(file, offset, NonZeroU64::new(bytes), Advice::DontNeed);
 }
 
 fn facts(raw: i32, offset: u64, bytes: u64) -> Result<CacheFacts, Errno> {

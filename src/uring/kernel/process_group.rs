@@ -63,7 +63,8 @@ impl ProcessGroup {
         // SAFETY: the call takes no pointers.
         checked(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, libc::c_ulong::from(true)) })?;
         let pipe = io::pipe()?;
-        let (ends, inherited) = ([pipe.0.as_raw_fd(), pipe.1.as_raw_fd()], inherited.as_raw_fd());
+        let ends = [pipe.0.as_raw_fd(), pipe.1.as_raw_fd()];
+        let inherited = inherited.as_raw_fd();
         let has_terminal = terminal.is_some();
         let prepare = move || {
             if ignores_hang_up {

@@ -3,7 +3,7 @@
 
 use io_uring::IoUring;
 
-use crate::limits::SLAB_BUFFERS_MIN;
+use crate::base::limits::SLAB_BUFFERS_MIN;
 use crate::uring::buffer::{Buffer, Slab};
 use crate::uring::errno::Errno;
 use crate::uring::probe::{Probe, REGISTERED_BUFFERS};

@@ -9,8 +9,8 @@ use io_uring::types::{CancelBuilder, Fd, SubmitArgs, Timespec};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::ids::{Nanos, UnixNanos};
-use crate::limits::SEND_GRACE;
+use crate::base::ids::{Nanos, UnixNanos};
+use crate::base::limits::SEND_GRACE;
 use crate::uring::buffer::Slab;
 use crate::uring::errno::Errno;
 use crate::uring::op::{Completion, Op, Outcome};
@@ -78,12 +78,13 @@ impl KernelRing {
         let (uring, abilities, probe) = setup::open(options)?;
         let wake = Wake::new().map_err(|errno| RingError::Call { name: "eventfd", errno })?;
         let wake = Arc::new(wake);
-        let helper = |name, threads| {
+        let start = |name, threads| {
             let started = Helper::start(name, threads, &wake);
             started.map_err(|errno| RingError::Call { name: "pthread_create", errno })
         };
         // Further threads keep short jobs from waiting for the listing of a large directory, and for a shared flush.
-        let (helper, names) = (helper("ringway-helper", 3)?, helper("ringway-names", 1)?);
+        let helper = start("ringway-helper", 3)?;
+        let names = start("ringway-names", 1)?;
         Ok(Self {
             uring,
             abilities,
@@ -419,6 +420,14 @@ impl Ring for KernelRing {
 
     fn suit_distance(&self, raw: i32) {
         sys::suit_distance(raw);
+    }
+
+    fn has_true_direct_io(&self, raw: i32) -> bool {
+        super::has_true_direct_io(super::call::borrowed(raw))
+    }
+
+    fn drop_cached(&self, raw: i32, offset: u64, bytes: u64) {
+        super::drop_cached(super::call::borrowed(raw), offset, bytes);
     }
 
     fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {

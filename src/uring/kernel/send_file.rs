@@ -32,7 +32,8 @@ fn is_pending() -> bool {
 /// Runs `send` so that a closed connection raises no SIGPIPE in this thread. sendfile(2) takes no MSG_NOSIGNAL, and not
 /// every program that embeds Ringway ignores the signal.
 fn without_signal(send: impl FnOnce() -> Result<usize, Errno>) -> Result<usize, Errno> {
-    let (pipe, mut before) = (only_broken_pipe(), only_broken_pipe());
+    let pipe = only_broken_pipe();
+    let mut before = only_broken_pipe();
     // SAFETY: both sets live through the call.
     unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, &raw const pipe, &raw mut before) };
     let was_pending = is_pending();
@@ -111,7 +112,8 @@ mod tests {
     #[test]
     fn a_full_socket_is_reported_and_left_as_it_was() {
         let (one, mut two) = pair();
-        let (file, before) = (file(), flags(&one));
+        let file = file();
+        let before = flags(&one);
         let mut sent = 0;
         let refused = loop {
             match send_file(one.as_raw_fd(), file.as_raw_fd(), 0, 100_000) {

@@ -3,7 +3,7 @@
 
 use io_uring::{IoUring, opcode};
 
-use crate::limits::{OPERATIONS_IN_FLIGHT_MAX, RING_ENTRIES};
+use crate::base::limits::{OPERATIONS_IN_FLIGHT_MAX, RING_ENTRIES};
 use crate::uring::errno::Errno;
 use crate::uring::op::Congestion;
 use crate::uring::probe::{Probe, ZERO_COPY_SEND};
@@ -155,7 +155,8 @@ pub(super) fn release_of_kernel() -> String {
 /// Probes the capabilities that a ring can use with or without io_uring.
 pub(super) fn look_at_system(probe: &mut Probe) {
     for congestion in Congestion::ALL {
-        let (name, result) = (congestion.name(), sys::try_congestion(congestion));
+        let name = congestion.name();
+        let result = sys::try_congestion(congestion);
         let note = result.err().map_or_else(String::new, |errno| no_congestion(name, errno));
         probe.note(name, result.is_ok(), note);
     }

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::ids::{Nanos, UnixNanos};
-use crate::limits::UNACKNOWLEDGED_TIMEOUT;
+use crate::base::ids::{Nanos, UnixNanos};
+use crate::base::limits::UNACKNOWLEDGED_TIMEOUT;
 use crate::uring::errno::Errno;
 use crate::uring::op::{Congestion, SocketOptions, Space};
 
@@ -169,7 +169,8 @@ fn set_congestion(raw: i32, congestion: Congestion) -> Result<(), Errno> {
 pub(super) fn congestion(raw: i32) -> Result<String, Errno> {
     let mut name = [0_u8; CONGESTION_BYTES_MAX];
     let mut bytes = CONGESTION_BYTES_MAX as libc::socklen_t;
-    let (level, option) = (libc::IPPROTO_TCP, libc::TCP_CONGESTION);
+    let level = libc::IPPROTO_TCP;
+    let option = libc::TCP_CONGESTION;
     // SAFETY: `name` and `bytes` live through the call, and `bytes` is the size of `name`.
     check(unsafe { libc::getsockopt(raw, level, option, name.as_mut_ptr().cast(), &raw mut bytes) })?;
     Ok(String::from_utf8_lossy(&name).trim_end_matches('\0').to_owned())
@@ -250,7 +251,9 @@ pub(super) fn allocate(raw: i32, bytes: u64) -> Result<(), Errno> {
 /// Renames a file if the new name is free. The system call is made by number, as older releases of musl lack the
 /// function.
 pub(super) fn rename_new(from_dir: i32, from: &CStr, to_dir: i32, to: &CStr) -> Result<(), Errno> {
-    let (flags, from_name, to_name) = (libc::RENAME_NOREPLACE, from.as_ptr(), to.as_ptr());
+    let flags = libc::RENAME_NOREPLACE;
+    let from_name = from.as_ptr();
+    let to_name = to.as_ptr();
     // SAFETY: both names are C strings.
     let result = unsafe { libc::syscall(libc::SYS_renameat2, from_dir, from_name, to_dir, to_name, flags) };
     if result < 0 { Err(last()) } else { Ok(()) }
@@ -323,7 +326,8 @@ pub(super) fn space(raw: i32) -> Result<Space, Errno> {
     // SAFETY: `facts` is a live statvfs.
     check(unsafe { libc::fstatvfs(raw, &raw mut facts) })?;
     let unit = facts.f_frsize;
-    let (total, available) = (facts.f_blocks.saturating_mul(unit), facts.f_bavail.saturating_mul(unit));
+    let total = facts.f_blocks.saturating_mul(unit);
+    let available = facts.f_bavail.saturating_mul(unit);
     Ok(Space { total, available, inodes: facts.f_files, free_inodes: facts.f_favail })
 }
 
@@ -364,7 +368,8 @@ pub(super) fn read_directory(raw: i32, out: &mut [u8]) -> Result<usize, Errno> {
 pub(super) fn facts(file: i32) -> Result<libc::statx, Errno> {
     // SAFETY: a statx consists of integers, for which zeroes are valid.
     let mut facts: libc::statx = unsafe { std::mem::zeroed() };
-    let (flags, mask) = (libc::AT_EMPTY_PATH, libc::STATX_BASIC_STATS | libc::STATX_BTIME);
+    let flags = libc::AT_EMPTY_PATH;
+    let mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME;
     // SAFETY: the name is a C string and `facts` a live statx.
     check(unsafe { libc::statx(file, c"".as_ptr(), flags, mask, &raw mut facts) })?;
     Ok(facts)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ring::rand::{SecureRandom, SystemRandom};
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, openat2};
 
-use crate::ids::{Nanos, UnixNanos};
+use crate::base::ids::{Nanos, UnixNanos};
 use crate::uring::buffer::Slab;
 use crate::uring::errno::Errno;
 use crate::uring::op::{Completion, Op, Outcome};
@@ -216,6 +216,14 @@ impl Ring for ThreadRing {
 
     fn suit_distance(&self, raw: i32) {
         sys::suit_distance(raw);
+    }
+
+    fn has_true_direct_io(&self, raw: i32) -> bool {
+        super::has_true_direct_io(super::call::borrowed(raw))
+    }
+
+    fn drop_cached(&self, raw: i32, offset: u64, bytes: u64) {
+        super::drop_cached(super::call::borrowed(raw), offset, bytes);
     }
 
     fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {

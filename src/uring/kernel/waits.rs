@@ -9,7 +9,7 @@ use std::os::fd::IntoRawFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvFlags, SendFlags, SocketFlags, acceptfrom_with, connect, recv, send, sockopt};
 
-use crate::ids::Nanos;
+use crate::base::ids::Nanos;
 use crate::uring::errno::Errno;
 use crate::uring::op::{Completion, Op, Outcome};
 
@@ -54,7 +54,8 @@ impl Wait {
         match &mut self.op {
             Op::Accept { listener } => unless_it_blocks(accept(listener.raw())),
             Op::Receive { socket, buffer, span, all } => {
-                let (fd, whole) = (borrowed(socket.raw()), if *all { span.len() } else { 1 });
+                let fd = borrowed(socket.raw());
+                let whole = if *all { span.len() } else { 1 };
                 move_bytes(&mut self.moved, whole, |moved| {
                     let rest = &mut buffer.memory_mut()[span.start + moved..span.end];
                     recv(fd, rest, RecvFlags::DONTWAIT).map(|(bytes, _)| bytes)

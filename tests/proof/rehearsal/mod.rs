@@ -2,7 +2,7 @@
 //!
 //! `run` founds the `nodes` that the `options` ask for, and starts the clients of S3. `steps` drains, stops, kills,
 //! freezes and wipes the nodes meanwhile, and `restores` a bucket after each of these. In the end, `run` checks the
-//! history, and the `directories`.
+//! history, and the `directories`. `teams` gives the clients their key and their limits.
 
 mod directories;
 mod nodes;
@@ -10,5 +10,6 @@ mod options;
 mod restores;
 mod run;
 mod steps;
+mod teams;
 
 pub use run::main;

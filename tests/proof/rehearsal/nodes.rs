@@ -23,6 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(150);
 /// Pauses between two looks at a condition, and between two runs of a command.
 const LOOK_PAUSE: Duration = Duration::from_millis(20);
 const COMMAND_PAUSE: Duration = Duration::from_millis(300);
+/// File with the output of the last command.
+const OUTPUT: &str = "last-command.log";
 
 /// Result of a step. The error says why the rehearsal ends.
 pub type Done<T = ()> = Result<T, String>;
@@ -55,6 +57,10 @@ impl<'a> Nodes<'a> {
         let mut init = Command::new(&first);
         init.args(["config", "init", "--s3", "--root"]).arg(dir.join("root")).arg(dir.join("config"));
         init.args(all.iter().map(|node| format!("--member={}", node.addresses[0])));
+        // The guides begin with one core, and give real hosts more. The long form gets its cores with the program.
+        if options.seed.is_multiple_of(2) && !options.is_long && options.older.is_none() {
+            init.arg("--cores=3");
+        }
         if options.is_long {
             init.args(["--shards=16", &format!("--copies={COPIES}")]);
             network::slow_down_loopback(all.iter().map(|node| node.addresses[0].port()));
@@ -111,6 +117,11 @@ impl<'a> Nodes<'a> {
     /// Gives a node a command that has to succeed.
     pub fn command(&mut self, node: usize, words: &str) -> Done {
         self.complaint(node, words)?.map_or(Ok(()), Err)
+    }
+
+    /// Returns what the last command has printed.
+    pub fn last_output(&self) -> String {
+        fs::read_to_string(self.dir.join(OUTPUT)).expect("a text")
     }
 
     /// Waits until every node has caught up, and the verdict is `healthy`.
@@ -179,7 +190,7 @@ impl<'a> Nodes<'a> {
     /// Runs a command, and returns its output if it fails.
     fn complaint(&mut self, node: usize, words: &str) -> Done<Option<String>> {
         let Node { program, addresses, .. } = &self.all[node - 1];
-        let output = self.dir.join("last-command.log");
+        let output = self.dir.join(OUTPUT);
         File::create(&output).expect("the directory of the run");
         let mut command = Command::new(program);
         command.args(words.split(' ')).arg(format!("--endpoint={}", addresses[1]));
@@ -187,7 +198,7 @@ impl<'a> Nodes<'a> {
         command.stdout(appending(&output)).stderr(appending(&output));
         let what = format!("`ringway {words}` at node {node} has ended");
         let status = self.wait(&what, command.spawn().expect("the program runs"))?;
-        let complaint = format!("{what} with {status}:\n{}", fs::read_to_string(output).expect("a text"));
+        let complaint = format!("{what} with {status}:\n{}", self.last_output());
         if complaint.contains("panicked") {
             Err(complaint)
         } else {

@@ -17,6 +17,7 @@ use super::nodes::{Done, Nodes};
 use super::options::{Options, USAGE};
 use super::restores::Restores;
 use super::steps::Steps;
+use super::teams::{self, Key};
 use crate::balancer::Balancer;
 use crate::endpoints::Endpoints;
 use crate::history::{Evidence, Shared};
@@ -51,18 +52,28 @@ fn rehearse(options: &Options) -> ExitCode {
     println!("seed {}, in {}", options.seed, dir.display());
     let history = Shared::new(&dir);
     let mut nodes = Nodes::found(options, &dir, &history);
-    let [id, secret] = nodes.access_key();
+    let mut key = nodes.access_key();
+    let mut removed = None;
+    if level(options) >= Level::TEAMS {
+        stage(&mut nodes, &history, |nodes| {
+            teams::make_keys(nodes).map(|made| (key, removed) = (made.0, Some(made.1)))
+        });
+    }
+    let [id, secret] = &key;
     let addresses = options.nodes().into_iter().map(|node| nodes.endpoint(node)).collect();
-    let endpoints = Endpoints::new(&history, addresses, (&id, &secret), options.buckets());
+    let endpoints = Endpoints::new(&history, addresses, (id, secret), options.buckets());
     let mut own = Client::new(&endpoints, CLIENTS + 2, options.seed);
     stage(&mut nodes, &history, |nodes| {
         nodes.until_healthy()?;
-        endpoints
-            .buckets
-            .iter()
-            .try_for_each(|bucket| nodes.until("a bucket is made", || own.create_bucket(bucket)))
+        for bucket in &endpoints.buckets {
+            nodes.until("a bucket is made", || own.create_bucket(bucket))?;
+            if removed.is_some() {
+                teams::limit(nodes, bucket, &key)?;
+            }
+        }
+        Ok(())
     });
-    load(&mut nodes, options, &endpoints);
+    load(&mut nodes, options, &endpoints, removed.as_ref());
     stage(&mut nodes, &history, |nodes| check_end(nodes, options, &history, &mut own));
     let mut history = history.lock();
     for (node, panic) in options.nodes().into_iter().filter_map(|node| Some((node, nodes.panic(node)?))) {
@@ -96,15 +107,19 @@ fn stage(nodes: &mut Nodes<'_>, history: &Shared, work: impl FnOnce(&mut Nodes<'
     nodes.kill_all();
 }
 
+/// Returns the level that the cluster is known to have from its founding on.
+fn level(options: &Options) -> Level {
+    let chosen = std::env::var("RINGWAY_LEVEL").ok().and_then(|level| level.parse().ok());
+    if options.older.is_some() { Level::BUCKETS } else { chosen.map_or(Level::BUILD, Level) }
+}
+
 /// Lets the clients work during all steps.
-fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
+fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>, removed: Option<&Key>) {
     let history = endpoints.history;
     let balancer = &Balancer::default();
     let is_stopping = &AtomicBool::new(false);
     let have_stopped = &AtomicBool::new(false);
-    let chosen = std::env::var("RINGWAY_LEVEL").ok().and_then(|level| level.parse().ok());
-    let level = chosen.map_or(Level::BUILD, Level);
-    let orders_attempts = options.older.is_none() && level >= Level::STREAMS;
+    let orders_attempts = level(options) >= Level::STREAMS;
     let client = |number| Client::new(endpoints, number, options.seed).behind(balancer, orders_attempts);
     thread::scope(|probes| {
         let _stop = SetOnDrop(have_stopped);
@@ -114,6 +129,9 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
                     balancer.probe(node, *address);
                 }
             });
+            if let Some(key) = removed {
+                probes.spawn(move || teams::try_removed(history, *address, key, have_stopped));
+            }
         }
         thread::scope(|clients| {
             let _stop = SetOnDrop(is_stopping);
@@ -125,7 +143,7 @@ fn load(nodes: &mut Nodes<'_>, options: &Options, endpoints: &Endpoints<'_>) {
             clients.spawn(move || client(CLIENTS + 1).keep_house(is_stopping));
             let chance = Chance(options.seed);
             stage(nodes, history, |nodes| {
-                let has_past = options.older.is_none() && level >= Level::DATED;
+                let has_past = level(options) >= Level::DATED;
                 let restores = has_past.then(|| Restores::begin(nodes, client(CLIENTS + 3))).transpose()?;
                 Steps { nodes, options, history, large, restores, chance, began: Instant::now() }.run()
             });

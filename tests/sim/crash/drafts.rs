@@ -15,7 +15,7 @@ use crate::nodes::broken::with;
 use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, SimOptions};
 
 async fn write(store: &Store, segment: &Segment, expected_bytes: Option<u64>) -> Result<Draft, DiskError> {
-    let draft = store.create_draft(expected_bytes).await?;
+    let draft = store.drafts.create_draft(expected_bytes).await?;
     for index in 0..segment.chunks.chunk_count() {
         draft.write(u64::from(index) * CHUNK_BYTES as u64, segment.chunk(index)).await?;
     }
@@ -31,7 +31,7 @@ async fn stream(store: &Store, segment: &Segment) -> bool {
 }
 
 async fn lands_from_draft(store: &Store, segment: &Segment) -> bool {
-    match store.stage_from_content(&segment.want).await {
+    match store.reuse.stage_from_content(&segment.want).await {
         Ok(Some(landing)) => landing.land().await.is_ok(),
         Ok(None) | Err(_) => false,
     }
@@ -74,7 +74,7 @@ fn outlasts(seed: u64, fault: Fault, step: u64) -> Option<bool> {
     assert!(recovery.strangers.is_empty(), "{recovery:?}");
     let ours = put.clone();
     let has_landed = sim.block_on(&core, async move {
-        store.reconcile(vec![ours.want.clone()]).await.expect("the disk is sound");
+        store.reconciler.reconcile(vec![ours.want.clone()]).await.expect("the disk is sound");
         store.is_held(ours.want.id, ours.want.root) || lands_from_draft(&store, &ours).await
     });
     sim.power_cut_with(node, Loss::All);
@@ -150,17 +150,17 @@ fn a_failed_write_or_flush_destroys_a_draft_and_its_file_is_not_flushed_again() 
     sim.fault(node, Rule::new(ERROR).on(OpKind::Sync).path("/drafts/").times(2));
     let put = segment(1, "put", 70_000);
     sim.block_on(&core, async move {
-        let unwritten = store.create_draft(Some(put.want.len)).await.expect("it is created");
+        let unwritten = store.drafts.create_draft(Some(put.want.len)).await.expect("it is created");
         unwritten.write(0, put.chunk(0)).await.expect_err("the write fails");
-        let private = store.create_private(&put.bytes).await.expect("it is created");
-        let (adopted, _) = store.adopt_draft(&private).await.expect("it is linked");
+        let private = store.private_files.create_private(&put.bytes).await.expect("it is created");
+        let (adopted, _) = store.drafts.adopt_draft(&private).await.expect("it is linked");
         for draft in [unwritten, adopted, write(&store, &put, None).await.expect("it is written")] {
             for _ in 0..2 {
                 assert!(draft.finish(put.chunks.clone()).await.is_err() && !draft.confirm(LogIndex(1)));
             }
         }
-        assert_eq!(store.draft_count(), 0);
-        store.adopt_draft(&private).await.expect_err("its flush has failed");
+        assert_eq!(store.drafts.draft_count(), 0);
+        store.drafts.adopt_draft(&private).await.expect_err("its flush has failed");
         drop(write(&store, &put, None).await.expect("it is written"));
     });
     sim.run_for(Nanos::from_millis(50));
@@ -195,7 +195,7 @@ fn the_next_process_hashes_each_draft_of_a_wanted_length_once_and_lands_no_rotte
 #[test]
 fn objects_share_the_file_of_a_draft_only_if_neither_has_attributes() {
     let (mut sim, _, core, store) = replica(4);
-    store.find_attributes_by(|id| {
+    store.permissions.find_attributes_by(|id| {
         [1, 5].contains(&id.index.0).then_some(Attributes { mode: 0o755, modified: 7 })
     });
     sim.block_on(&core, async move {
@@ -204,9 +204,9 @@ fn objects_share_the_file_of_a_draft_only_if_neither_has_attributes() {
         assert!(stream(&store, &puts[0]).await && stream(&store, &puts[2]).await);
         let mut landings = Vec::new();
         for put in &puts {
-            landings.extend(store.stage_from_content(&put.want).await.expect("the disk is sound"));
+            landings.extend(store.reuse.stage_from_content(&put.want).await.expect("the disk is sound"));
         }
-        assert!(store.land_all(landings).await.iter().all(Result::is_ok));
+        assert!(store.lander.land_all(landings).await.iter().all(Result::is_ok));
         let files = puts.map(|put| store.record(put.want.id).expect("it is held").identity);
         assert_eq!(files.map(|file| file.modified.0 == 7), [true, false, false, false, true]);
         assert_eq!(

@@ -37,7 +37,7 @@ fn digested(sim: &mut Sim, node: NodeId, core: &Core, store: &Store, times: usiz
     let (ours, name) = (store.clone(), made.want.path.clone());
     sim.block_on(core, async move {
         for _ in 0..times {
-            ours.digest_file(&name).await.expect("it is sealed");
+            ours.registration.digest_file(&name).await.expect("it is sealed");
         }
     });
     sim.host(node).disk.remove(&made.file());
@@ -56,9 +56,9 @@ fn origin_without_links(seed: u64) -> (Sim, NodeId, Core, Store) {
 
 /// Hashes a file and pins it as the segment with this index.
 pub async fn register(store: &Store, index: u64, name: &RelativePath) -> Want {
-    let digested = store.digest_file(name).await.expect("it is sealed");
+    let digested = store.registration.digest_file(name).await.expect("it is sealed");
     let want = Want { id: id(index), path: name.clone(), len: digested.len, root: digested.root };
-    store.pin(&want).await.expect("it has not changed");
+    store.registration.pin(&want).await.expect("it has not changed");
     want
 }
 
@@ -70,15 +70,15 @@ fn a_file_is_digested_in_one_pass_and_kept_until_it_is_dropped() {
     sim.host(node).disk.plant_file(&made.file(), &made.bytes);
     let (ours, theirs) = (store.clone(), made.clone());
     sim.block_on(&core, async move {
-        let digested = ours.digest_with(&theirs.want.path, true).await.expect("it is sealed");
+        let digested = ours.registration.digest_with(&theirs.want.path, true).await.expect("it is sealed");
         let mut flat = FlatHasher::new();
         flat.update(&theirs.bytes);
         assert_eq!((digested.root, digested.len), (theirs.want.root, theirs.want.len));
         assert_eq!(digested.flat, Some(flat.finish()));
         assert_eq!(digested.chunks, theirs.chunks);
-        ours.pin(&theirs.want).await.expect("it has not changed");
-        ours.pin(&theirs.want).await.expect("asking again is no error");
-        ours.write_records().await;
+        ours.registration.pin(&theirs.want).await.expect("it has not changed");
+        ours.registration.pin(&theirs.want).await.expect("asking again is no error");
+        ours.pins.write_records().await;
     });
     assert_eq!(pins(&sim, node), 1);
     // The engine deletes files that it no longer needs, for example after a compaction.
@@ -86,10 +86,10 @@ fn a_file_is_digested_in_one_pass_and_kept_until_it_is_dropped() {
     let (core, store, recovery) = reopened(&mut sim, node, store);
     assert_eq!((recovery.held, recovery.suspects.len()), (1, 0), "the pin keeps it, over a restart too");
     sim.block_on(&core, async move {
-        let reader = store.open_segment(id(1)).await.expect("the pin is read");
+        let reader = store.files.open_segment(id(1)).await.expect("the pin is read");
         assert_eq!(bytes(&reader).await, *made.bytes);
-        assert_eq!(store.remove(id(1)).await, Ok(Gone::Record));
-        assert_eq!(store.open_segment(id(1)).await.err(), Some(ReadError::NotHeld));
+        assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Record));
+        assert_eq!(store.files.open_segment(id(1)).await.err(), Some(ReadError::NotHeld));
     });
     assert_eq!(pins(&sim, node), 0);
 }
@@ -111,7 +111,7 @@ fn a_digested_file_survives_a_power_cut_although_the_engine_dropped_it_unflushed
                 let (span, at) = (0..chunk.filled().len(), u64::from(index) * CHUNK_BYTES as u64);
                 file.write_at(chunk, span, at).await.0.expect("room");
             }
-            store.digest_file(&theirs.want.path).await.expect("it is sealed");
+            store.registration.digest_file(&theirs.want.path).await.expect("it is sealed");
             root.unlink("1.seg").await.expect("it is there");
         });
         sim.power_cut_with(node, Loss::All);
@@ -119,8 +119,8 @@ fn a_digested_file_survives_a_power_cut_although_the_engine_dropped_it_unflushed
         let core = sim.core(node, 0);
         let (store, _) = open_as(&mut sim, &core, options(Ownership::Engine, 2));
         sim.block_on(&core, async move {
-            store.pin(&made.want).await.expect("it was kept");
-            let reader = store.open_segment(id(1)).await.expect("held");
+            store.registration.pin(&made.want).await.expect("it was kept");
+            let reader = store.files.open_segment(id(1)).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes, "seed {seed}");
         });
     }
@@ -134,12 +134,13 @@ fn the_engines_names_are_never_renamed_or_unlinked() {
     sim.block_on(&core, async move {
         let want = register(&store, 1, &made.want.path).await;
         let why = ringway::segment::Why::Content { expected: want.root, found: want.root };
-        assert_eq!(store.quarantine(id(1), why).await, Ok(Gone::Record));
+        assert_eq!(store.removal.quarantine(id(1), why).await, Ok(Gone::Record));
         let want = register(&store, 2, &made.want.path).await;
-        assert_eq!(store.remove(want.id).await, Ok(Gone::Record));
+        assert_eq!(store.removal.remove(want.id).await, Ok(Gone::Record));
         // If another node's file landed here, it would replace the engine's file.
         let theirs = segment(9, "a.seg", 10);
-        let landing = store.begin(theirs.want.clone(), theirs.chunks.clone()).await.expect("staging is ours");
+        let landing =
+            store.lander.begin(theirs.want.clone(), theirs.chunks.clone()).await.expect("staging is ours");
         fill(&landing, &theirs).await;
         let refused = landing.land().await;
         assert!(
@@ -147,7 +148,7 @@ fn the_engines_names_are_never_renamed_or_unlinked() {
             "{refused:?}"
         );
         // The store drops its claim to the file, because it is not that segment, and leaves the file in place.
-        let done = store.reconcile([theirs.want.clone()]).await.expect("sound");
+        let done = store.reconciler.reconcile([theirs.want.clone()]).await.expect("sound");
         assert_eq!(done.quarantined, [id(9)]);
     });
     assert_eq!(sim.host(node).disk.file(&file).map(|bytes| bytes.len()), Some(5000));
@@ -159,9 +160,9 @@ fn an_origin_that_lost_a_file_gets_it_back_under_its_free_name() {
     let lost = segment(1, "x/a.seg", CHUNK_BYTES + 1);
     let expect = lost.clone();
     let store = sim.block_on(&core, async move {
-        let done = store.reconcile([lost.want.clone()]).await.expect("sound");
+        let done = store.reconciler.reconcile([lost.want.clone()]).await.expect("sound");
         assert_eq!(done.refetched, [id(1)], "what is wanted is missing, whoever made it");
-        let landing = store.begin(lost.want.clone(), lost.chunks.clone()).await.expect("missing");
+        let landing = store.lander.begin(lost.want.clone(), lost.chunks.clone()).await.expect("missing");
         fill(&landing, &lost).await;
         landing.land().await.expect("the name is free");
         assert!(store.is_held(id(1), lost.want.root));
@@ -184,7 +185,8 @@ fn a_file_that_changes_while_it_is_digested_is_refused() {
         bytes[0] ^= 1;
         sim.host(node).disk.overwrite(&file, &bytes);
     });
-    let refused = sim.block_on(&core, async move { store.digest_file(&path("a.seg")).await.map(drop) });
+    let refused =
+        sim.block_on(&core, async move { store.registration.digest_file(&path("a.seg")).await.map(drop) });
     assert!(matches!(refused, Err(DigestError::Changed { .. })), "{refused:?}");
     assert_eq!(pins(&sim, node), 0, "no draft is left behind");
 }
@@ -199,10 +201,10 @@ fn a_file_that_changes_in_place_after_it_was_registered_is_not_served() {
     sim.host(node).disk.overwrite(&made.file(), &[7; 4000]);
     let ours = store.clone();
     sim.block_on(&core, async move {
-        let refused = ours.open_segment(id(1)).await.err();
+        let refused = ours.files.open_segment(id(1)).await.err();
         assert!(matches!(refused, Some(ReadError::Changed { .. })), "{refused:?}");
         assert!(!ours.is_held(id(1), want.root), "it does not count any more");
-        let refused = ours.pin(&want).await;
+        let refused = ours.registration.pin(&want).await;
         assert!(matches!(refused, Err(PinError::OtherContent { .. })), "{refused:?}");
     });
 }
@@ -213,19 +215,19 @@ fn a_file_that_the_engine_replaces_between_digest_and_pin_stays_what_was_digeste
     let made = segment(1, "a.seg", 4000);
     sim.host(node).disk.plant_file(&made.file(), &made.bytes);
     let ours = store.clone();
-    let digested =
-        sim.block_on(&core, async move { ours.digest_file(&path("a.seg")).await.expect("sealed") });
+    let digested = sim
+        .block_on(&core, async move { ours.registration.digest_file(&path("a.seg")).await.expect("sealed") });
     let want = Want { id: id(1), path: path("a.seg"), len: digested.len, root: digested.root };
     sim.host(node).disk.remove(&made.file());
     sim.host(node).disk.plant_file(&made.file(), b"another file of that name");
     // The node restarts between the proposal and its commit. Only the draft still has the content.
     let (core, store, _) = reopened(&mut sim, node, store);
     sim.block_on(&core, async move {
-        store.pin(&want).await.expect("the draft is found by its content");
-        let reader = store.open_segment(id(1)).await.expect("held");
+        store.registration.pin(&want).await.expect("the draft is found by its content");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
-        store.sweep_drafts().await;
-        assert!(store.open_segment(id(1)).await.is_ok(), "a pin is no draft");
+        store.pins.sweep_drafts().await;
+        assert!(store.files.open_segment(id(1)).await.is_ok(), "a pin is no draft");
     });
     assert_eq!(pins(&sim, node), 1);
 }
@@ -236,10 +238,10 @@ fn where_no_link_can_be_made_the_file_is_held_open_and_that_is_reported() {
     let made = planted(&mut sim, node, 1, "a.seg");
     let (ours, file) = (store.clone(), made.file());
     sim.block_on(&core, async move { drop(register(&ours, 1, &path("a.seg")).await) });
-    assert!(!store.paths().links);
+    assert!(!store.disk.paths().links);
     sim.host(node).disk.remove(&file);
     sim.block_on(&core, async move {
-        let reader = store.open_segment(id(1)).await.expect("held open");
+        let reader = store.files.open_segment(id(1)).await.expect("held open");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
 }
@@ -254,13 +256,13 @@ fn links_fifos_and_missing_files_are_not_digested() {
     sim.block_on(&core, async move {
         for name in ["link", "fifo"] {
             assert_eq!(
-                store.digest_file(&path(name)).await.map(drop),
+                store.registration.digest_file(&path(name)).await.map(drop),
                 Err(DigestError::NotRegular),
                 "{name}"
             );
         }
         for (name, errno) in [("dir/secret", Errno::LOOP), ("nothing", Errno::NOT_FOUND)] {
-            let refused = store.digest_file(&path(name)).await.map(drop);
+            let refused = store.registration.digest_file(&path(name)).await.map(drop);
             assert!(
                 matches!(&refused, Err(DigestError::Disk(error)) if error.errno == errno),
                 "{name}: {refused:?}"
@@ -292,10 +294,10 @@ fn slow_a_registered_file_survives_a_power_cut_at_any_operation_of_its_registrat
         let (store, _) = open_as(&mut sim, &core, options(Ownership::Engine, 2));
         let want = made.want.clone();
         sim.block_on(&core, async move {
-            store.reconcile([want.clone()]).await.expect("sound");
-            store.pin(&want).await.expect("the file is there");
-            store.sweep_drafts().await;
-            assert!(store.open_segment(id(1)).await.is_ok());
+            store.reconciler.reconcile([want.clone()]).await.expect("sound");
+            store.registration.pin(&want).await.expect("the file is there");
+            store.pins.sweep_drafts().await;
+            assert!(store.files.open_segment(id(1)).await.is_ok());
         });
         assert_eq!(pins(&sim, node), 1, "one pin, no draft, after a cut at {nth}");
         assert!(sim.host(node).disk.file(&made.file()).is_some());
@@ -308,7 +310,8 @@ fn a_digest_that_the_disk_refuses_is_an_error_and_leaves_no_draft() {
     let made = segment(1, "a.seg", 2 * CHUNK_BYTES);
     sim.host(node).disk.plant_file(&made.file(), &made.bytes);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Read).skip(1));
-    let refused = sim.block_on(&core, async move { store.digest_file(&path("a.seg")).await.map(drop) });
+    let refused =
+        sim.block_on(&core, async move { store.registration.digest_file(&path("a.seg")).await.map(drop) });
     assert!(matches!(&refused, Err(DigestError::Disk(error)) if error.errno == Errno::IO), "{refused:?}");
     assert_eq!(pins(&sim, node), 0);
 }
@@ -331,7 +334,7 @@ fn a_file_that_is_registered_under_two_of_its_names_is_kept_for_both() {
     let (ours, both) = (store.clone(), names.clone());
     sim.block_on(&core, async move {
         for name in &both {
-            ours.digest_file(name).await.expect("it is sealed");
+            ours.registration.digest_file(name).await.expect("it is sealed");
         }
     });
     for name in ["a.seg", "b.seg"] {
@@ -340,8 +343,8 @@ fn a_file_that_is_registered_under_two_of_its_names_is_kept_for_both() {
     sim.block_on(&core, async move {
         for (index, name) in (1..).zip(&names) {
             let want = Want { id: id(index), path: name.clone(), len: made.want.len, root: made.want.root };
-            store.pin(&want).await.expect("it was digested, and is kept since");
-            let reader = store.open_segment(id(index)).await.expect("held");
+            store.registration.pin(&want).await.expect("it was digested, and is kept since");
+            let reader = store.files.open_segment(id(index)).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes);
         }
     });
@@ -355,10 +358,10 @@ fn two_registrations_of_one_file_keep_it_independently() {
     let made = digested(&mut sim, node, &core, &store, 2);
     let want = made.want.clone();
     sim.block_on(&core, async move {
-        store.drop_draft(&want.path, want.root).await;
-        store.pin(&want).await.expect("the other one's is there");
-        store.drop_draft(&want.path, want.root).await;
-        assert!(store.open_segment(id(1)).await.is_ok(), "a pin is no draft");
+        store.pins.drop_draft(&want.path, want.root).await;
+        store.registration.pin(&want).await.expect("the other one's is there");
+        store.pins.drop_draft(&want.path, want.root).await;
+        assert!(store.files.open_segment(id(1)).await.is_ok(), "a pin is no draft");
     });
     assert_eq!(pins(&sim, node), 1);
 }
@@ -372,8 +375,8 @@ fn a_draft_of_an_earlier_process_serves_only_its_own_path() {
     let (core, store, _) = reopened(&mut sim, node, store);
     let other = Want { id: id(2), path: path("other"), ..made.want.clone() };
     sim.block_on(&core, async move {
-        assert!(store.pin(&other).await.expect_err("it has to be fetched").is_gone());
-        store.pin(&made.want).await.expect("its draft is there");
+        assert!(store.registration.pin(&other).await.expect_err("it has to be fetched").is_gone());
+        store.registration.pin(&made.want).await.expect("its draft is there");
     });
 }
 
@@ -387,10 +390,10 @@ fn a_draft_that_cannot_be_opened_just_now_is_not_gone() {
     let too_many_files = Fault::Fail(Errno(libc::EMFILE));
     sim.fault(node, Rule::new(too_many_files).on(OpKind::Open).path("draft-"));
     sim.block_on(&core, async move {
-        let refused = store.pin(&made.want).await.expect_err("it cannot be opened");
+        let refused = store.registration.pin(&made.want).await.expect_err("it cannot be opened");
         assert!(!refused.is_gone(), "{refused}");
-        store.pin(&made.want).await.expect("now it can");
-        assert!(store.open_segment(id(1)).await.is_ok());
+        store.registration.pin(&made.want).await.expect("now it can");
+        assert!(store.files.open_segment(id(1)).await.is_ok());
     });
 }
 
@@ -410,10 +413,10 @@ fn a_pin_that_cannot_be_read_at_a_start_does_not_count_and_is_kept() {
     assert_eq!(recovery.suspects, [id(1)]);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Read).path("pins/"));
     sim.block_on(&core, async move {
-        store.reconcile([made.want.clone()]).await.expect("the rest of the disk is sound");
+        store.reconciler.reconcile([made.want.clone()]).await.expect("the rest of the disk is sound");
         assert!(!store.is_held(id(1), made.want.root), "nobody has seen that it is sound");
-        store.pin(&made.want).await.expect("now it can be read");
-        let reader = store.open_segment(id(1)).await.expect("held");
+        store.registration.pin(&made.want).await.expect("now it can be read");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
     assert_eq!(pins(&sim, node), 1);
@@ -427,14 +430,14 @@ fn however_often_a_registration_is_tried_one_draft_waits_for_it_and_none_outlast
     let (ours, want) = (store.clone(), made.want.clone());
     sim.block_on(&core, async move {
         for _ in 0..5 {
-            ours.digest_file(&want.path).await.expect("it is sealed");
-            ours.park_draft(&want.path, want.root).await;
+            ours.registration.digest_file(&want.path).await.expect("it is sealed");
+            ours.pins.park_draft(&want.path, want.root).await;
         }
     });
     assert_eq!(pins(&sim, node), 1);
     sim.host(node).disk.remove(&made.file());
     let (ours, want) = (store.clone(), made.want.clone());
-    sim.block_on(&core, async move { ours.pin(&want).await.expect("it was kept") });
+    sim.block_on(&core, async move { ours.registration.pin(&want).await.expect("it was kept") });
     assert_eq!(
         sim.host(node).disk.paths(&format!("{PRIVATE}/pins")),
         [format!("{PRIVATE}/pins/{}", made.version())]
@@ -444,11 +447,11 @@ fn however_often_a_registration_is_tried_one_draft_waits_for_it_and_none_outlast
     let want = other.want.clone();
     sim.block_on(&core, async move {
         for _ in 0..2 {
-            store.digest_file(&want.path).await.expect("it is sealed");
+            store.registration.digest_file(&want.path).await.expect("it is sealed");
         }
-        store.park_draft(&want.path, want.root).await;
-        store.pin(&want).await.expect("sound");
-        store.drop_draft(&want.path, want.root).await;
+        store.pins.park_draft(&want.path, want.root).await;
+        store.registration.pin(&want).await.expect("sound");
+        store.pins.drop_draft(&want.path, want.root).await;
     });
     assert_eq!(pins(&sim, node), 2);
 }
@@ -460,13 +463,16 @@ fn a_file_that_nothing_but_its_open_handle_keeps_outlasts_a_pin_that_fails() {
     let made = segment(1, "large.seg", 2 * CHUNK_BYTES);
     sim.host(node).disk.plant_file(&made.file(), &made.bytes);
     let (ours, name) = (store.clone(), made.want.path.clone());
-    sim.block_on(&core, async move { drop(ours.digest_file(&name).await.expect("it is sealed")) });
-    assert!(!store.paths().links);
+    sim.block_on(
+        &core,
+        async move { drop(ours.registration.digest_file(&name).await.expect("it is sealed")) },
+    );
+    assert!(!store.disk.paths().links);
     sim.fault(node, Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("digests"));
     sim.block_on(&core, async move {
-        store.pin(&made.want).await.expect_err("there is no room for its chunk list");
-        store.pin(&made.want).await.expect("now there is");
-        let reader = store.open_segment(id(1)).await.expect("held");
+        store.registration.pin(&made.want).await.expect_err("there is no room for its chunk list");
+        store.registration.pin(&made.want).await.expect("now there is");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
 }
@@ -481,7 +487,7 @@ fn a_pinned_file_without_space_for_its_record_is_held_and_recorded_with_the_next
     sim.block_on(&core, async move {
         for (index, name) in (1..).zip(&names) {
             let want = register(&ours, index, name).await;
-            ours.write_records().await;
+            ours.pins.write_records().await;
             assert!(ours.is_held(want.id, want.root));
         }
     });
@@ -496,7 +502,7 @@ fn a_store_whose_pinned_segment_is_gone_at_once_becomes_idle() {
     let name = planted(&mut sim, node, 1, "a.seg").want.path;
     sim.block_on(&core, async move {
         register(&store, 1, &name).await;
-        assert_eq!(store.remove(id(1)).await, Ok(Gone::Record));
+        assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Record));
     });
     sim.run_for(Nanos::from_secs(1));
     assert_eq!(core.turn(), Turn::Park(None));
@@ -510,7 +516,7 @@ fn a_draft_whose_sectors_are_gone_does_not_prevent_fetching_the_segment() {
     let (core, store, _) = reopened(&mut sim, node, store);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Read).path("draft-").times(u64::MAX));
     sim.block_on(&core, async move {
-        let refused = store.pin(&made.want).await.expect_err("it cannot be read");
+        let refused = store.registration.pin(&made.want).await.expect_err("it cannot be read");
         assert!(refused.is_gone(), "{refused}");
     });
 }
@@ -522,7 +528,7 @@ fn a_segment_does_not_take_the_draft_of_another_path_with_equal_content() {
     let made = digested(&mut sim, node, &core, &store, 1);
     let other = Want { id: id(2), path: path("other.seg"), ..made.want.clone() };
     sim.block_on(&core, async move {
-        assert!(store.pin(&other).await.is_err_and(|error| error.is_gone()));
-        store.pin(&made.want).await.expect("its draft is there");
+        assert!(store.registration.pin(&other).await.is_err_and(|error| error.is_gone()));
+        store.registration.pin(&made.want).await.expect("its draft is there");
     });
 }

@@ -73,7 +73,7 @@ fn staged_over(sim: &mut Sim, core: &Core, store: &Store) -> (Segment, Landing) 
     let (ours, staged) = (store.clone(), new.clone());
     let landing = sim.block_on(core, async move {
         land(&ours, &old).await;
-        let landing = ours.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new");
         fill(&landing, &staged).await;
         landing.checkpoint().await.expect("sound");
         landing
@@ -139,7 +139,7 @@ fn cut_off(seed: u64, crash: Crash, nth: u64, comers: Comers, again: Option<u64>
 /// Opens the store, and lands the segment if it is missing.
 async fn settled(wanted: &Segment, boot: u8) {
     let (store, _) = Store::open(options(Ownership::Ours, boot)).await.expect("the disk is sound");
-    store.reconcile([wanted.want.clone()]).await.expect("the disk is sound");
+    store.reconciler.reconcile([wanted.want.clone()]).await.expect("the disk is sound");
     if !store.is_held(wanted.want.id, wanted.want.root) {
         land(&store, wanted).await;
     }
@@ -224,7 +224,7 @@ fn an_exchange_that_is_undone_leaves_the_staged_file_to_the_next_attempt() {
     let (mut sim, node, core, store, new, theirs) = undone(1, false);
     let wanted = new.clone();
     sim.block_on(&core, async move {
-        let landing = store.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("staged");
+        let landing = store.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("staged");
         assert_eq!(missing(&landing), [0; 0], "nothing is fetched twice");
         landing.land().await.expect("sound");
     });
@@ -237,7 +237,7 @@ fn an_exchange_that_is_undone_leaves_the_staged_file_to_the_next_attempt() {
 fn a_foreign_file_written_before_an_exchange_is_undone_is_kept() {
     for refusals in [1, 2] {
         let (mut sim, node, mut core, mut store, new, theirs) = undone(refusals, true);
-        assert!(!store.is_staged(new.want.id, new.want.root), "what came out is not ours");
+        assert!(!store.staging.is_staged(new.want.id, new.want.root), "what came out is not ours");
         if refusals == 2 {
             // The file could not be moved to quarantine here either. The next start does it.
             (core, store, _) = reopened(&mut sim, node, store);

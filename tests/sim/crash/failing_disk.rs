@@ -21,12 +21,12 @@ fn a_failed_fdatasync_at_landing_throws_the_staging_file_away() {
     let segment = segment(1, "a.seg", 2 * CHUNK_BYTES);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("staging/"));
     sim.block_on(&core, async move {
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         fill(&landing, &segment).await;
         let failed = landing.land().await;
         assert!(matches!(failed, Err(LandError::SyncFailed(_))), "{failed:?}");
-        assert!(store.staged().is_empty(), "what an fsync lost is not gone on with");
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("anew");
+        assert!(store.staging.staged().is_empty(), "what an fsync lost is not gone on with");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("anew");
         assert_eq!(landing.written_count(), 0);
         fill(&landing, &segment).await;
         landing.land().await.expect("the disk is sound again");
@@ -45,7 +45,7 @@ fn slow_a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
         let segment = segment(1, "a.seg", 3 * CHUNK_BYTES);
         let (ours, wanted) = (store.clone(), segment.clone());
         sim.block_on(&core, async move {
-            let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+            let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
             landing.write_chunk(0, wanted.chunk(0)).await.0.expect("written");
             landing.write_chunk(1, wanted.chunk(1)).await.0.expect("written");
             landing.checkpoint().await.expect("the disk is sound");
@@ -58,7 +58,8 @@ fn slow_a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
             sim.host(node).disk.overwrite(&file, &bytes);
         }
         sim.block_on(&core, async move {
-            let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("staged");
+            let landing =
+                store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("staged");
             assert_eq!(landing.written_count(), if is_changed { 1 } else { 2 });
             fill(&landing, &segment).await;
             landing.land().await.expect("the disk is sound");
@@ -74,7 +75,7 @@ fn a_failed_fdatasync_at_a_checkpoint_ends_the_landing() {
     let segment = segment(1, "a.seg", 2 * CHUNK_BYTES);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("staging/"));
     sim.block_on(&core, async move {
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         landing.write_chunk(0, segment.chunk(0)).await.0.expect("written");
         let failed = landing.checkpoint().await;
         assert!(matches!(failed, Err(CheckpointError::SyncFailed(_))), "{failed:?}");
@@ -91,12 +92,13 @@ fn a_staging_file_that_cannot_be_removed_after_a_failed_fsync_is_not_resumed() {
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("staging/"));
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Unlink).times(2));
     sim.block_on(&core, async move {
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         fill(&landing, &segment).await;
         assert!(matches!(landing.land().await, Err(LandError::SyncFailed(_))));
-        let again = store.begin(segment.want.clone(), segment.chunks.clone()).await;
+        let again = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await;
         assert!(again.is_err(), "it still cannot be removed");
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("removed now");
+        let landing =
+            store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("removed now");
         assert_eq!(landing.written_count(), 0);
     });
 }
@@ -113,7 +115,8 @@ fn a_failed_fsync_of_the_folder_or_the_inventory_is_no_landing() {
         );
         let fault = sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path(fault));
         let landed = sim.block_on(&core, async move {
-            let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+            let landing =
+                store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
             fill(&landing, &segment).await;
             let landed = landing.land().await.is_ok();
             assert_eq!(store.is_held(id(1), segment.want.root), landed);
@@ -135,18 +138,18 @@ fn a_full_disk_is_a_typed_error_and_the_landing_goes_on_when_there_is_space() {
     sim.host(node).disk.set_capacity("/data", 2 * CHUNK_BYTES as u64);
     let (ours, segment) = (store.clone(), big.clone());
     sim.block_on(&core, async move {
-        let full = ours.begin(segment.want.clone(), segment.chunks.clone()).await.err();
+        let full = ours.lander.begin(segment.want.clone(), segment.chunks.clone()).await.err();
         assert!(full.is_some_and(|error| error.is_disk_full()));
-        assert!(ours.available_bytes().await.expect("it can be asked") <= 2 * CHUNK_BYTES as u64);
+        assert!(ours.space.available_bytes().await.expect("it can be asked") <= 2 * CHUNK_BYTES as u64);
     });
     sim.host(node).disk.set_capacity("/data", 32 * 1024);
     let ours = store.clone();
     sim.block_on(&core, async move {
-        let full = ours.begin(chunk.want.clone(), chunk.chunks.clone()).await.err();
+        let full = ours.lander.begin(chunk.want.clone(), chunk.chunks.clone()).await.err();
         assert!(full.is_some_and(|error| error.is_disk_full()));
         let segment = small;
         let landing =
-            ours.begin(segment.want.clone(), segment.chunks.clone()).await.expect("takes no room yet");
+            ours.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("takes no room yet");
         let (full, _) = landing.write_chunk(0, segment.chunk(0)).await;
         assert!(matches!(full, Err(WriteError::DiskFull(_))), "{full:?}");
         assert_eq!(missing(&landing), [0], "it is missing still");
@@ -162,7 +165,7 @@ fn reads_after_a_kill(checkpoint_at: u32) -> u64 {
     let segment = segment(1, "a.seg", 8 * CHUNK_BYTES);
     let (ours, staged) = (store.clone(), segment.clone());
     sim.block_on(&core, async move {
-        let landing = ours.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new");
         for index in 0..6 {
             landing.write_chunk(index, staged.chunk(index)).await.0.expect("written");
             if index == checkpoint_at {
@@ -179,9 +182,9 @@ fn reads_after_a_kill(checkpoint_at: u32) -> u64 {
         Rule::new(Fault::Slow(Nanos(1))).on(OpKind::Read).path(&segment.version().to_string()).times(1000),
     );
     sim.block_on(&core, async move {
-        let kept = store.staged_chunks(&segment.want).await;
+        let kept = store.staging.staged_chunks(&segment.want).await;
         assert_eq!(kept.as_ref(), Some(&segment.chunks), "the list need not be asked for again");
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("staged");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("staged");
         assert_eq!(missing(&landing), [6, 7], "hashed where they lie, not fetched");
         fill(&landing, &segment).await;
         landing.land().await.expect("sound");
@@ -264,15 +267,15 @@ fn a_removal_needs_no_space_and_one_that_fails_leaves_the_segment_held() {
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Rename).path("2.seg"));
     let ours = store.clone();
     sim.block_on(&core, async move {
-        assert_eq!(ours.remove(id(1)).await, Ok(Gone::File));
-        let refused = ours.remove(id(2)).await.expect_err("the disk refuses");
+        assert_eq!(ours.removal.remove(id(1)).await, Ok(Gone::File));
+        let refused = ours.removal.remove(id(2)).await.expect_err("the disk refuses");
         assert_eq!(refused.errno, Errno::IO);
         assert_eq!(
-            ours.held().map(|held| held.id).collect::<Vec<_>>(),
+            ours.inventory.held().map(|held| held.id).collect::<Vec<_>>(),
             [id(2)],
             "it is told, and asked for again"
         );
-        assert_eq!(ours.remove(id(2)).await, Ok(Gone::File));
+        assert_eq!(ours.removal.remove(id(2)).await, Ok(Gone::File));
     });
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
 }

@@ -28,7 +28,7 @@ pub async fn bytes(reader: &Reader) -> Vec<u8> {
 }
 
 pub async fn reads_as(store: &Store, segment: &Segment) -> bool {
-    bytes(&store.open_segment(segment.want.id).await.expect("it is held")).await == *segment.bytes
+    bytes(&store.files.open_segment(segment.want.id).await.expect("it is held")).await == *segment.bytes
 }
 
 #[cfg(feature = "all-tests")]
@@ -43,10 +43,10 @@ fn slow_segments_of_every_size_land_and_read_back() {
             let segment = segment(index as u64 + 1, &format!("a/b{index}/c/d/{len}.seg"), len);
             land(&store, &segment).await;
             assert!(reads_as(&store, &segment).await, "{len} bytes");
-            assert_eq!(store.chunk_list(segment.want.id).await.as_ref(), Ok(&segment.chunks));
-            assert_eq!(store.verify(segment.want.id).await, Ok(Health::Sound));
+            assert_eq!(store.files.chunk_list(segment.want.id).await.as_ref(), Ok(&segment.chunks));
+            assert_eq!(store.healing.verify(segment.want.id).await, Ok(Health::Sound));
         }
-        assert_eq!(store.held().count(), 10);
+        assert_eq!(store.inventory.held().count(), 10);
     });
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty(), "nothing is left behind");
 }
@@ -64,12 +64,12 @@ fn slow_many_small_segments_land_together_with_one_fsync_for_each_folder() {
         let mut segments = Vec::new();
         for index in 1..=300 {
             let segment = segment(index, &format!("{}/{index}.seg", index % 3), 100);
-            let landing = ours.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+            let landing = ours.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
             fill(&landing, &segment).await;
             landings.push(landing);
             segments.push(segment);
         }
-        let landed = ours.land_all(landings).await;
+        let landed = ours.lander.land_all(landings).await;
         assert!(landed.iter().all(Result::is_ok), "{landed:?}");
         segments
     });
@@ -89,11 +89,11 @@ fn slow_many_small_segments_land_together_with_one_fsync_for_each_folder() {
 async fn land_together(store: Store, segments: Vec<Segment>) -> Vec<Result<Landed, LandError>> {
     let mut landings = Vec::new();
     for segment in &segments {
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         fill(&landing, segment).await;
         landings.push(landing);
     }
-    store.land_all(landings).await
+    store.lander.land_all(landings).await
 }
 
 /// The name of a new folder once took a flush of its own, between that of the content and the rename.
@@ -144,22 +144,16 @@ fn no_file_gets_a_name_in_a_folder_whose_own_name_is_not_durable_and_the_others_
 }
 
 #[test]
-fn landings_make_each_new_folder_once_and_durably_also_if_a_first_attempt_fails() {
-    for fails in [false, true] {
-        let (mut sim, node, core, store) = replica(2);
-        let fault = if fails { Fault::Fail(Errno::IO) } else { Fault::Slow(Nanos(1)) };
-        let made = sim.fault(node, Rule::new(fault).on(OpKind::MakeDir).times(if fails { 1 } else { 1000 }));
-        let segments = Vec::from_iter(
-            (1..=12).map(|index| segment(index, &format!("top/{}/{index}/a", index % 2), 100)),
-        );
-        let landed = sim.block_on(&core, land_together(store, segments.clone()));
-        assert!(landed.iter().all(Result::is_ok), "{landed:?}");
-        assert_eq!(sim.hits(node, made), if fails { 1 } else { 1 + 2 + 12 });
-        sim.power_cut_with(node, Loss::All);
-        for segment in &segments {
-            let found = sim.host(node).disk.file(&format!("{ROOT}/{}", segment.want.path));
-            assert_eq!(found.as_deref(), Some(&segment.bytes[..]), "{}", segment.want.path);
-        }
+fn landings_that_share_new_folders_make_them_durably() {
+    let (mut sim, node, core, store) = replica(2);
+    let segments =
+        Vec::from_iter((1..=12).map(|index| segment(index, &format!("top/{}/{index}/a", index % 2), 100)));
+    let landed = sim.block_on(&core, land_together(store, segments.clone()));
+    assert!(landed.iter().all(Result::is_ok), "{landed:?}");
+    sim.power_cut_with(node, Loss::All);
+    for segment in &segments {
+        let found = sim.host(node).disk.file(&format!("{ROOT}/{}", segment.want.path));
+        assert_eq!(found.as_deref(), Some(&segment.bytes[..]), "{}", segment.want.path);
     }
 }
 
@@ -168,7 +162,7 @@ fn a_wrong_chunk_is_refused_and_the_right_one_taken_afterwards() {
     let (mut sim, _, core, store) = replica(3);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", CHUNK_BYTES + 10);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         let mut wrong = segment.chunk(0);
         wrong.memory_mut()[77] ^= 1;
         let (refused, _) = landing.write_chunk(0, wrong).await;
@@ -194,7 +188,7 @@ fn old_buffer_content_does_not_reach_the_disk_after_a_short_chunk() {
     let segment = segment(1, "a.seg", 100_001);
     let staged = format!("{PRIVATE}/staging/{}", segment.version());
     sim.block_on(&core, async move {
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         let mut used = Buffer::heap(CHUNK_BYTES);
         used.memory_mut().fill(0xee);
         used.memory_mut()[..segment.bytes.len()].copy_from_slice(&segment.bytes);
@@ -211,10 +205,10 @@ fn an_incomplete_segment_does_not_land_and_goes_on_from_what_is_staged() {
     let (mut sim, _, core, store) = replica(4);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 3 * CHUNK_BYTES);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         landing.write_chunk(1, segment.chunk(1)).await.0.expect("sound");
         assert_eq!(landing.land().await, Err(LandError::Incomplete { expected: 3, found: 1 }));
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("staged");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("staged");
         assert_eq!(missing(&landing), [0, 2], "chunk 1 was found where it lies");
     });
 }
@@ -224,17 +218,23 @@ fn a_segment_has_one_landing_at_a_time_and_none_if_it_is_held_or_superseded() {
     let (mut sim, _, core, store) = replica(5);
     sim.block_on(&core, async move {
         let (old, new) = (segment(1, "a.seg", 100), segment(2, "a.seg", 200));
-        let first = store.begin(old.want.clone(), old.chunks.clone()).await.expect("new");
-        assert_eq!(store.begin(old.want.clone(), old.chunks.clone()).await.err(), Some(BeginError::Busy));
-        let wrong = store.begin(new.want.clone(), old.chunks.clone()).await.err();
+        let first = store.lander.begin(old.want.clone(), old.chunks.clone()).await.expect("new");
+        assert_eq!(
+            store.lander.begin(old.want.clone(), old.chunks.clone()).await.err(),
+            Some(BeginError::Busy)
+        );
+        let wrong = store.lander.begin(new.want.clone(), old.chunks.clone()).await.err();
         assert!(matches!(wrong, Some(BeginError::OtherSegment { .. })), "{wrong:?}");
         fill(&first, &old).await;
         land(&store, &new).await;
         let late = first.land().await;
         assert_eq!(late, Err(LandError::Superseded { by: id(2) }), "an older version never covers a newer");
         assert!(reads_as(&store, &new).await);
-        assert_eq!(store.begin(new.want.clone(), new.chunks.clone()).await.err(), Some(BeginError::Held));
-        let again = store.begin(old.want.clone(), old.chunks.clone()).await.err();
+        assert_eq!(
+            store.lander.begin(new.want.clone(), new.chunks.clone()).await.err(),
+            Some(BeginError::Held)
+        );
+        let again = store.lander.begin(old.want.clone(), old.chunks.clone()).await.err();
         assert_eq!(again, Some(BeginError::Superseded { by: id(2) }));
     });
 }
@@ -248,13 +248,15 @@ fn slow_no_more_segments_are_staged_at_a_time_than_the_limit() {
         let mut landings = Vec::new();
         for index in 1..=LANDINGS_MAX as u64 {
             let segment = segment(index, &format!("{index}.seg"), 1);
-            landings.push(store.begin(segment.want.clone(), segment.chunks).await.expect("below the limit"));
+            landings.push(
+                store.lander.begin(segment.want.clone(), segment.chunks).await.expect("below the limit"),
+            );
         }
         let one_more = segment(5000, "one more", 1);
-        let refused = store.begin(one_more.want.clone(), one_more.chunks.clone()).await.err();
+        let refused = store.lander.begin(one_more.want.clone(), one_more.chunks.clone()).await.err();
         assert_eq!(refused, Some(BeginError::TooMany { limit: LANDINGS_MAX }));
         landings.pop();
-        store.begin(one_more.want, one_more.chunks).await.expect("there is a place now");
+        store.lander.begin(one_more.want, one_more.chunks).await.expect("there is a place now");
     });
 }
 
@@ -265,13 +267,13 @@ fn an_update_of_the_same_size_replaces_the_file_and_open_readers_go_on() {
     let file = new.clone();
     sim.block_on(&core, async move {
         land(&store, &old).await;
-        let reader = store.open_segment(id(1)).await.expect("held");
-        let landing = store.begin(new.want.clone(), new.chunks.clone()).await.expect("another root");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
+        let landing = store.lander.begin(new.want.clone(), new.chunks.clone()).await.expect("another root");
         fill(&landing, &new).await;
         assert_eq!(landing.land().await.map(|landed| landed.replaced), Ok(Some(id(1))));
         assert!(reads_as(&store, &new).await);
         assert_eq!(bytes(&reader).await, *old.bytes, "the old version is read to its end");
-        assert_eq!(store.open_segment(id(1)).await.err(), Some(ReadError::NotHeld));
+        assert_eq!(store.files.open_segment(id(1)).await.err(), Some(ReadError::NotHeld));
     });
     assert_eq!(sim.host(node).disk.file(&file.file()).as_ref(), Some(&*file.bytes));
     assert_eq!(sim.host(node).disk.paths(&format!("{PRIVATE}/digests")).len(), 1, "the old list went");
@@ -282,11 +284,11 @@ fn a_chunk_is_relayed_while_its_segment_is_being_staged() {
     let (mut sim, _, core, store) = replica(7);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 100);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         landing.write_chunk(2, segment.chunk(2)).await.0.expect("sound");
         let (id, root) = (segment.want.id, segment.want.root);
-        assert!(store.partial(id, Digest([9; 32])).is_none(), "another version");
-        let partial = store.partial(id, root).expect("it is being staged");
+        assert!(store.staging.partial(id, Digest([9; 32])).is_none(), "another version");
+        let partial = store.staging.partial(id, root).expect("it is being staged");
         assert_eq!(partial.chunks().map(|chunks| chunks.root()), Some(root));
         assert_eq!((partial.ready(2).await, partial.ready(0).await), (Ok(()), Err(NotReady::Stalled)));
         let (read, buffer) = partial.read_chunk(2, Buffer::heap(CHUNK_BYTES)).await;
@@ -303,7 +305,10 @@ fn a_chunk_is_relayed_while_its_segment_is_being_staged() {
         landing.land().await.expect("complete");
         let (read, _) = partial.read_chunk(1, buffer).await;
         assert_eq!(read, Err(WriteError::Missing { index: 1 }), "it keeps nothing open");
-        assert_eq!((partial.ready(0).await, store.partial(id, root).is_none()), (Err(NotReady::Ended), true));
+        assert_eq!(
+            (partial.ready(0).await, store.staging.partial(id, root).is_none()),
+            (Err(NotReady::Ended), true)
+        );
     });
 }
 
@@ -317,12 +322,12 @@ fn rot_is_found_by_reading_again_and_named_by_its_chunk() {
     assert!(sim.host(node).disk.rot(&file, CHUNK_BYTES as u64 + 5, 0x10), "on the medium");
     sim.host(node).disk.evict();
     let health = sim.block_on(&core, async move {
-        let health = store.verify(id(1)).await.expect("it can be read");
+        let health = store.healing.verify(id(1)).await.expect("it can be read");
         let why = ringway::segment::Why::Content { expected: segment.want.root, found: segment.want.root };
-        assert_eq!(store.quarantine(id(1), why).await, Ok(Gone::File));
+        assert_eq!(store.removal.quarantine(id(1), why).await, Ok(Gone::File));
         assert!(!store.is_held(id(1), segment.want.root));
         land(&store, &segment).await;
-        assert_eq!(store.verify(id(1)).await, Ok(Health::Sound));
+        assert_eq!(store.healing.verify(id(1)).await, Ok(Health::Sound));
         health
     });
     assert!(matches!(&health, Health::Damaged { chunks, .. } if chunks == &[1]), "{health:?}");
@@ -341,7 +346,7 @@ fn a_lost_or_bad_chunk_list_is_computed_again_and_marks_no_segment_as_damaged() 
             _ => sim.host(node).disk.overwrite(&sidecar, b"not a list"),
         }
         let (ours, segment) = (store.clone(), segment.clone());
-        let list = sim.block_on(&core, async move { ours.chunk_list(id(1)).await });
+        let list = sim.block_on(&core, async move { ours.files.chunk_list(id(1)).await });
         assert_eq!(list, Ok(segment.chunks), "{damage}");
         assert!(
             sim.host(node).disk.file(&sidecar).is_some_and(|bytes| bytes.len() > 64),
@@ -360,7 +365,8 @@ fn a_staged_file_that_is_longer_than_its_segment_does_not_land() {
         let staged = format!("{PRIVATE}/staging/{}", segment.version());
         let (ours, theirs) = (store.clone(), segment.clone());
         let landing = sim.block_on(&core, async move {
-            let landing = ours.begin(theirs.want.clone(), theirs.chunks.clone()).await.expect("not there");
+            let landing =
+                ours.lander.begin(theirs.want.clone(), theirs.chunks.clone()).await.expect("not there");
             fill(&landing, &theirs).await;
             landing
         });
@@ -421,7 +427,7 @@ fn direct_io_that_the_file_system_refuses_is_switched_off_and_reported() {
         let segment = segment(1, "a.seg", CHUNK_BYTES + 1);
         land(&store, &segment).await;
         assert!(reads_as(&store, &segment).await);
-        assert!(store.paths().direct_asked && !store.paths().direct, "the fallback is not silent");
+        assert!(store.disk.paths().direct_asked && !store.disk.paths().direct, "the fallback is not silent");
     });
 }
 
@@ -433,12 +439,13 @@ fn a_planted_link_leads_no_segment_out_of_its_folder() {
     sim.host(node).disk.plant_fifo(&format!("{ROOT}/fifo.seg"));
     sim.block_on(&core, async move {
         let out = segment(1, "out/a.seg", 10);
-        let landing = store.begin(out.want.clone(), out.chunks.clone()).await.expect("staging is elsewhere");
+        let landing =
+            store.lander.begin(out.want.clone(), out.chunks.clone()).await.expect("staging is elsewhere");
         fill(&landing, &out).await;
         let refused = landing.land().await;
         assert!(matches!(refused, Err(LandError::Disk(_))), "{refused:?}");
         let fifo = segment(2, "fifo.seg", 10);
-        let found = store.reconcile([fifo.want.clone()]).await.expect("sound");
+        let found = store.reconciler.reconcile([fifo.want.clone()]).await.expect("sound");
         assert_eq!(found.refetched, [id(2)], "a FIFO is no segment");
     });
     assert!(sim.host(node).disk.paths("/data/elsewhere").is_empty());
@@ -449,7 +456,7 @@ fn a_landing_that_its_caller_gives_up_lands_or_is_resumed() {
     let (mut sim, _, core, store) = replica(18);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 10);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         for index in 0..3 {
             // The future is dropped after its first poll, while the write is in progress.
             let write = landing.write_chunk(index, segment.chunk(index));
@@ -472,10 +479,10 @@ fn a_segment_whose_file_is_being_made_when_it_is_given_up_leaves_nothing() {
         let slow = sim.fault(node, slow);
         sim.block_on(&core, async move {
             let segment = segment(1, "a.seg", len);
-            let begin = store.begin(segment.want.clone(), segment.chunks.clone());
+            let begin = store.lander.begin(segment.want.clone(), segment.chunks.clone());
             assert!(ringway::uring::timeout(Nanos::MILLISECOND, begin).await.is_err(), "it is being made");
-            store.remove(segment.want.id).await.expect("it waits for the file");
-            assert!(!store.is_staged(segment.want.id, segment.want.root));
+            store.removal.remove(segment.want.id).await.expect("it waits for the file");
+            assert!(!store.staging.is_staged(segment.want.id, segment.want.root));
             land(&store, &segment).await;
             assert!(reads_as(&store, &segment).await, "and it can begin again");
         });

@@ -39,12 +39,12 @@ fn run_again(seed: u64, sabotage: Sabotage, cut: Cut, again: Option<u64>) -> Run
     let (mut sim, node) = host(seed, SimOptions::default());
     let core = sim.core(node, 0);
     let (store, _) = open(&mut sim, &core, 1);
-    store.sabotage(sabotage);
+    store.disk.sabotage(sabotage);
     let ledger = SharedLedger::default();
     let reached = Rc::new(RefCell::new(Vec::new()));
     let stopped = Rc::new(Cell::new(false));
     let (seen, stop) = (Rc::clone(&reached), Rc::clone(&stopped));
-    store.watch(move |step, edge| {
+    store.disk.watch(move |step, edge| {
         seen.borrow_mut().push((step, edge));
         let is_cut = matches!(cut, Cut::Step(nth) if seen.borrow().len() > nth);
         stop.set(stop.get() || is_cut);

@@ -33,8 +33,8 @@ fn killed() -> Killed {
         for made in first {
             register(&store, made.want.id.index.0, &made.want.path).await;
         }
-        store.write_records().await;
-        store.digest_file(&third.want.path).await.expect("it is sealed");
+        store.pins.write_records().await;
+        store.registration.digest_file(&third.want.path).await.expect("it is sealed");
         register(&store, 20, &second.want.path).await;
     });
     drop(core);
@@ -61,13 +61,13 @@ fn reads_and_new_pins_do_not_wait_for_the_list() {
     let new = planted(&mut sim, node, 30, "new.seg");
     sim.block_on(&core, async move {
         assert!(!store.is_held(id(20), unrecorded.want.root), "the kill came before its record");
-        store.pin(&unrecorded.want).await.expect("its pin is found by its name");
+        store.registration.pin(&unrecorded.want).await.expect("its pin is found by its name");
         register(&store, 30, &new.want.path).await;
         for made in recorded.iter().chain([&unrecorded, &new]) {
-            let reader = store.open_segment(made.want.id).await.expect("held");
+            let reader = store.files.open_segment(made.want.id).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes);
         }
-        assert!(!store.knows_pins());
+        assert!(!store.pins.knows_pins());
     });
     assert_eq!(sim.hits(node, lists), 0);
 }
@@ -77,10 +77,10 @@ fn a_draft_of_the_earlier_process_is_found() {
     let Killed { mut sim, node, drafted, .. } = killed();
     let (core, store, lists) = open(&mut sim, node, Fault::Slow(Nanos::SECOND), u64::MAX);
     sim.block_on(&core, async move {
-        store.pin(&drafted.want).await.expect("the draft has the only copy");
-        let reader = store.open_segment(id(21)).await.expect("held");
+        store.registration.pin(&drafted.want).await.expect("the draft has the only copy");
+        let reader = store.files.open_segment(id(21)).await.expect("held");
         assert_eq!(bytes(&reader).await, *drafted.bytes);
-        assert_eq!(store.kept(), [id(20)]);
+        assert_eq!(store.inventory.kept(), [id(20)]);
     });
     assert_eq!(sim.hits(node, lists), 1);
 }
@@ -91,10 +91,10 @@ fn removals_share_one_listing_and_leave_no_pin() {
     let (core, store, lists) = open(&mut sim, node, Fault::Slow(Nanos::SECOND), u64::MAX);
     sim.block_on(&core, async move {
         let ids = recorded.iter().map(|made| made.want.id).chain([id(20)]);
-        for removed in futures_util::future::join_all(ids.map(|id| store.remove(id))).await {
+        for removed in futures_util::future::join_all(ids.map(|id| store.removal.remove(id))).await {
             removed.expect("the disk is sound");
         }
-        assert_eq!((store.sweep_drafts().await, store.kept()), (1, Vec::new()));
+        assert_eq!((store.pins.sweep_drafts().await, store.inventory.kept()), (1, Vec::new()));
     });
     assert_eq!((sim.hits(node, lists), pins(&sim, node)), (1, 0));
 }
@@ -108,10 +108,10 @@ fn a_version_that_was_replaced_before_the_listing_is_kept_and_can_be_removed() {
     let before = pins(&sim, node);
     sim.block_on(&core, async move {
         register(&store, 30, &newer.want.path).await;
-        assert!(!store.knows_pins());
-        store.list_pins().await.expect("the disk is sound");
-        assert!(store.place_of_kept(older.id, older.root).is_some());
-        store.remove(older.id).await.expect("the disk is sound");
+        assert!(!store.pins.knows_pins());
+        store.pins.list_pins().await.expect("the disk is sound");
+        assert!(store.pins.place_of_kept(older.id, older.root).is_some());
+        store.removal.remove(older.id).await.expect("the disk is sound");
     });
     assert_eq!(pins(&sim, node), before, "one pin has come, and one has gone");
 }
@@ -122,9 +122,9 @@ fn a_listing_that_fails_is_repeated() {
     let (core, store, _) = open(&mut sim, node, Fault::Fail(Errno::IO), 1);
     let before = pins(&sim, node);
     sim.block_on(&core, async move {
-        assert_eq!(store.remove(id(20)).await.map_err(|error| error.errno), Err(Errno::IO));
-        store.remove(id(20)).await.expect("the disk is sound again");
-        assert_eq!(store.remove(id(1)).await, Ok(Gone::Record));
+        assert_eq!(store.removal.remove(id(20)).await.map_err(|error| error.errno), Err(Errno::IO));
+        store.removal.remove(id(20)).await.expect("the disk is sound again");
+        assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Record));
     });
     assert_eq!(pins(&sim, node), before - 2);
 }
@@ -134,6 +134,6 @@ fn a_store_whose_sample_is_lost_lists_its_pins_before_it_opens() {
     let Killed { mut sim, node, recorded, .. } = killed();
     sim.host(node).disk.remove(&format!("{PRIVATE}/pins/{}", recorded[0].version()));
     let (_core, store, lists) = open(&mut sim, node, Fault::Slow(Nanos(1)), u64::MAX);
-    assert_eq!((store.knows_pins(), sim.hits(node, lists)), (true, 1));
-    assert_eq!(store.held().count() as u64, RECORDED - 1);
+    assert_eq!((store.pins.knows_pins(), sim.hits(node, lists)), (true, 1));
+    assert_eq!(store.inventory.held().count() as u64, RECORDED - 1);
 }

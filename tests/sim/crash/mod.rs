@@ -1,6 +1,8 @@
 //! Tests of segment files under faults, in simulation: power cuts at every step, failing and full disks, and files that
 //! change.
 
+mod blocking;
+mod blocking_disk;
 pub mod check_acknowledged;
 pub mod check_final_names;
 pub mod check_kept;

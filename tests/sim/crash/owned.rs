@@ -23,7 +23,9 @@ fn a_file_registered_over_a_landed_one_still_belongs_to_the_engine_after_a_resta
         sim.block_on(&core, async move { land(&landing, &ours).await });
         sim.host(node).disk.plant_file(&new.file(), &new.bytes);
         let name = new.want.path.clone();
-        sim.block_on(&core, async move { drop(store.digest_file(&name).await.expect("it is sealed")) });
+        sim.block_on(&core, async move {
+            drop(store.registration.digest_file(&name).await.expect("it is sealed"))
+        });
         drop(core);
         sim.kill(node);
         sim.restart(node);
@@ -31,13 +33,13 @@ fn a_file_registered_over_a_landed_one_still_belongs_to_the_engine_after_a_resta
         let (store, _) = open(&mut sim, &core, 1);
         let (again, want) = (store.clone(), new.want.clone());
         sim.block_on(&core, async move {
-            again.reconcile([want.clone()]).await.expect("sound");
+            again.reconciler.reconcile([want.clone()]).await.expect("sound");
             assert!(again.is_held(want.id, want.root));
-            again.sweep_drafts().await;
+            again.pins.sweep_drafts().await;
         });
         sim.host(node).disk.remove(&new.file());
         sim.block_on(&core, async move {
-            let reader = store.open_segment(id(2)).await.expect("its pin is there");
+            let reader = store.files.open_segment(id(2)).await.expect("its pin is there");
             assert_eq!(bytes(&reader).await, *new.bytes);
         });
     }
@@ -52,9 +54,9 @@ fn a_file_that_took_its_name_back_from_a_late_version_survives_deletion_by_the_e
     sim.host(node).disk.plant_file(&new.file(), &new.bytes);
     let (ours, next) = (store.clone(), new.clone());
     sim.block_on(&core, async move {
-        ours.digest_file(&next.want.path).await.expect("it is sealed");
+        ours.registration.digest_file(&next.want.path).await.expect("it is sealed");
         land(&ours, &late).await;
-        ours.pin(&next.want).await.expect("the draft is there");
+        ours.registration.pin(&next.want).await.expect("the draft is there");
     });
     assert_eq!(sim.host(node).disk.file(&new.file()).as_ref(), Some(&*new.bytes));
     sim.host(node).disk.remove(&new.file());
@@ -64,12 +66,12 @@ fn a_file_that_took_its_name_back_from_a_late_version_survives_deletion_by_the_e
     let core = sim.core(node, 0);
     let (store, _) = open(&mut sim, &core, 1);
     sim.block_on(&core, async move {
-        store.reconcile([new.want.clone()]).await.expect("sound");
-        assert_eq!(store.pin(&new.want).await, Ok(()), "there is no other copy");
-        let reader = store.open_segment(id(2)).await.expect("held");
+        store.reconciler.reconcile([new.want.clone()]).await.expect("sound");
+        assert_eq!(store.registration.pin(&new.want).await, Ok(()), "there is no other copy");
+        let reader = store.files.open_segment(id(2)).await.expect("held");
         assert_eq!(bytes(&reader).await, *new.bytes);
         drop(reader);
-        store.remove(id(2)).await.expect("sound");
+        store.removal.remove(id(2)).await.expect("sound");
     });
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/pins")).is_empty(), "nothing is left of it");
 }
@@ -88,12 +90,12 @@ fn a_removal_keeps_a_newer_version_that_landed_without_a_record() {
         sim.fault(node, full.skip(1).times(if is_restarted { u64::MAX } else { 2 }));
         let (ours, wanted) = (store.clone(), new.clone());
         sim.block_on(&core, async move {
-            let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+            let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
             fill(&landing, &wanted).await;
             landing.land().await.expect_err("there is no room for its record");
             if !is_restarted {
-                assert_eq!(ours.remove(id(1)).await, Ok(Gone::Record));
-                assert_eq!(ours.end_landing(&wanted.want).await, Ok(true));
+                assert_eq!(ours.removal.remove(id(1)).await, Ok(Gone::Record));
+                assert_eq!(ours.lander.end_landing(&wanted.want).await, Ok(true));
             }
         });
         if is_restarted {
@@ -103,10 +105,9 @@ fn a_removal_keeps_a_newer_version_that_landed_without_a_record() {
             sim.restart(node);
             let core = sim.core(node, 0);
             let (store, _) = open(&mut sim, &core, 1);
-            sim.block_on(
-                &core,
-                async move { drop(store.reconcile([old.want.clone()]).await.expect("sound")) },
-            );
+            sim.block_on(&core, async move {
+                drop(store.reconciler.reconcile([old.want.clone()]).await.expect("sound"))
+            });
         }
         assert_eq!(sim.host(node).disk.file(&new.file()).as_ref(), Some(&*new.bytes), "{is_restarted}");
         assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine")).is_empty(), "{is_restarted}");
@@ -142,14 +143,14 @@ fn a_removal_keeps_a_file_that_the_engine_is_registering_under_its_name() {
             if delay.is_some() {
                 name = crate::crash::rig::path("b.seg");
             }
-            ours.digest_file(&name).await.expect("it is sealed");
-            ours.remove(id(1)).await
+            ours.registration.digest_file(&name).await.expect("it is sealed");
+            ours.removal.remove(id(1)).await
         });
         assert!(gone.is_ok(), "{delay:?}: {gone:?}");
         assert_eq!(sim.host(node).disk.file(&new.file()).as_ref(), Some(&*new.bytes), "{delay:?}");
         assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine")).is_empty(), "{delay:?}");
         sim.block_on(&core, async move {
-            store.pin(&new.want).await.expect("it is there");
+            store.registration.pin(&new.want).await.expect("it is there");
             assert!(store.is_held(id(2), new.want.root));
         });
     }
@@ -162,7 +163,7 @@ fn a_fetch_does_not_replace_a_file_that_was_pinned_meanwhile() {
     let made = segment(1, "a.seg", CHUNK_BYTES + 100);
     let (ours, wanted) = (store.clone(), made.clone());
     let landing = sim.block_on(&core, async move {
-        let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
         fill(&landing, &wanted).await;
         landing.checkpoint().await.expect("sound");
         landing
@@ -170,13 +171,13 @@ fn a_fetch_does_not_replace_a_file_that_was_pinned_meanwhile() {
     let theirs = sim.host(node).disk.plant_file(&made.file(), &made.bytes);
     let (ours, want) = (store.clone(), made.want.clone());
     let landed = sim.block_on(&core, async move {
-        ours.pin(&want).await.expect("it is back");
+        ours.registration.pin(&want).await.expect("it is back");
         landing.land().await
     });
     assert_eq!(landed, Err(LandError::Held));
     assert_eq!(sim.host(node).disk.absolute(made.file().as_bytes()), Ok(theirs), "it is the engine's");
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
-    let gone = sim.block_on(&core, async move { store.remove(id(1)).await });
+    let gone = sim.block_on(&core, async move { store.removal.remove(id(1)).await });
     assert_eq!(gone, Ok(Gone::Record));
 }
 
@@ -189,7 +190,7 @@ fn a_folder_that_was_removed_and_is_made_again_is_made_durable_again() {
     let (ours, landed) = (store.clone(), first.clone());
     sim.block_on(&core, async move {
         land(&ours, &landed).await;
-        ours.remove(id(1)).await.expect("sound");
+        ours.removal.remove(id(1)).await.expect("sound");
     });
     let landed = second.clone();
     sim.block_on(&core, async move { land(&store, &landed).await });
@@ -211,10 +212,10 @@ fn a_removal_whose_folder_has_gone_is_durable_before_its_record_goes() {
     sim.block_on(&core, async move { land(&ours, &landed).await });
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("segments/x"));
     let ours = store.clone();
-    let refused = sim.block_on(&core, async move { ours.remove(id(1)).await });
+    let refused = sim.block_on(&core, async move { ours.removal.remove(id(1)).await });
     assert!(refused.is_err(), "{refused:?}");
     land_to(&mut sim, &core, &store, &over, (Step::DirSynced, Edge::Before));
-    let gone = sim.block_on(&core, async move { store.remove(id(1)).await });
+    let gone = sim.block_on(&core, async move { store.removal.remove(id(1)).await });
     assert_eq!(gone, Ok(Gone::Record));
     drop(core);
     sim.power_cut_with(node, Loss::All);
@@ -239,7 +240,7 @@ fn a_copy_that_was_put_in_a_files_place_is_made_durable_before_it_counts() {
     assert_eq!(recovery.suspects, [id(1)]);
     sim.block_on(&core, async move {
         // The log has not been replayed up to the segment's entry yet.
-        store.reconcile([]).await.expect("sound");
+        store.reconciler.reconcile([]).await.expect("sound");
         assert!(store.is_held(id(1), made.want.root));
     });
     assert_eq!(sim.hits(node, synced), 2, "its data and its folder");
@@ -262,7 +263,7 @@ fn a_lost_record_that_cannot_be_dropped_yet_stays() {
         let core = sim.core(node, 0);
         let (store, recovery) = open(&mut sim, &core, 1);
         assert_eq!(recovery.suspects, [id(1)]);
-        let done = sim.block_on(&core, async move { store.reconcile([]).await.expect("sound") });
+        let done = sim.block_on(&core, async move { store.reconciler.reconcile([]).await.expect("sound") });
         assert_eq!(done.discarded.len() as u64, 1 - refusals);
         drop(core);
         sim.kill(node);
@@ -276,7 +277,9 @@ fn a_permanently_unreadable_draft_is_skipped() {
         let made = segment(1, "a.seg", 900);
         sim.host(node).disk.plant_file(&made.file(), &made.bytes);
         let name = made.want.path.clone();
-        sim.block_on(&core, async move { drop(store.digest_file(&name).await.expect("it is sealed")) });
+        sim.block_on(&core, async move {
+            drop(store.registration.digest_file(&name).await.expect("it is sealed"))
+        });
         drop(core);
         sim.kill(node);
         sim.host(node).disk.remove(&made.file());
@@ -285,7 +288,7 @@ fn a_permanently_unreadable_draft_is_skipped() {
         let core = sim.core(node, 0);
         let (store, _) = open_as(&mut sim, &core, options(Ownership::Ours, 1));
         let want = Want { ..made.want.clone() };
-        let refused = sim.block_on(&core, async move { store.pin(&want).await });
+        let refused = sim.block_on(&core, async move { store.registration.pin(&want).await });
         assert!(refused.as_ref().is_err_and(ringway::segment::PinError::is_gone), "{errno:?}: {refused:?}");
     }
 }

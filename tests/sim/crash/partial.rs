@@ -22,16 +22,16 @@ fn a_segment_is_begun_again_while_a_peer_still_reads_what_was_staged_before() {
     let slow = sim.fault(node, slow);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         write(&landing, &segment, 1).await;
         landing.checkpoint().await.expect("sound");
-        let partial = store.partial(segment.want.id, segment.want.root).expect("it is being staged");
+        let partial = store.staging.partial(segment.want.id, segment.want.root).expect("it is being staged");
         let read = async move { partial.read_chunk(1, Buffer::heap(CHUNK_BYTES)).await };
         let reading = Core::current().spawn(Priority::Bulk, read);
         sleep(Nanos::from_millis(10)).await;
         assert!(!reading.is_ended(), "the disk is slow");
         drop(landing);
-        let again = store.begin(segment.want.clone(), segment.chunks.clone()).await;
+        let again = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await;
         let again = again.expect("nobody stages it");
         assert!(!reading.is_ended(), "the disk is still slow");
         write(&again, &segment, 0).await;
@@ -51,8 +51,8 @@ fn slow_the_wait_for_a_chunk_is_bounded_although_other_chunks_arrive() {
     let (mut sim, _, core, store) = replica(2);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 20 * CHUNK_BYTES);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
-        let partial = store.partial(segment.want.id, segment.want.root).expect("it is being staged");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let partial = store.staging.partial(segment.want.id, segment.want.root).expect("it is being staged");
         let (core, soon) = (Core::current(), partial.clone());
         let begun = core.now();
         let fourth = core.spawn(Priority::Bulk, async move { soon.ready(3).await });
@@ -76,8 +76,8 @@ fn a_request_for_a_chunk_of_a_stalled_fetch_is_answered_at_once() {
     let (mut sim, _, core, store) = replica(3);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 4 * CHUNK_BYTES);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
-        let partial = store.partial(segment.want.id, segment.want.root).expect("it is being staged");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let partial = store.staging.partial(segment.want.id, segment.want.root).expect("it is being staged");
         write(&landing, &segment, 0).await;
         for (stood, left) in [(0, 2000), (1500, 500), (2500, 0)] {
             sleep(Nanos::from_millis(stood)).await;
@@ -97,9 +97,9 @@ fn a_staging_that_a_failed_sync_has_ruined_is_waited_for_no_more() {
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("staging"));
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES);
-        let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
+        let landing = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         write(&landing, &segment, 0).await;
-        let partial = store.partial(segment.want.id, segment.want.root).expect("it is being staged");
+        let partial = store.staging.partial(segment.want.id, segment.want.root).expect("it is being staged");
         let core = Core::current();
         let (clock, begun) = (core.clone(), core.now());
         let waiting =

@@ -28,7 +28,7 @@ fn a_pin_that_goes_over_to_another_segment_of_the_same_content_does_so_durably()
         let again = Want { id: id(2), ..made.want.clone() };
         let want = again.clone();
         sim.block_on(&core, async move {
-            let done = store.reconcile([want.clone()]).await.expect("sound");
+            let done = store.reconciler.reconcile([want.clone()]).await.expect("sound");
             assert_eq!(done.adopted, [id(2)]);
             assert!(store.is_held(id(2), want.root));
         });
@@ -39,7 +39,7 @@ fn a_pin_that_goes_over_to_another_segment_of_the_same_content_does_so_durably()
         let (store, recovery) = open_as(&mut sim, &core, options(Ownership::Engine, 2));
         assert_eq!((recovery.held, recovery.suspects.as_slice()), (1, &[][..]), "seed {seed}");
         sim.block_on(&core, async move {
-            let reader = store.open_segment(id(2)).await.expect("held");
+            let reader = store.files.open_segment(id(2)).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes);
         });
     }
@@ -50,12 +50,15 @@ fn a_file_that_changes_in_place_between_digest_and_pin_is_not_pinned() {
     let (mut sim, node, core, store) = origin(2);
     let made = planted(&mut sim, node, 1, "a.seg");
     let (ours, name) = (store.clone(), made.want.path.clone());
-    sim.block_on(&core, async move { drop(ours.digest_file(&name).await.expect("it is sealed")) });
+    sim.block_on(
+        &core,
+        async move { drop(ours.registration.digest_file(&name).await.expect("it is sealed")) },
+    );
     let mut changed = made.bytes.to_vec();
     changed[0] ^= 1;
     sim.host(node).disk.overwrite(&made.file(), &changed);
     sim.block_on(&core, async move {
-        let refused = store.pin(&made.want).await;
+        let refused = store.registration.pin(&made.want).await;
         assert!(matches!(refused, Err(PinError::Changed { .. })), "{refused:?}");
         assert!(!store.is_held(id(1), made.want.root), "its content is another one");
     });
@@ -68,8 +71,8 @@ fn a_file_whose_length_does_not_match_the_root_is_not_pinned() {
     let (mut sim, node, core, store) = origin(3);
     let made = planted(&mut sim, node, 1, "a.seg");
     sim.block_on(&core, async move {
-        store.digest_file(&made.want.path).await.expect("it is sealed");
-        let refused = store.pin(&Want { len: made.want.len + 1, ..made.want.clone() }).await;
+        store.registration.digest_file(&made.want.path).await.expect("it is sealed");
+        let refused = store.registration.pin(&Want { len: made.want.len + 1, ..made.want.clone() }).await;
         assert!(matches!(refused, Err(PinError::Changed { .. })), "{refused:?}");
     });
     assert_eq!(pins(&sim, node), 0);
@@ -82,22 +85,25 @@ fn a_version_that_is_pinned_late_does_not_take_the_newer_ones_record() {
     let (mut sim, node, core, store) = origin(5);
     let (late, new) = (planted(&mut sim, node, 1, "a.seg"), segment(2, "a.seg", 8000));
     let (ours, name) = (store.clone(), late.want.path.clone());
-    sim.block_on(&core, async move { drop(ours.digest_file(&name).await.expect("it is sealed")) });
+    sim.block_on(
+        &core,
+        async move { drop(ours.registration.digest_file(&name).await.expect("it is sealed")) },
+    );
     sim.host(node).disk.remove(&late.file());
     sim.host(node).disk.plant_file(&new.file(), &new.bytes);
     let (ours, wants) = (store.clone(), [late.want.clone(), new.want.clone()]);
     sim.block_on(&core, async move {
-        ours.digest_file(&wants[1].path).await.expect("it is sealed");
-        ours.pin(&wants[1]).await.expect("first");
-        assert_eq!(ours.pin(&wants[0]).await, Err(PinError::Superseded { by: id(2) }));
+        ours.registration.digest_file(&wants[1].path).await.expect("it is sealed");
+        ours.registration.pin(&wants[1]).await.expect("first");
+        assert_eq!(ours.registration.pin(&wants[0]).await, Err(PinError::Superseded { by: id(2) }));
         assert!(ours.is_held(id(2), wants[1].root));
-        ours.write_records().await;
+        ours.pins.write_records().await;
     });
     assert_eq!(pins(&sim, node), 1, "the newer one's");
     sim.host(node).disk.remove(&new.file());
     let (core, store, _) = reopened(&mut sim, node, store);
     sim.block_on(&core, async move {
-        let reader = store.open_segment(id(2)).await.expect("its pin is there");
+        let reader = store.files.open_segment(id(2)).await.expect("its pin is there");
         assert_eq!(bytes(&reader).await, *new.bytes);
     });
 }
@@ -111,7 +117,9 @@ fn pins_are_listed_once_at_a_start_however_many_files_are_damaged() {
     sim.host(node).disk.plant_file(&kept.file(), &kept.bytes);
     let (ours, wanted) = (store.clone(), kept.want.clone());
     // The file is hashed and proposed when the process dies.
-    sim.block_on(&core, async move { drop(ours.digest_file(&wanted.path).await.expect("it is sealed")) });
+    sim.block_on(&core, async move {
+        drop(ours.registration.digest_file(&wanted.path).await.expect("it is sealed"))
+    });
     drop((core, store));
     sim.kill(node);
     for name in &names {
@@ -129,7 +137,7 @@ fn pins_are_listed_once_at_a_start_however_many_files_are_damaged() {
     let done = sim.block_on(&core, async move {
         let wants = (1..).zip(&names).map(|(index, name)| segment(index, name, 5000).want);
         let wants: Vec<Want> = wants.chain([older.want.clone()]).collect();
-        ours.reconcile(wants).await.expect("sound")
+        ours.reconciler.reconcile(wants).await.expect("sound")
     });
     assert_eq!(done.quarantined.len(), damaged + 1);
     assert_eq!(sim.hits(node, lists), 1);
@@ -137,8 +145,8 @@ fn pins_are_listed_once_at_a_start_however_many_files_are_damaged() {
     assert!(sim.host(node).disk.file(&format!("{ROOT}/1.seg")).is_none(), "what is not is set aside");
     let want = kept.want.clone();
     sim.block_on(&core, async move {
-        assert_eq!(store.sweep_drafts().await, 1, "those of the process before are known");
-        store.pin(&want).await.expect("the engine's file is there");
+        assert_eq!(store.pins.sweep_drafts().await, 1, "those of the process before are known");
+        store.registration.pin(&want).await.expect("the engine's file is there");
         assert!(store.is_held(id(50), want.root), "{}", path("kept.seg"));
     });
 }
@@ -153,14 +161,14 @@ fn a_version_without_a_record_gives_way_to_the_file_that_the_engine_registered()
     sim.fault(node, full.times(2));
     let (ours, next) = (store.clone(), new.clone());
     sim.block_on(&core, async move {
-        ours.digest_file(&next.want.path).await.expect("it is sealed");
-        let landing = ours.begin(older.want.clone(), older.chunks.clone()).await.expect("new");
+        ours.registration.digest_file(&next.want.path).await.expect("it is sealed");
+        let landing = ours.lander.begin(older.want.clone(), older.chunks.clone()).await.expect("new");
         fill(&landing, &older).await;
         landing.land().await.expect_err("there is no room for its record");
-        ours.pin(&next.want).await.expect("there is room");
+        ours.registration.pin(&next.want).await.expect("there is room");
     });
     assert_eq!(sim.host(node).disk.file(&new.file()).as_ref(), Some(&*new.bytes));
-    let gone = sim.block_on(&core, async move { store.remove(new.want.id).await });
+    let gone = sim.block_on(&core, async move { store.removal.remove(new.want.id).await });
     assert_eq!(gone, Ok(Gone::File));
     assert!(sim.host(node).disk.paths(ROOT).is_empty());
 }
@@ -179,7 +187,7 @@ fn digested_together(seed: u64, next: Fault) -> (u64, usize, usize) {
     sim.fault(node, syncs(Fault::Slow(Nanos::from_secs(1))).path("pins"));
     let behind = sim.fault(node, syncs(next).path("pins").times(u64::MAX));
     let kept = sim.block_on(&core, async move {
-        let digested = join_all(files.iter().map(|name| store.digest_file(name))).await;
+        let digested = join_all(files.iter().map(|name| store.registration.digest_file(name))).await;
         digested.iter().filter(|digested| digested.is_ok()).count()
     });
     (sim.hits(node, behind), kept, pins(&sim, node))
@@ -211,10 +219,10 @@ fn a_file_whose_flush_has_failed_is_registered_only_if_the_disk_has_its_content(
         sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("pins/"));
         let name = made.want.path.clone();
         let is_taken = sim.block_on(&core, async move {
-            assert!(matches!(store.digest_file(&name).await, Err(DigestError::Disk(_))));
-            let mut again = store.digest_file(&name).await;
+            assert!(matches!(store.registration.digest_file(&name).await, Err(DigestError::Disk(_))));
+            let mut again = store.registration.digest_file(&name).await;
             if matches!(again, Err(DigestError::Disk(_))) {
-                again = store.digest_file(&name).await;
+                again = store.registration.digest_file(&name).await;
             }
             assert!(matches!(again, Ok(_) | Err(DigestError::LostWrite)), "{again:?}");
             again.is_ok()
@@ -228,4 +236,15 @@ fn a_file_whose_flush_has_failed_is_registered_only_if_the_disk_has_its_content(
     let is_found = (1..=24).map(attempt).any(|outcome| outcome == (true, false));
     broken::set(None);
     assert!(is_found);
+}
+
+/// The record of a pin is written a little later. That write once went to a file which the next store had opened.
+#[test]
+fn a_store_that_has_ended_writes_no_further_record() {
+    let (mut sim, node, core, store) = origin(4);
+    let made = planted(&mut sim, node, 1, "a.seg");
+    sim.block_on(&core, async move { drop(register(&store, 1, &made.want.path).await) });
+    let writes = sim.fault(node, Rule::new(Fault::Slow(Nanos(1))).on(OpKind::Write).times(1000));
+    sim.block_on(&core, async { ringway::uring::sleep(Nanos::SECOND).await });
+    assert_eq!(sim.hits(node, writes), 0);
 }

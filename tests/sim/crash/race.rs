@@ -45,7 +45,7 @@ fn landing(
     sim.fault(node, slow);
     let (ours, wanted) = (store.clone(), segment.clone());
     let staged = sim.block_on(core, async move {
-        let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
         fill(&landing, &wanted).await;
         landing
     });
@@ -157,7 +157,7 @@ fn a_foreign_file_that_replaces_a_segment_during_its_removal_is_set_aside() {
             disk.remove(&file);
             made.set(put(disk, &file, thing));
         });
-        let gone = sim.block_on(&core, async move { store.remove(segment.want.id).await });
+        let gone = sim.block_on(&core, async move { store.removal.remove(segment.want.id).await });
         assert!(gone.is_ok(), "{thing:?}: {gone:?}");
         assert!(is_aside(&sim, node, inode.get()), "{thing:?}");
         assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
@@ -175,7 +175,7 @@ fn leftovers_of_an_interrupted_exchange_are_set_aside_at_the_next_start() {
         let (ours, staged) = (store.clone(), new.clone());
         let landing = sim.block_on(&core, async move {
             land(&ours, &old).await;
-            let landing = ours.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new");
+            let landing = ours.lander.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new");
             fill(&landing, &staged).await;
             landing
         });
@@ -200,7 +200,7 @@ fn leftovers_of_an_interrupted_exchange_are_set_aside_at_the_next_start() {
         let (store, _) = open(&mut sim, &core, 2);
         let (ours, wanted) = (store.clone(), new.clone());
         sim.block_on(&core, async move {
-            ours.reconcile([wanted.want.clone()]).await.expect("sound");
+            ours.reconciler.reconcile([wanted.want.clone()]).await.expect("sound");
             if !ours.is_held(wanted.want.id, wanted.want.root) {
                 land(&ours, &wanted).await; // the power cut has undone the exchange
             }
@@ -262,7 +262,7 @@ fn a_directory_without_a_file_under_the_name_gives_way() {
     let (ours, again) = (store.clone(), old.clone());
     sim.block_on(&core, async move {
         land(&ours, &again).await;
-        ours.remove(again.want.id).await.expect("removed");
+        ours.removal.remove(again.want.id).await.expect("removed");
     });
     sim.host(node).disk.plant_dir(&format!("{}/empty", new.file()));
     let landed = landing(&mut sim, node, &core, &store, &new, |_| {});
@@ -273,7 +273,7 @@ fn a_directory_without_a_file_under_the_name_gives_way() {
     let back = segment(3, "a.seg/deep/b.seg", 1000);
     let wanted = back.clone();
     sim.block_on(&core, async move {
-        ours.remove(new.want.id).await.expect("removed");
+        ours.removal.remove(new.want.id).await.expect("removed");
         land(&ours, &wanted).await;
     });
     sim.power_cut(node);
@@ -311,12 +311,12 @@ fn a_removal_that_waits_for_a_landing_of_the_next_version_leaves_that_alone() {
     sim.fault(node, slow);
     let (ours, next) = (store.clone(), new.clone());
     let (landed, gone) = sim.block_on(&core, async move {
-        let landing = ours.begin(next.want.clone(), next.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(next.want.clone(), next.chunks.clone()).await.expect("new");
         fill(&landing, &next).await;
         let removal = async {
             sleep(Nanos::from_millis(500)).await;
             assert!(ours.is_held(old.want.id, old.want.root), "the landing is under way");
-            ours.remove(old.want.id).await
+            ours.removal.remove(old.want.id).await
         };
         join(landing.land(), removal).await
     });
@@ -341,11 +341,11 @@ fn a_version_that_is_read_while_the_next_one_tries_to_replace_it_is_held_when_th
     sim.fault(node, slow);
     let (ours, next, index) = (store.clone(), new.clone(), old.want.id);
     let (failed, read) = sim.block_on(&core, async move {
-        let landing = ours.begin(next.want.clone(), next.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(next.want.clone(), next.chunks.clone()).await.expect("new");
         fill(&landing, &next).await;
         let reading = async {
             sleep(Nanos::from_millis(1500)).await;
-            ours.open_segment(index).await.err()
+            ours.files.open_segment(index).await.err()
         };
         join(landing.land(), reading).await
     });
@@ -354,7 +354,7 @@ fn a_version_that_is_read_while_the_next_one_tries_to_replace_it_is_held_when_th
     assert_eq!(sim.host(node).disk.file(&old.file()).as_ref(), Some(&*old.bytes));
     assert!(store.is_held(old.want.id, old.want.root), "it stands there as it did");
     sim.block_on(&core, async move {
-        store.open_segment(old.want.id).await.expect("held");
+        store.files.open_segment(old.want.id).await.expect("held");
         land(&store, &new).await;
     });
 }
@@ -369,7 +369,7 @@ fn the_reason_for_a_quarantine_survives_a_power_cut() {
         sim.block_on(&core, async move {
             land(&store, &damaged).await;
             let why = Why::Content { expected: damaged.want.root, found: Digest([7; 32]) };
-            assert_eq!(store.quarantine(damaged.want.id, why).await, Ok(Gone::File));
+            assert_eq!(store.removal.quarantine(damaged.want.id, why).await, Ok(Gone::File));
         });
         sim.power_cut_with(node, Loss::All);
         let aside = sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine"));

@@ -108,7 +108,8 @@ fn slow_every_combination_of_name_staged_and_record_is_settled_as_the_table_says
         let (store, _) = open(&mut sim, &core, 2);
         let want = this.want.clone();
         let ours = store.clone();
-        let done = sim.block_on(&core, async move { ours.reconcile([want]).await.expect("sound") });
+        let done =
+            sim.block_on(&core, async move { ours.reconciler.reconcile([want]).await.expect("sound") });
         let (found, set_aside) = list(&done);
         assert_eq!((found.as_str(), set_aside), expected(name, part), "{name:?} {part:?}: {done:?}");
         let aside = sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine"));
@@ -117,12 +118,13 @@ fn slow_every_combination_of_name_staged_and_record_is_settled_as_the_table_says
             let is_held = store.is_held(id(5), this.want.root);
             assert_eq!(is_held, found == "adopted");
             if !is_held {
-                let landing = store.begin(this.want.clone(), this.chunks.clone()).await.expect("missing");
+                let landing =
+                    store.lander.begin(this.want.clone(), this.chunks.clone()).await.expect("missing");
                 assert_eq!(landing.written_count(), u32::from(part == Part::This), "{name:?} {part:?}");
                 fill(&landing, &this).await;
                 landing.land().await.expect("sound");
             }
-            assert!(store.staged().is_empty(), "{name:?} {part:?}");
+            assert!(store.staging.staged().is_empty(), "{name:?} {part:?}");
         });
     }
 }
@@ -159,16 +161,16 @@ fn a_file_that_the_manifest_lacks_is_never_removed_from_its_name() {
     sim.block_on(&core, async move {
         land(&ours, &held).await;
         land(&ours, &lost).await;
-        drop(ours.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new"));
+        drop(ours.lander.begin(staged.want.clone(), staged.chunks.clone()).await.expect("new"));
     });
     sim.host(node).disk.remove(&format!("{ROOT}/lost.seg"));
     let (core, store, recovery) = reopened(&mut sim, node, store);
     assert_eq!((recovery.held, recovery.suspects.as_slice(), recovery.staged.len()), (1, &[id(2)][..], 1));
     let ours = store.clone();
-    let done = sim.block_on(&core, async move { ours.reconcile([]).await.expect("sound") });
+    let done = sim.block_on(&core, async move { ours.reconciler.reconcile([]).await.expect("sound") });
     assert_eq!(done.discarded, [id(2), id(3)]);
     assert_eq!(
-        store.held().map(|held| held.id).collect::<Vec<_>>(),
+        store.inventory.held().map(|held| held.id).collect::<Vec<_>>(),
         [id(1)],
         "removed by the difference, later"
     );
@@ -207,9 +209,9 @@ fn a_torn_or_lost_inventory_costs_hashing_and_no_fetch() {
         assert_eq!(recovery.held == 20, damage == "torn", "{damage}: {}", recovery.held);
         let wants: Vec<_> = segments.iter().map(|segment| segment.want.clone()).collect();
         let ours = store.clone();
-        let done = sim.block_on(&core, async move { ours.reconcile(wants).await.expect("sound") });
+        let done = sim.block_on(&core, async move { ours.reconciler.reconcile(wants).await.expect("sound") });
         assert_eq!((done.adopted.len(), done.refetched.len()), (20, 0), "{damage}");
-        assert_eq!(store.held().count(), 20);
+        assert_eq!(store.inventory.held().count(), 20);
         let (_, _, recovery) = reopened(&mut sim, node, store);
         assert_eq!((recovery.held, recovery.inventory_damage), (20, None), "{damage}: written anew");
     }
@@ -229,9 +231,9 @@ fn a_replica_that_lost_its_private_folder_hashes_and_adopts_its_files() {
     let (store, recovery) = open_as(&mut sim, &core, options(Ownership::Ours, 1));
     assert_eq!(recovery.held, 0);
     sim.block_on(&core, async move {
-        let done = store.reconcile([segment.want.clone()]).await.expect("sound");
+        let done = store.reconciler.reconcile([segment.want.clone()]).await.expect("sound");
         assert_eq!(done.adopted, [id(1)]);
-        assert_eq!(store.chunk_list(id(1)).await, Ok(segment.chunks));
+        assert_eq!(store.files.chunk_list(id(1)).await, Ok(segment.chunks));
     });
 }
 
@@ -250,7 +252,8 @@ fn an_unreadable_file_is_set_aside_and_fetched_and_stops_nothing() {
     sim.host(node).disk.evict();
     let (core, store, _) = reopened(&mut sim, node, store);
     let wants = [bad.want.clone(), good.want.clone()];
-    let done = sim.block_on(&core, async move { store.reconcile(wants).await.expect("it goes on") });
+    let done =
+        sim.block_on(&core, async move { store.reconciler.reconcile(wants).await.expect("it goes on") });
     assert_eq!((done.adopted, done.quarantined, done.refetched), (vec![id(2)], vec![id(1)], vec![id(1)]));
 }
 
@@ -281,11 +284,13 @@ fn slow_the_inventory_is_written_anew_before_it_has_grown_without_bound() {
         sim.block_on(&core, async move {
             let mut landings = Vec::new();
             for segment in &segments {
-                let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("newer");
+                let landing =
+                    store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("newer");
                 fill(&landing, segment).await;
                 landings.push(landing);
             }
             store
+                .lander
                 .land_all(landings)
                 .await
                 .into_iter()
@@ -311,7 +316,7 @@ fn an_adopted_file_is_durable_before_it_counts() {
             let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
             let file = root.open("a.seg", options).await.expect("a name is free");
             file.write_at(theirs.chunk(0), 0..5000, 0).await.0.expect("room");
-            store.reconcile([theirs.want.clone()]).await.expect("sound");
+            store.reconciler.reconcile([theirs.want.clone()]).await.expect("sound");
             assert!(store.is_held(id(1), theirs.want.root));
         });
         sim.power_cut_with(node, Loss::All);
@@ -327,7 +332,7 @@ fn a_removed_file_does_not_return_after_a_power_cut() {
         let theirs = made.clone();
         sim.block_on(&core, async move {
             land(&store, &theirs).await;
-            store.remove(id(1)).await.expect("sound");
+            store.removal.remove(id(1)).await.expect("sound");
         });
         sim.power_cut_with(node, Loss::All);
         assert_eq!(sim.host(node).disk.file(&made.file()), None, "seed {seed}");

@@ -17,16 +17,16 @@ fn a_removed_segment_is_gone_after_a_restart_and_may_be_removed_again() {
     let store = sim.block_on(&core, async move {
         land(&store, &keeps).await;
         land(&store, &goes).await;
-        let reader = store.open_segment(id(2)).await.expect("held");
-        assert_eq!(store.remove(id(2)).await, Ok(Gone::File));
-        assert_eq!(store.remove(id(2)).await, Ok(Gone::Unknown));
+        let reader = store.files.open_segment(id(2)).await.expect("held");
+        assert_eq!(store.removal.remove(id(2)).await, Ok(Gone::File));
+        assert_eq!(store.removal.remove(id(2)).await, Ok(Gone::Unknown));
         assert_eq!(bytes(&reader).await, *goes.bytes, "an open reader goes on");
         store
     });
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/digests")).is_empty());
     let (_, store, recovery) = reopened(&mut sim, node, store);
     assert_eq!((recovery.held, recovery.suspects.len()), (1, 0));
-    assert_eq!(store.held().map(|held| held.id).collect::<Vec<_>>(), [id(1)]);
+    assert_eq!(store.inventory.held().map(|held| held.id).collect::<Vec<_>>(), [id(1)]);
 }
 
 /// Kills the process after the nth step of a removal. The segment has a record, or only an intent if its landing
@@ -41,14 +41,17 @@ fn cut_off_removal(nth: u64, is_recorded: bool) -> Option<bool> {
     }
     let (ours, wanted) = (store.clone(), goes.clone());
     sim.block_on(&core, async move {
-        let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
         fill(&landing, &wanted).await;
         assert_eq!(landing.land().await.is_ok(), is_recorded);
     });
-    assert_eq!((store.held().count(), store.unfinished().len()), if is_recorded { (1, 0) } else { (0, 1) });
+    assert_eq!(
+        (store.inventory.held().count(), store.inventory.unfinished().len()),
+        if is_recorded { (1, 0) } else { (0, 1) }
+    );
     let kill = Fault::Crash(Crash { how: How::Kill, after: true });
     sim.fault(node, Rule::new(kill).on_durable_steps().skip(nth));
-    let removed = sim.try_block_on(&core, async move { store.remove(id(1)).await });
+    let removed = sim.try_block_on(&core, async move { store.removal.remove(id(1)).await });
     drop(core);
     sim.clear_faults(node);
     if removed.is_some() {
@@ -60,8 +63,8 @@ fn cut_off_removal(nth: u64, is_recorded: bool) -> Option<bool> {
         let core = sim.core(node, 0);
         held = sim.block_on(&core, async move {
             let (store, _) = Store::open(options(Ownership::Ours, 1)).await.expect("the disk is sound");
-            store.reconcile([]).await.expect("the disk is sound");
-            store.held().map(|held| held.id).collect()
+            store.reconciler.reconcile([]).await.expect("the disk is sound");
+            store.inventory.held().map(|held| held.id).collect()
         });
         drop(core);
         sim.power_cut_with(node, Loss::All);
@@ -87,7 +90,7 @@ fn a_file_that_was_changed_is_not_removed_but_set_aside() {
     let (ours, file) = (store.clone(), segment.file());
     sim.block_on(&core, async move { land(&ours, &segment).await });
     sim.host(node).disk.overwrite(&file, b"somebody's work");
-    let gone = sim.block_on(&core, async move { store.remove(id(1)).await });
+    let gone = sim.block_on(&core, async move { store.removal.remove(id(1)).await });
     assert_eq!(gone, Ok(Gone::File));
     assert_eq!(sim.host(node).disk.file(&file), None);
     let aside = sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine"));
@@ -110,7 +113,7 @@ fn folders_without_files_go_with_the_last_segment_and_a_landing_there_keeps_its_
             land(&store, &old).await;
             land(&store, &other).await;
             let removal = async {
-                assert_eq!(store.remove(id(1)).await, Ok(Gone::File));
+                assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::File));
             };
             futures_util::future::join(removal, land(&store, &new)).await;
             store
@@ -118,7 +121,7 @@ fn folders_without_files_go_with_the_last_segment_and_a_landing_there_keeps_its_
         let paths = |sim: &crate::simulator::Sim| sim.host(node).disk.paths(ROOT);
         assert!(sim.host(node).disk.file(&wanted.file()).is_some(), "seed {seed}: {:?}", paths(&sim));
         sim.block_on(&core, async move {
-            assert_eq!(store.remove(id(3)).await, Ok(Gone::File));
+            assert_eq!(store.removal.remove(id(3)).await, Ok(Gone::File));
         });
         let left: Vec<_> = paths(&sim).into_iter().filter(|path| !path.contains("/.ringway")).collect();
         let expected = ["2026/", "2026/12/", "2026/12/b"].map(|path| format!("{ROOT}/{path}"));

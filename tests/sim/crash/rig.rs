@@ -144,7 +144,7 @@ pub fn store_on(seed: u64, world: SimOptions, ownership: Ownership) -> (Sim, Nod
 
 /// Kills the process and opens the store again, without a reboot.
 pub fn reopened(sim: &mut Sim, node: NodeId, store: Store) -> (Core, Store, Recovery) {
-    let ownership = store.ownership();
+    let ownership = store.disk.ownership();
     drop(store);
     sim.kill(node);
     sim.restart(node);
@@ -168,7 +168,8 @@ pub fn missing(landing: &Landing) -> Vec<u32> {
 
 /// Stages and lands a segment.
 pub async fn land(store: &Store, segment: &Segment) {
-    let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("it is not there");
+    let landing =
+        store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("it is not there");
     fill(&landing, segment).await;
     landing.land().await.expect("the disk is sound");
 }
@@ -179,7 +180,9 @@ pub async fn work(store: Store, ledger: SharedLedger) {
     small.iter().for_each(|segment| ledger.borrow_mut().want(segment));
     let mut landings = Vec::new();
     for segment in &small {
-        let Ok(landing) = store.begin(segment.want.clone(), segment.chunks.clone()).await else { return };
+        let Ok(landing) = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await else {
+            return;
+        };
         for index in landing.missing().flatten() {
             if landing.write_chunk(index, segment.chunk(index)).await.0.is_err() {
                 return;
@@ -187,7 +190,7 @@ pub async fn work(store: Store, ledger: SharedLedger) {
         }
         landings.push(landing);
     }
-    for (segment, landed) in small.iter().zip(store.land_all(landings).await) {
+    for (segment, landed) in small.iter().zip(store.lander.land_all(landings).await) {
         acknowledge(segment, landed.is_ok(), &ledger);
     }
     let first = segment(4, "2026/11/a.seg", 2 * CHUNK_BYTES + 777);
@@ -200,7 +203,7 @@ pub async fn work(store: Store, ledger: SharedLedger) {
     ledger.borrow_mut().wanted.remove(&gone.want.path);
     ledger.borrow_mut().acknowledged.remove(&gone.want.id);
     // If the disk refuses the removal, the next run does it.
-    drop(store.remove(gone.want.id).await);
+    drop(store.removal.remove(gone.want.id).await);
 }
 
 /// Lands a segment whose content the store already has.
@@ -214,7 +217,7 @@ async fn linked(store: &Store, segment: Segment, ledger: &SharedLedger) {
 
 /// Shares content that the store has, and lands it under a new name.
 pub async fn link(store: &Store, want: &Want) -> Result<Option<(Landed, Option<Shared>)>, LinkError> {
-    match store.link_existing(want).await? {
+    match store.reuse.link_existing(want).await? {
         None => Ok(None),
         Some(Sharing::Renamed(landed)) => Ok(Some((landed, None))),
         Some(Sharing::Staged(landing, shared)) => {
@@ -234,7 +237,7 @@ fn wanted(segment: &Segment, ledger: &SharedLedger) {
 /// Lands a segment with a checkpoint after two of its chunks.
 async fn long(store: &Store, segment: &Segment, first: [u32; 2], ledger: &SharedLedger) {
     wanted(segment, ledger);
-    let Ok(landing) = store.begin(segment.want.clone(), segment.chunks.clone()).await else { return };
+    let Ok(landing) = store.lander.begin(segment.want.clone(), segment.chunks.clone()).await else { return };
     let mut written = BTreeSet::new();
     for index in first {
         if landing.write_chunk(index, segment.chunk(index)).await.0.is_ok() {
@@ -261,7 +264,7 @@ pub async fn recover(options: StoreOptions, ledger: SharedLedger, sabotage: Sabo
     let (store, _) = Store::open_sabotaged(options, sabotage).await.expect("the disk is sound");
     let wanted: Vec<Segment> = ledger.borrow().wanted.values().cloned().collect();
     let wants: Vec<Want> = wanted.iter().map(|segment| segment.want.clone()).collect();
-    store.reconcile(wants).await.expect("the disk is sound");
+    store.reconciler.reconcile(wants).await.expect("the disk is sound");
     let mut recovered = Recovered::default();
     for segment in &wanted {
         if store.is_held(segment.want.id, segment.want.root) {
@@ -269,7 +272,7 @@ pub async fn recover(options: StoreOptions, ledger: SharedLedger, sabotage: Sabo
             continue;
         }
         let landing =
-            store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("it is not held");
+            store.lander.begin(segment.want.clone(), segment.chunks.clone()).await.expect("it is not held");
         recovered.missing.insert(segment.version(), landing.missing().flatten().collect());
         fill(&landing, segment).await;
         landing.land().await.expect("the disk is sound");

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use ringway::ids::{NodeId, SessionId};
-use ringway::journal::{SessionFileError, SessionRecord};
 use ringway::limits::SESSION_NUMBERS_RESERVED;
+use ringway::records::{SessionFileError, SessionRecord};
 use ringway::uring::{Core, Dir, Errno};
 
 use crate::simulator::{Crash, Fault, How, Rule, Sim, SimOptions};

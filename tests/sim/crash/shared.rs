@@ -25,11 +25,11 @@ fn slow_content_that_is_held_under_another_name_is_shared() {
         let store = sim.block_on(&core, async move {
             assert_eq!(link(&store, &second.want).await, Ok(None), "nothing is held yet");
             land(&store, &first).await;
-            assert!(store.has_content(second.want.root, second.want.len));
+            assert!(store.inventory.has_content(second.want.root, second.want.len));
             let shared = link(&store, &second.want).await.expect("sound").expect("held");
             assert_eq!(shared.1, Some(expected));
             assert!(reads_as(&store, &second).await && reads_as(&store, &first).await);
-            assert_eq!(store.remove(id(1)).await, Ok(Gone::File));
+            assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::File));
             assert!(reads_as(&store, &second).await, "the first name's end is not the second's");
             store
         });
@@ -75,11 +75,11 @@ fn the_same_content_registered_again_under_its_name_only_changes_the_record() {
         assert_eq!((landed.replaced, shared), (Some(id(1)), None), "only the record is new");
         assert!(reads_as(&store, &second).await);
         assert!(!store.is_held(id(1), first.want.root));
-        assert_eq!(store.chunk_list(id(2)).await, Ok(second.chunks));
+        assert_eq!(store.files.chunk_list(id(2)).await, Ok(second.chunks));
         store
     });
     let (_, store, _) = reopened(&mut sim, node, store);
-    assert_eq!(store.held().map(|held| held.id).collect::<Vec<_>>(), [id(2)]);
+    assert_eq!(store.inventory.held().map(|held| held.id).collect::<Vec<_>>(), [id(2)]);
 }
 
 /// Regression test: the store linked the first file with this content to the name. That name was already a link to the
@@ -99,7 +99,7 @@ fn content_under_several_names_registered_again_under_one_of_them_is_taken_over_
     });
     assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
     let (_, store, _) = reopened(&mut sim, node, store);
-    assert_eq!(store.held().map(|held| held.id).collect::<Vec<_>>(), [id(1), id(3)]);
+    assert_eq!(store.inventory.held().map(|held| held.id).collect::<Vec<_>>(), [id(1), id(3)]);
 }
 
 #[test]
@@ -152,17 +152,17 @@ fn damage_beneath_the_page_cache_is_not_shared_and_repairs_nothing() {
             false => assert!(sim.host(node).disk.rot(&first.file(), 5, 4)),
         }
         let (ours, wanted) = (store.clone(), second.want.clone());
-        let spare = store.spare(first.want.root, first.want.len).expect("held");
+        let spare = store.reuse.spare(first.want.root, first.want.len).expect("held");
         let refused = sim.block_on(&core, async move {
             assert!(reads_as(&ours, &first).await, "the cache hides the damage");
             if is_repair {
-                ours.stage_damaged(wanted.id).await.expect("nothing is copied");
+                ours.healing.stage_damaged(wanted.id).await.expect("nothing is copied");
             }
-            [ours.link_spare(&wanted, &spare).await.map(drop), link(&ours, &wanted).await.map(drop)]
+            [ours.reuse.link_spare(&wanted, &spare).await.map(drop), link(&ours, &wanted).await.map(drop)]
         });
         for refused in refused {
             assert!(matches!(refused, Err(LinkError::Read(_))), "{is_unreadable} {is_repair}: {refused:?}");
         }
-        assert_eq!(store.held().count(), 0, "the source counts no more");
+        assert_eq!(store.inventory.held().count(), 0, "the source counts no more");
     }
 }

@@ -18,10 +18,10 @@ use crate::simulator::{Ended, Fault, How, Loss, OpKind, Rng, Rule, Sim, SimOptio
 /// Removes segments that the store has but that are not wanted, as a shard does.
 async fn remove_surplus(store: &Store, wanted: &[Segment]) {
     let is_wanted = |id| wanted.iter().any(|segment| segment.want.id == id);
-    let mut surplus: Vec<_> = store.held().map(|held| held.id).collect();
-    surplus.extend(store.unfinished());
+    let mut surplus: Vec<_> = store.inventory.held().map(|held| held.id).collect();
+    surplus.extend(store.inventory.unfinished());
     for id in surplus.into_iter().filter(|id| !is_wanted(*id)) {
-        store.remove(id).await.expect("the disk is sound");
+        store.removal.remove(id).await.expect("the disk is sound");
     }
 }
 
@@ -31,11 +31,11 @@ fn strays(seed: u64, sabotage: Sabotage, nth: usize, how: How) -> (Vec<String>, 
     let (mut sim, node) = host(seed, SimOptions::default());
     let core = sim.core(node, 0);
     let (store, _) = open(&mut sim, &core, 1);
-    store.sabotage(sabotage);
+    store.disk.sabotage(sabotage);
     let ledger = SharedLedger::default();
     let (seen, stopped) = (Cell::new(0), Rc::new(Cell::new(false)));
     let stop = Rc::clone(&stopped);
-    store.watch(move |_, _| {
+    store.disk.watch(move |_, _| {
         seen.set(seen.get() + 1);
         stop.set(stop.get() || seen.get() > nth);
         if stop.get() { Verdict::Stop } else { Verdict::Go }
@@ -57,7 +57,7 @@ fn strays(seed: u64, sabotage: Sabotage, nth: usize, how: How) -> (Vec<String>, 
     let wanted: Vec<Segment> = ledger.wanted.values().filter(is_kept).cloned().collect();
     let (ours, wants) = (store.clone(), wanted.clone());
     sim.block_on(&core, async move {
-        ours.reconcile(wants.iter().map(|segment| segment.want.clone())).await.expect("sound");
+        ours.reconciler.reconcile(wants.iter().map(|segment| segment.want.clone())).await.expect("sound");
         remove_surplus(&ours, &wants).await;
     });
     let host = sim.host(node);
@@ -118,13 +118,13 @@ pub fn land_to(
 ) {
     let reached = Rc::new(Cell::new(false));
     let there = Rc::clone(&reached);
-    store.watch(move |step, edge| {
+    store.disk.watch(move |step, edge| {
         there.set(there.get() || (step, edge) == at);
         if there.get() { Verdict::Stop } else { Verdict::Go }
     });
     let (ours, wanted) = (store.clone(), segment.clone());
     let task = core.spawn(Priority::Bulk, async move {
-        let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
         fill(&landing, &wanted).await;
         landing.land().await
     });
@@ -154,7 +154,7 @@ fn a_landing_that_was_interrupted_after_its_rename_is_held_at_the_next_start_and
             assert_eq!(stands.as_ref(), Some(&*version.bytes), "one of the two stands: seed {seed} {how:?}");
             assert!(how == How::PowerCut || version.want.id == new.want.id, "a kill takes nothing back");
             assert!(store.is_held(version.want.id, version.want.root), "seed {seed} {how:?}: {recovery:?}");
-            assert_eq!((recovery.held, store.unfinished()), (1, vec![]));
+            assert_eq!((recovery.held, store.inventory.unfinished()), (1, vec![]));
         }
     }
 }
@@ -189,12 +189,12 @@ fn an_unfinished_intent_claims_no_foreign_file() {
             sim.restart(node);
             let core = sim.core(node, 0);
             let (store, _) = open(&mut sim, &core, boot);
-            assert!(store.unfinished().is_empty(), "no word of it is left");
+            assert!(store.inventory.unfinished().is_empty(), "no word of it is left");
             let ours = store.clone();
             let gone = sim.block_on(&core, async move {
-                ours.reconcile([]).await.expect("sound");
+                ours.reconciler.reconcile([]).await.expect("sound");
                 remove_surplus(&ours, &[]).await;
-                ours.remove(id(1)).await
+                ours.removal.remove(id(1)).await
             });
             assert_eq!(gone, Ok(Gone::Unknown));
             assert_eq!(sim.host(node).disk.absolute(segment.file().as_bytes()), Ok(inode), "seed {seed}");
@@ -217,27 +217,28 @@ fn a_landing_that_failed_after_its_rename_leaves_a_file_that_is_replaced_or_remo
             sim.fault(node, rule);
             let (ours, wanted) = (store.clone(), segment.clone());
             let failed = sim.block_on(&core, async move {
-                let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+                let landing =
+                    ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
                 fill(&landing, &wanted).await;
                 landing.land().await
             });
             assert!(matches!(failed, Err(LandError::SyncFailed(_))), "{place}: {failed:?}");
             assert_eq!(sim.host(node).disk.file(&segment.file()).as_ref(), Some(&*segment.bytes));
-            assert_eq!((store.unfinished(), store.held().count()), (vec![id(1)], 0));
+            assert_eq!((store.inventory.unfinished(), store.inventory.held().count()), (vec![id(1)], 0));
             let (ours, wanted) = (store.clone(), segment.clone());
             sim.block_on(&core, async move {
                 match (is_wanted, place) {
-                    (true, "inventory") => assert_eq!(ours.end_landing(&wanted.want).await, Ok(true)),
+                    (true, "inventory") => assert_eq!(ours.lander.end_landing(&wanted.want).await, Ok(true)),
                     // The name has to be made durable again. A second fsync does not tell whether the first one lost
                     // data, so the segment is fetched again.
                     (true, _) => land(&ours, &wanted).await,
-                    (false, _) => assert_eq!(ours.remove(id(1)).await, Ok(Gone::File)),
+                    (false, _) => assert_eq!(ours.removal.remove(id(1)).await, Ok(Gone::File)),
                 }
             });
             assert_eq!(sim.host(node).disk.file(&segment.file()).is_some(), is_wanted, "{place}");
             assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/quarantine")).is_empty(), "{place}");
             let (_, store, recovery) = reopened(&mut sim, node, store);
-            assert_eq!((recovery.held, store.unfinished()), (usize::from(is_wanted), vec![]));
+            assert_eq!((recovery.held, store.inventory.unfinished()), (usize::from(is_wanted), vec![]));
         }
     }
 }
@@ -250,11 +251,11 @@ fn the_file_of_the_last_of_several_failed_landings_is_removed() {
     let wanted = segment.clone();
     let gone = sim.block_on(&core, async move {
         for _ in 0..3 {
-            let landing = store.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+            let landing = store.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
             fill(&landing, &wanted).await;
             assert!(matches!(landing.land().await, Err(LandError::SyncFailed(_))));
         }
-        store.remove(id(1)).await
+        store.removal.remove(id(1)).await
     });
     assert_eq!((gone, sim.host(node).disk.file(&segment.file())), (Ok(Gone::File), None));
 }
@@ -308,19 +309,19 @@ fn slow_a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_
         sim.fault(node, full.times(3));
         let (ours, wanted) = (store.clone(), new.clone());
         sim.block_on(&core, async move {
-            let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+            let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
             fill(&landing, &wanted).await;
             landing.checkpoint().await.expect("sound");
             let full = landing.land().await;
             assert!(matches!(full, Err(LandError::DiskFull(_))), "{full:?}");
             assert!(!ours.is_held(wanted.want.id, wanted.want.root));
-            ours.reconcile([]).await.expect("sound");
-            let full = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.err();
+            ours.reconciler.reconcile([]).await.expect("sound");
+            let full = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.err();
             assert!(full.as_ref().is_some_and(BeginError::is_disk_full), "{full:?}");
-            let held = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.err();
+            let held = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.err();
             assert_eq!(held, Some(BeginError::Held), "there is room");
             assert!(ours.is_held(wanted.want.id, wanted.want.root));
-            assert_eq!((ours.unfinished(), ours.held().count()), (vec![], 1));
+            assert_eq!((ours.inventory.unfinished(), ours.inventory.held().count()), (vec![], 1));
         });
         assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
         let lists = sim.host(node).disk.paths(&format!("{PRIVATE}/digests"));
@@ -346,19 +347,19 @@ fn a_removal_waits_for_the_record_of_a_landing_that_is_being_completed() {
     sim.fault(node, full.times(2));
     let (ours, wanted) = (store.clone(), segment.clone());
     sim.block_on(&core, async move {
-        let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+        let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
         fill(&landing, &wanted).await;
         landing.land().await.expect_err("there is no room");
     });
     sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(1))).on(OpKind::Sync).path("inventory"));
     let (ours, wanted) = (store.clone(), segment.want.clone());
     let gone = sim.block_on(&core, async move {
-        let given_up = timeout(Nanos::from_millis(500), ours.end_landing(&wanted)).await;
+        let given_up = timeout(Nanos::from_millis(500), ours.lander.end_landing(&wanted)).await;
         assert!(given_up.is_err(), "it takes a second");
-        ours.remove(wanted.id).await
+        ours.removal.remove(wanted.id).await
     });
     assert_eq!(gone, Ok(Gone::File));
-    assert_eq!((store.unfinished(), store.held().count()), (vec![], 0));
+    assert_eq!((store.inventory.unfinished(), store.inventory.held().count()), (vec![], 0));
     assert_eq!(sim.host(node).disk.file(&segment.file()), None);
 }
 
@@ -371,13 +372,13 @@ fn a_landing_without_its_record_is_not_completed_with_a_foreign_file_or_over_a_n
         sim.fault(node, full.times(2));
         let (ours, wanted) = (store.clone(), segment.clone());
         sim.block_on(&core, async move {
-            let landing = ours.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+            let landing = ours.lander.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
             fill(&landing, &wanted).await;
             landing.land().await.expect_err("there is no room");
             if !is_replaced {
                 // A later entry wants the same content. The store uses the existing file for it.
                 let later = Want { id: id(3), ..wanted.want.clone() };
-                ours.reconcile([later.clone()]).await.expect("sound");
+                ours.reconciler.reconcile([later.clone()]).await.expect("sound");
                 assert!(ours.is_held(later.id, later.root));
             }
         });
@@ -385,9 +386,9 @@ fn a_landing_without_its_record_is_not_completed_with_a_foreign_file_or_over_a_n
             sim.host(node).disk.plant_file(&segment.file(), &segment.bytes);
         }
         let ours = store.clone();
-        let ended = sim.block_on(&core, async move { ours.end_landing(&segment.want).await });
+        let ended = sim.block_on(&core, async move { ours.lander.end_landing(&segment.want).await });
         assert_eq!(ended, Ok(false));
-        assert_eq!(store.held().map(|held| held.id).collect::<Vec<_>>().is_empty(), is_replaced);
+        assert_eq!(store.inventory.held().map(|held| held.id).collect::<Vec<_>>().is_empty(), is_replaced);
     }
 }
 
@@ -403,10 +404,10 @@ fn a_foreign_file_with_equal_content_does_not_match_an_intent() {
     sim.restart(node);
     let core = sim.core(node, 0);
     let (store, recovery) = open(&mut sim, &core, 1);
-    assert_eq!((recovery.held, store.unfinished()), (0, vec![]));
+    assert_eq!((recovery.held, store.inventory.unfinished()), (0, vec![]));
     sim.block_on(&core, async move {
-        store.reconcile([]).await.expect("sound");
-        assert_eq!(store.remove(id(1)).await, Ok(Gone::Unknown));
+        store.reconciler.reconcile([]).await.expect("sound");
+        assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Unknown));
     });
     assert_eq!(sim.host(node).disk.absolute(segment.file().as_bytes()), Ok(theirs));
 }

@@ -28,14 +28,14 @@ fn left(sim: &mut Sim, node: NodeId, folder: &str) -> Vec<String> {
 /// Does what a node does at its start, with or without the segment in its manifest.
 async fn start(store: &Store, made: &Segment, is_listed: bool) {
     let want = &made.want;
-    let is_wanted = is_listed && store.id_at(&want.path).is_some();
+    let is_wanted = is_listed && store.inventory.id_at(&want.path).is_some();
     let wanted = is_wanted.then(|| want.clone());
     let listed = |one| is_listed && one == want.id;
-    store.settle_to(wanted, LogIndex(u64::MAX), listed).await.expect("sound");
+    store.reconciler.settle_to(wanted, LogIndex(u64::MAX), listed).await.expect("sound");
     if is_listed {
-        store.pin(want).await.expect("the draft is there");
+        store.registration.pin(want).await.expect("the draft is there");
     }
-    store.sweep_drafts().await;
+    store.pins.sweep_drafts().await;
 }
 
 /// Cuts the power or kills the process at every durable step from the digest to the final name. `older` is the earlier
@@ -55,9 +55,9 @@ fn cut_at_every_step(older: Option<&Segment>, made: &Segment) {
         let is_proposed = Rc::new(Cell::new(false));
         let (proposed, want) = (Rc::clone(&is_proposed), made.want.clone());
         let done = sim.try_block_on(&core, async move {
-            store.digest_taken(&want.path, &name, false).await.expect("it does not change");
+            store.registration.digest_taken(&want.path, &name, false).await.expect("it does not change");
             proposed.set(true);
-            store.pin(&want).await.expect("nobody else is there");
+            store.registration.pin(&want).await.expect("nobody else is there");
         });
         if done.is_some() {
             assert!(before > 1 && behind > 5, "{before} steps before the proposal, {behind} behind it");
@@ -108,17 +108,16 @@ fn a_file_that_the_engine_puts_under_the_name_meanwhile_stays() {
     let made = segment(2, "a.seg", 7000);
     let name = captured(&mut sim, node, &made);
     let (ours, want) = (store.clone(), made.want.clone());
-    sim.block_on(
-        &core,
-        async move { drop(ours.digest_taken(&want.path, &name, false).await.expect("sound")) },
-    );
+    sim.block_on(&core, async move {
+        drop(ours.registration.digest_taken(&want.path, &name, false).await.expect("sound"))
+    });
     let theirs = planted(&mut sim, node, 1, "a.seg");
     let (ours, want) = (store.clone(), made.want.clone());
-    sim.block_on(&core, async move { ours.pin(&want).await.expect("it is held all the same") });
+    sim.block_on(&core, async move { ours.registration.pin(&want).await.expect("it is held all the same") });
     assert!(sim.host(node).disk.file(&made.file()).as_deref() == Some(&theirs.bytes[..]), "it is not theirs");
     assert_eq!(left(&mut sim, node, "quarantine"), [""; 0]);
     sim.block_on(&core, async move {
-        let reader = store.open_segment(id(2)).await.expect("held");
+        let reader = store.files.open_segment(id(2)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
 }
@@ -131,11 +130,14 @@ fn a_path_with_a_foreign_file_is_refused_before_the_capture() {
     planted(&mut sim, node, 1, "a.seg");
     let want = made.want.clone();
     sim.block_on(&core, async move {
-        let refused = store.digest_taken(&want.path, &name, false).await.map(drop);
+        let refused = store.registration.digest_taken(&want.path, &name, false).await.map(drop);
         assert_eq!(refused, Err(DigestError::Occupied));
         // A file that the engine has registered is protected in the same way, because its name belongs to the engine.
-        store.digest_file(&want.path).await.expect("sealed");
-        assert_eq!(store.digest_taken(&want.path, &name, false).await.map(drop), Err(DigestError::Occupied));
+        store.registration.digest_file(&want.path).await.expect("sealed");
+        assert_eq!(
+            store.registration.digest_taken(&want.path, &name, false).await.map(drop),
+            Err(DigestError::Occupied)
+        );
     });
     assert_eq!(pins(&sim, node), 1, "the engine's own draft");
 }
@@ -149,10 +151,10 @@ fn a_checkpoint_that_comes_late_does_not_take_the_newer_ones_name() {
     let (ours, wants) = (store.clone(), [late.want.clone(), new.want.clone()]);
     sim.block_on(&core, async move {
         for (want, name) in wants.iter().zip(&names) {
-            ours.digest_taken(&want.path, name, false).await.expect("it does not change");
+            ours.registration.digest_taken(&want.path, name, false).await.expect("it does not change");
         }
-        ours.pin(&wants[1]).await.expect("first");
-        assert_eq!(ours.pin(&wants[0]).await, Err(PinError::Superseded { by: id(3) }));
+        ours.registration.pin(&wants[1]).await.expect("first");
+        assert_eq!(ours.registration.pin(&wants[0]).await, Err(PinError::Superseded { by: id(3) }));
         assert!(ours.is_held(id(3), wants[1].root));
     });
     assert!(
@@ -171,9 +173,9 @@ fn a_captured_file_stays_ours_after_a_failed_flush() {
     let (name, want) = (captured(&mut sim, node, &made), made.want.clone());
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("/db"));
     sim.block_on(&core, async move {
-        store.digest_taken(&want.path, &name, false).await.expect("it does not change");
-        store.pin(&want).await.expect_err("the flush fails");
-        store.pin(&want).await.expect("the disk works again");
+        store.registration.digest_taken(&want.path, &name, false).await.expect("it does not change");
+        store.registration.pin(&want).await.expect_err("the flush fails");
+        store.registration.pin(&want).await.expect("the disk works again");
         assert_eq!(store.record(want.id).map(|record| record.owner), Some(Ownership::Ours));
     });
     assert!(sim.host(node).disk.file(&made.file()).as_deref() == Some(&made.bytes[..]));
@@ -191,15 +193,15 @@ fn a_hidden_file_goes_with_its_segment_although_it_has_changed() {
             sim.host(node).disk.plant_dir(&format!("/data/segments/{folder}"));
             let made = planted(&mut sim, node, 1, &format!("{folder}/01"));
             let (ours, want) = (store.clone(), made.want.clone());
-            sim.block_on(&core, async move { ours.pin(&want).await.expect("sealed") });
+            sim.block_on(&core, async move { ours.registration.pin(&want).await.expect("sealed") });
             sim.run_for(Nanos::from_secs(5));
             sim.host(node).disk.overwrite(&made.file(), b"other");
             if restarts {
                 (core, store, _) = reopened(&mut sim, node, store);
             }
             sim.block_on(&core, async move {
-                store.reconcile([]).await.expect("sound");
-                store.remove(id(1)).await.expect("sound");
+                store.reconciler.reconcile([]).await.expect("sound");
+                store.removal.remove(id(1)).await.expect("sound");
             });
             assert_eq!(sim.host(node).disk.file(&made.file()), None, "{folder}, {restarts}");
         }

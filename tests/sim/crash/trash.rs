@@ -42,7 +42,7 @@ fn filled(sim: &mut Sim, core: &Core) -> (Store, Trash) {
 
 /// Notes the removals as a shard does when it applies them.
 fn expect(store: &Store, going: &[Segment]) {
-    for segment in going.iter().filter(|segment| store.has_file_of(segment.version())) {
+    for segment in going.iter().filter(|segment| store.staging.has_file_of(segment.version())) {
         let note = TrashNote::unnamed(
             segment.version(),
             TrashCause::Deleted,
@@ -50,14 +50,14 @@ fn expect(store: &Store, going: &[Segment]) {
             segment.want.len,
         );
         let labels = [("of".to_owned(), segment.want.path.to_string())].into();
-        store.expect_in_trash(TrashNote { path: segment.want.path.as_str().into(), labels, ..note });
+        store.trash.expect_in_trash(TrashNote { path: segment.want.path.as_str().into(), labels, ..note });
     }
 }
 
 async fn remove(store: Store, going: Vec<Segment>) {
     expect(&store, &going);
     for segment in going {
-        while store.remove(segment.want.id).await.is_err() {}
+        while store.removal.remove(segment.want.id).await.is_err() {}
     }
 }
 
@@ -124,7 +124,7 @@ fn slow_a_disk_that_refuses_any_step_ends_no_removal_and_every_file_that_is_not_
         let index = trash.index().clone();
         let problems = sim.block_on(&core, async move {
             remove(store.clone(), segments().0).await;
-            assert_eq!((store.held().count(), store.kept().len()), (1, 0));
+            assert_eq!((store.inventory.held().count(), store.inventory.kept().len()), (1, 0));
             index.problems(Core::current().wall())
         });
         let disk = &sim.host(node).disk;

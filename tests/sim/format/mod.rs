@@ -7,19 +7,19 @@ use ringway::digest::{
     ChunkList, Kernel, TreeAndFlat, VerifiedChunks, chunk_digest, root_digest, sidecar_decode, sidecar_encode,
 };
 use ringway::engine::{Event, EventCursor, EventKind, EventSegment};
+use ringway::growing_rules::{Ballot, Copy, History, Listing, RedoEntry, TailRecord, Term};
+use ringway::health_rules::VerifiedTimes;
 use ringway::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
-use ringway::journal::{
+use ringway::limits::CHUNK_BYTES;
+use ringway::manifest::ReadableVersion;
+use ringway::raft::GroupRole;
+use ringway::records::{
     Change, EventBatch, EventsHead, Facts, Held, NewSegment, QueueRecord, Refused, Sent, SessionRecord,
     decode_change, encode_change, put_batch, put_events_batch, put_events_head, put_head, read_events,
     replay,
 };
-use ringway::limits::CHUNK_BYTES;
-use ringway::manifest::ReadableVersion;
-use ringway::raft::GroupRole;
-use ringway::repair::VerifiedTimes;
 use ringway::segment::{Identity, Ownership, records_in};
 use ringway::shard::{decode_event, decode_readable, encode_event, encode_readable};
-use ringway::tail::{Ballot, Copy, History, Listing, RedoEntry, TailRecord, Term};
 use ringway::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, open_archive, seal_archive};
 use ringway::wire::{
     Class, HEADER_BYTES, Header, Kind, Purpose, PutAnswer, PutStep, Refusal, Role, TailAnswer, TailStep,

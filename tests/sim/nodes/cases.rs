@@ -92,7 +92,7 @@ fn slow_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched
         let source = if serves(ONE) { ONE } else { TWO };
         cluster.kill(source, secs(1000));
         let there = |cluster: &mut Cluster| {
-            cluster.shard(THREE, SHARD).is_some_and(|shard| shard.store().held().count() == 1)
+            cluster.shard(THREE, SHARD).is_some_and(|shard| shard.store().inventory.held().count() == 1)
         };
         assert!(sound(seed, cluster.until(secs(60), there)), "seed {seed}: the other one has it too");
         let fetched = stats(&cluster, THREE, |stats| stats.bytes_fetched.get()).unwrap_or_default();
@@ -110,7 +110,7 @@ fn a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder() 
         // Of two holders, the one with the lower number is asked first.
         assert!(cluster.sim.host(ONE).disk.rot(&file(SHARD, "large"), 2 * CHUNK_BYTES as u64 + 5, 1));
         let there = |cluster: &mut Cluster| {
-            cluster.shard(THREE, SHARD).is_some_and(|shard| shard.store().held().count() == 1)
+            cluster.shard(THREE, SHARD).is_some_and(|shard| shard.store().inventory.held().count() == 1)
         };
         assert!(sound(seed, cluster.until(secs(60), there)), "seed {seed}");
         let told = |stats: &TransferStats| (stats.bytes_fetched.get(), stats.chunks_refetched.get());

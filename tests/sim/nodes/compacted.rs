@@ -95,8 +95,11 @@ fn compacting(seed: u64) -> Result<u64, Found> {
     cluster.settle()?;
     for node in cluster.nodes() {
         let shard = cluster.shard(node, SHARD).expect("it runs");
-        let (now, staged, begun) =
-            (shard.replication.transfers(1), shard.store().staged(), shard.store().unfinished());
+        let (now, staged, begun) = (
+            shard.replication.transfers(1),
+            shard.store().staging.staged(),
+            shard.store().inventory.unfinished(),
+        );
         if (now.queued, now.in_flight, now.unavailable_count, staged.len() + begun.len()) != (0, 0, 0, 0) {
             let what = format!("{node}: {now:?}, staged {staged:?}, landing {begun:?}");
             return Err(Found { checker: "gone", what });

@@ -156,7 +156,7 @@ impl Cluster {
         let machine = machine.borrow();
         let entry = machine.entries(None).nth(which.checked_rem(machine.len())?)?;
         let (path, root) = (entry.path().as_str().to_owned(), entry.root);
-        let (places, identity) = running.store().places_of(entry.id, root)?;
+        let (places, identity) = running.store().files.places_of(entry.id, root)?;
         let mut host = self.sim.host(node);
         let power_cuts = host.power_cuts;
         let at = |place: &String| host.disk.absolute(place.as_bytes()).ok();

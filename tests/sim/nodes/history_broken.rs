@@ -113,5 +113,5 @@ fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 154);
+    is_found_from(121, Broken::NumbersRepeated, 144);
 }

@@ -135,7 +135,7 @@ fn slow_the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
         let (cluster, node) = (&mut placed.cluster, NodeId(1));
         let figures = |cluster: &Cluster| cluster.shard(node, SHARD).expect("it runs").group().figures();
         let is_held_back = |cluster: &Cluster| {
-            let first = cluster.shard(node, SHARD).expect("it runs").store().first_unsynced();
+            let first = cluster.shard(node, SHARD).expect("it runs").store().inventory.first_unsynced();
             first
                 .zip(figures(cluster).snapshot)
                 .is_some_and(|(first, (at, _))| first.index.0 + 4 < at.index.0)
@@ -182,7 +182,7 @@ fn slow_registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() 
             let done =
                 cluster.answer_of(shard.batch(paths.iter().map(Change::register).collect(), options))?;
             let index = done.expect("it is committed").index;
-            let first = cluster.shard(node, SHARD).expect("it runs").store().first_unsynced();
+            let first = cluster.shard(node, SHARD).expect("it runs").store().inventory.first_unsynced();
             most = most.max(first.map_or(0, |first| index.0 + 1 - first.index.0));
         }
         assert!((allowed..=allowed + 2).contains(&most), "{most} entries waited for their flushes");

@@ -11,10 +11,12 @@ use ringway::engine::{
     PlacementChange, PlanChange, ProblemKind, RemovalOptions,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::uring::Errno;
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 use crate::simulator::disk::Disk;
+use crate::simulator::faults::{Fault, Rule};
 
 use super::broken::found_by;
 use super::checks::Found;
@@ -497,6 +499,33 @@ fn slow_a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_de
 #[ignore = "CI tier"]
 fn slow_a_node_that_returns_to_an_interrupted_deletion_asks_again() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFileLate));
+}
+
+/// A node whose disk had refused a deletion completed it after the repair, on the strength of the holder's old answer.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_deletion_that_has_waited_for_its_disk_asks_again() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::found(seed, 3, true)?;
+        let holder = scene.targets(1)?[0];
+        let failing = NodeId(holder.0 % 3 + 1);
+        scene.register(holder, PATH, Durability::Landed(3))?.expect("registered");
+        scene.place(holder, rules(3))?;
+        scene.wait_for_replicas(holder, &[1, 2, 3].map(|node| (NodeId(node), "present")))?;
+        let refusal = Rule::new(Fault::Fail(Errno::IO)).path("elsewhere").times(u64::MAX);
+        let rule = scene.cluster.sim.fault(failing, refusal);
+        scene.place(holder, rules(1))?;
+        scene.wait_for_replicas(holder, &[(holder, "present"), (failing, "deleting")])?;
+        assert!(scene.until(secs(30), |scene| scene.cluster.sim.hits(failing, rule) > 0)?);
+        scene.lose_file(holder);
+        scene.until(secs(20), |_| false)?;
+        assert!(scene.reports_kept(failing, None), "seed {seed}");
+        scene.cluster.sim.host(failing).rules[rule].end();
+        scene.wait_for_replicas(holder, &[(holder, "present")])?;
+        assert!(scene.has_file(holder) && !scene.has_file(failing), "seed {seed}");
+        Ok(())
+    });
 }
 
 #[cfg(feature = "all-tests")]

@@ -262,7 +262,8 @@ impl Cluster {
                 // A node that has fetched its engine's file again has no pin of it, so its readers lose the file.
                 let (store, path) =
                     (self.shard(node, key.0), RelativePath::parse(&key.1).expect("it was registered"));
-                let record = store.and_then(|shard| shard.store().record(shard.store().id_at(&path)?));
+                let record =
+                    store.and_then(|shard| shard.store().record(shard.store().inventory.id_at(&path)?));
                 let fetched = record.filter(|record| record.owner == Ownership::Ours && self.ledger.has_lost);
                 self.checks
                     .borrow_mut()

@@ -42,7 +42,7 @@ fn stat(cluster: &Cluster, look: impl Fn(&TransferStats) -> u64) -> u64 {
 }
 
 fn holds(cluster: &mut Cluster) -> bool {
-    cluster.shard(TWO, SHARD).is_some_and(|shard| shard.store().held().count() == 1)
+    cluster.shard(TWO, SHARD).is_some_and(|shard| shard.store().inventory.held().count() == 1)
 }
 
 /// Runs until other cores have fetched this many chunks.
@@ -130,7 +130,7 @@ fn slow_a_core_keeps_one_connection_for_all_cores_that_it_helps() {
         let file = ("large".to_owned(), content(id.0.into(), 24 * CHUNK_BYTES).to_vec());
         cluster.ask(ONE, id, vec![file], options);
         let shard = cluster.shard(TWO, id).expect("it runs");
-        assert!(sound(1, cluster.until(secs(10), |_| shard.store().held().count() == 1)));
+        assert!(sound(1, cluster.until(secs(10), |_| shard.store().inventory.held().count() == 1)));
         assert!(shard.stats().bytes_lent.get() > 0);
     }
     for probe in cluster.host(TWO).probes.borrow().iter() {

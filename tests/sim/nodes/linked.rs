@@ -31,7 +31,7 @@ fn stat(cluster: &Cluster, shard: ShardId, look: impl Fn(&TransferStats) -> u64)
 }
 
 fn holds(cluster: &Cluster, shard: ShardId, count: usize) -> bool {
-    cluster.shard(TWO, shard).is_some_and(|shard| shard.store().held().count() == count)
+    cluster.shard(TWO, shard).is_some_and(|shard| shard.store().inventory.held().count() == count)
 }
 
 /// Makes node 1 seal the seed's content under a name.
@@ -113,7 +113,7 @@ fn going(seed: u64, copies: bool, sabotage: Sabotage) -> Result<(), Found> {
     if copies {
         cluster.sim.fault(TWO, Rule::new(Fault::Fail(Errno::CROSSES)).on(OpKind::Link));
     }
-    cluster.shard(TWO, SECOND).expect("it runs").store().sabotage(sabotage);
+    cluster.shard(TWO, SECOND).expect("it runs").store().disk.sabotage(sabotage);
     register(seed, &mut cluster, SECOND, "second");
     let begun = |cluster: &mut Cluster| {
         cluster.shard(TWO, SECOND).is_some_and(|shard| shard.group().watermarks().applied.0 > 1)

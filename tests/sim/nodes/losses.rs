@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringway::engine::{RejoinError, Rejoining};
 use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
 use ringway::internal::{CoreProbe, rejoin_here};
-use ringway::journal::LogMark;
 use ringway::raft::{Group, GroupRole, Machine};
+use ringway::records::LogMark;
 
 use crate::simulator::disk::Disk;
 use crate::simulator::{Loss, Rng, SimOptions};

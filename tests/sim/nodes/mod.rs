@@ -47,6 +47,7 @@ mod parted;
 mod paused_writes;
 mod placed;
 mod prompt;
+mod ranges;
 mod readers;
 mod recovered;
 mod registrar;

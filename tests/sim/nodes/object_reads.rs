@@ -123,7 +123,7 @@ fn slow_a_read_that_has_begun_outlasts_an_overwrite_or_a_deletion_and_the_loss_o
         let id = object.info().id;
         drop(object);
         let is_freed = |cluster: &mut Cluster| {
-            cluster.shard(WRITER, SHARD).expect("it runs").store().root_of(id).is_none()
+            cluster.shard(WRITER, SHARD).expect("it runs").store().inventory.root_of(id).is_none()
         };
         assert!(cluster.until(secs(20), is_freed)?, "the version goes with its last reader");
         Ok(is_whole)

@@ -129,8 +129,8 @@ async fn files_are_there(
 ) -> Result<(), Violation> {
     for entry in listed {
         let store = shard.store();
-        let places = store.places_of(entry.id, entry.root).map(|(places, _)| places);
-        let places = places.or_else(|| Some(vec![store.place_of_kept(entry.id, entry.root)?]));
+        let places = store.files.places_of(entry.id, entry.root).map(|(places, _)| places);
+        let places = places.or_else(|| Some(vec![store.pins.place_of_kept(entry.id, entry.root)?]));
         let mut is_there = false;
         for place in places.into_iter().flatten() {
             let (folder, name) = place.rsplit_once('/').expect("it is absolute");

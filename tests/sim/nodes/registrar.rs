@@ -2,8 +2,8 @@
 
 use ringway::broken::Broken;
 use ringway::engine::{
-    Change, ChangeError, ChangeOptions, LeaseKind, LeaseMode, LeaseRule, MemberRole, NewSegment,
-    PlacementChange, Shard,
+    Change, ChangeError, ChangeOptions, Engine, LeaseKind, LeaseMode, LeaseRule, MemberRole, NewSegment,
+    PlacementChange, ProblemKind, Shard,
 };
 use ringway::ids::{NodeId, ShardId, UnixNanos};
 use support::seeds::Seeds;
@@ -147,8 +147,8 @@ fn compactor(cluster: &Cluster) -> Option<NodeId> {
 }
 
 /// Founds a cluster with the compactor lease alone. Returns it with the holder.
-fn with_compactor(seed: u64) -> Result<(Cluster, NodeId), Found> {
-    let mut cluster = founded(seed, Shape { has_duties: true, ..three() })?;
+fn with_compactor(seed: u64, shape: Shape) -> Result<(Cluster, NodeId), Found> {
+    let mut cluster = founded(seed, Shape { has_duties: true, ..shape })?;
     let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
     let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
     cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
@@ -163,8 +163,37 @@ fn with_compactor(seed: u64) -> Result<(Cluster, NodeId), Found> {
 #[ignore = "CI tier"]
 fn slow_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
     seeds::campaign(Seeds::all_of(1..=4), |seed| {
-        let (cluster, node) = with_compactor(seed)?;
+        let (cluster, node) = with_compactor(seed, three())?;
         ends_after_its_change(seed, cluster, node, |_| Ok(()))
+    });
+}
+
+/// The node got the end of its session in a snapshot, which has no outcomes. It guessed that its change was not
+/// applied, and registered a file again that had been deleted since.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_change_whose_outcome_is_lost_is_named_and_not_repeated() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let (cluster, node) = with_compactor(seed, Shape { snapshot_entries: 16, ..three() })?;
+        ends_after_its_change(seed, cluster, node, |cluster| {
+            cluster.kill(node, secs(3600));
+            cluster.go_on(secs(15))?;
+            let other = handle(cluster, NodeId(1 + node.0 % 3));
+            for _ in 0..40 {
+                let entry = other.delete("absent", "fills the log", ChangeOptions::default());
+                cluster.answer_of(entry)?.expect("a majority runs");
+            }
+            cluster.kill(node, millis(50));
+            let is_named = |cluster: &mut Cluster| {
+                let problems = cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
+                problems.iter().any(|one| {
+                    one.kind == ProblemKind::ChangeDropped && one.message.contains("may have been applied")
+                })
+            };
+            assert!(cluster.until(secs(30), is_named)?, "seed {seed}");
+            Ok(())
+        })
     });
 }
 
@@ -174,7 +203,7 @@ fn slow_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_mea
 #[ignore = "CI tier"]
 fn slow_a_compaction_that_waits_while_its_node_loses_the_lease_is_refused() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut cluster, node) = with_compactor(seed)?;
+        let (mut cluster, node) = with_compactor(seed, three())?;
         let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|other| *other != node).collect();
         cluster.sim.partition(&[node], &others);
         cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 3000), false);

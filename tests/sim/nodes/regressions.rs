@@ -273,7 +273,7 @@ fn slow_an_origin_without_its_pin_fetches_the_registered_version_beside_the_next
     cluster.seal_bytes(origin, SHARD, "a".to_owned(), &next, true);
     cluster.sim.host(origin).disk.remove(&format!("{ROOT}/shard-0000/.ringway"));
     let holds = |cluster: &mut Cluster| {
-        cluster.shard(origin, SHARD).is_some_and(|shard| shard.store().held().count() == 1)
+        cluster.shard(origin, SHARD).is_some_and(|shard| shard.store().inventory.held().count() == 1)
     };
     assert_eq!(cluster.until(secs(30), holds), Ok(true));
     assert_eq!(cluster.sim.host(origin).disk.file(&file(SHARD, "a")), Some(next.to_vec()));

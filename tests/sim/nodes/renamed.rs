@@ -110,7 +110,8 @@ impl Scene {
                 cluster.sim.host(NODE).disk.file(&file(SHARD, path)).as_ref() == Some(&self.contents[*number])
             };
             let is_idle = cluster.shard(NODE, SHARD).is_some_and(|shard| {
-                shard.store().held().count() == AFTER.len() && shard.store().kept().is_empty()
+                shard.store().inventory.held().count() == AFTER.len()
+                    && shard.store().inventory.kept().is_empty()
             });
             is_idle
                 && AFTER.iter().all(has)
@@ -136,7 +137,7 @@ fn slow_renamed_files_outlive_a_power_cut_at_each_step_of_their_landing() {
             let mut scene = Scene::new(seed * 100 + number, 1)?;
             let left = Rc::new(Cell::new(1 + scene.cluster.sim.draw(2)));
             let counted = Rc::clone(&left);
-            scene.cluster.shard(NODE, SHARD).expect("it runs").store().watch(move |step, side| {
+            scene.cluster.shard(NODE, SHARD).expect("it runs").store().disk.watch(move |step, side| {
                 counted.set(counted.get().saturating_sub(u64::from((step, side) == edge)));
                 // A stopped write keeps its permit, for which a snapshot would wait.
                 let may_stop = step != Step::Written || edge.0 == step;
@@ -228,7 +229,11 @@ fn an_object_that_goes_while_it_waits_for_the_disk_has_its_labels_in_the_trash()
             // The last copy never lands, because its successor is faster.
             let (notes, has_landed) = (String::from_utf8_lossy(&notes), path != "copy-replaced");
             assert_eq!((notes.contains(path), notes.contains(&label)), (has_landed, has_landed), "{path}");
-            assert_eq!(scene.cluster.shard(NODE, SHARD).expect("it runs").store().staged(), [], "{path}");
+            assert_eq!(
+                scene.cluster.shard(NODE, SHARD).expect("it runs").store().staging.staged(),
+                [],
+                "{path}"
+            );
         }
         Ok(())
     });
@@ -243,7 +248,7 @@ fn slow_a_renamed_file_comes_from_the_log_entry_of_its_source() {
         let mut scene = Scene::new(seed, 1)?;
         let (cluster, bytes) = (&mut scene.cluster, content(seed, 3001).to_vec());
         cluster.seal_bytes(NODE, SHARD, "old".to_owned(), &bytes, false);
-        cluster.shard(NODE, SHARD).expect("it runs").store().watch(|_, _| Verdict::Stop);
+        cluster.shard(NODE, SHARD).expect("it runs").store().disk.watch(|_, _| Verdict::Stop);
         scene.commit(Batch::new().register("old"))?;
         scene.cluster.go_on(millis(50))?;
         scene.commit(Batch::new().rename("old", "new"))?;

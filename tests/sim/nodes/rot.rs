@@ -277,7 +277,7 @@ fn slow_an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded
             cluster.sim.fault(node, Rule::new(Fault::Slow(secs(60))).path("inventory").times(u64::MAX));
         let _unanswered = handle.register(NewSegment::at("a"), ChangeOptions::default());
         let holds = |cluster: &Cluster, node| {
-            cluster.shard(node, shard).is_some_and(|one| one.store().held().count() == 1)
+            cluster.shard(node, shard).is_some_and(|one| one.store().inventory.held().count() == 1)
         };
         assert!(cluster.until(secs(10), |cluster| holds(cluster, NodeId(2)))?);
         cluster.power_cut_with(node, Loss::All, millis(100));
@@ -312,7 +312,9 @@ fn slow_an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_re
         cluster.go_on(secs(10))?;
         rules.into_iter().for_each(|rule| cluster.sim.host(node).rules[rule].end());
         let has_all = |cluster: &mut Cluster| {
-            cluster.shard(NodeId(2), shard).is_some_and(|one| one.store().held().count() == paths.len())
+            cluster
+                .shard(NodeId(2), shard)
+                .is_some_and(|one| one.store().inventory.held().count() == paths.len())
         };
         assert!(cluster.until(secs(60), has_all)?, "the files stay with their origin");
         Ok(())

@@ -36,6 +36,10 @@ impl History {
             return Ok(false);
         }
         let files = self.cluster.sim.host(node).disk.paths(&folder(group));
+        // The node has lost this log a moment ago, and the leader has not sent it again yet.
+        if files.is_empty() {
+            return Ok(false);
+        }
         let file = files[self.cluster.sim.draw(files.len() as u64) as usize].clone();
         let Some(what) = self.cluster.damage(node, &file) else { return Ok(false) };
         let while_running = millis(self.cluster.sim.draw(600));

@@ -23,7 +23,7 @@ impl Cluster {
         let machine = shard.group().machine();
         let machine = machine.borrow();
         let all_here = machine.entries(None).all(|entry| shard.store().is_held(entry.id, entry.root));
-        let held = shard.store().held().count();
+        let held = shard.store().inventory.held().count();
         let is_done = all_here
             && held == machine.len()
             && marks.installed == marks.applied
@@ -243,6 +243,7 @@ impl Cluster {
                 let lacks = machine.entries(None).filter(|e| !shard.store().is_held(e.id, e.root));
                 let surplus: Vec<String> = shard
                     .store()
+                    .inventory
                     .held()
                     .filter(|held| machine.entry(&held.id).is_none())
                     .map(|held| held.id.to_string())
@@ -253,7 +254,7 @@ impl Cluster {
                     "\n    {id}: {:?} {:?} held {} of {}, {:?}, lacks {lacks:?}, surplus {surplus:?}",
                     shard.watermarks(),
                     shard.group().watermarks(),
-                    shard.store().held().count(),
+                    shard.store().inventory.held().count(),
                     machine.len(),
                     shard.replication.transfers(9),
                 );

@@ -44,7 +44,7 @@ fn register(seed: u64, cluster: &mut Cluster) {
 }
 
 fn holds(cluster: &Cluster, node: u64) -> bool {
-    cluster.shard(NodeId(node), SHARD).is_some_and(|shard| shard.store().held().count() == 1)
+    cluster.shard(NodeId(node), SHARD).is_some_and(|shard| shard.store().inventory.held().count() == 1)
 }
 
 fn all_hold(cluster: &mut Cluster) -> bool {

@@ -1,6 +1,7 @@
 //! Streams of puts: their pace beside slow, full and failing holders, and what their proposer may conclude.
 
 use ringway::broken::{self, Broken};
+use ringway::cluster::Level;
 use ringway::config::Rates;
 use ringway::engine::ChangeError;
 use ringway::ids::{Nanos, NodeId, ShardId};
@@ -33,8 +34,8 @@ struct Scene {
 
 impl Scene {
     fn new(seed: u64, rates: Rates) -> Result<Self, Found> {
-        let mut cluster =
-            Cluster::new(seed, SimOptions::default(), Shape { has_placement: true, rates, ..three() });
+        let shape = Shape { cores: cores_of(seed), has_placement: true, rates, ..three() };
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.go_on(secs(5))?;
         let writer = cluster.leader_of(SHARD.group()).expect("a leader is elected");
@@ -113,8 +114,43 @@ impl Scene {
     }
 }
 
+/// Returns the number of cores for a scene of streams. With three, no stream runs on its shard's core.
+pub(super) fn cores_of(seed: u64) -> u16 {
+    if seed.is_multiple_of(2) { 3 } else { 1 }
+}
+
 fn handle(cluster: &Cluster, node: NodeId) -> Shard {
     cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists")
+}
+
+#[test]
+fn the_bytes_of_puts_take_turns_on_the_other_cores_from_level_18_on() {
+    for level in [Level::DATED, Level::STREAMS_ON_ANY_CORE] {
+        seeds::campaign(Seeds::all_of(1..=1), |seed| {
+            let shape = Shape { shards: 1, cores: 3, has_placement: true, ..three() };
+            let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+            cluster.hosts.iter_mut().for_each(|host| host.held_at = Some(level));
+            cluster.working = false;
+            cluster.go_on(secs(5))?;
+            let shard = handle(&cluster, NodeId(1));
+            for path in ["a", "b"] {
+                cluster.answer_of(shard.put(path, vec![7; MIB]))?.expect("all nodes run");
+            }
+            cluster.go_on(secs(1))?;
+            // The shard runs on the second core.
+            let expected = if level == Level::DATED { [0, 2, 0] } else { [1, 0, 1] };
+            for node in cluster.nodes() {
+                let status = cluster.host(node).engine().expect("it runs").status();
+                let cores = cluster.answer_of(status)?.expect("it answers").cores;
+                let moved = cores.iter().map(|core| match node {
+                    NodeId(1) => core.transport.payload_bytes_out / 2,
+                    _ => core.transport.payload_bytes_in,
+                });
+                assert_eq!(Vec::from_iter(moved), expected.map(|puts| puts * MIB as u64), "{level}, {node}");
+            }
+            Ok(())
+        });
+    }
 }
 
 /// The flush of the drafts is the first one, and that of the entry the second.

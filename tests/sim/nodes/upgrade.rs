@@ -154,6 +154,6 @@ fn slow_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_the_level_is_raised_without_promises() {
-    let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 3, scene);
+    let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

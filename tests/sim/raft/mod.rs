@@ -1,5 +1,6 @@
 //! Tests of Raft groups in simulation: one, three and five nodes on simulated disks and networks, under faults.
 
+mod barriers;
 mod cluster;
 mod crash;
 mod faults;

@@ -53,6 +53,34 @@ fn the_log_is_purged_after_a_snapshot_and_a_restart_begins_there() {
     }
 }
 
+/// A start went on in a file that had only its head, and wrote no vote there. The purge removed the older file.
+#[test]
+fn the_vote_outlives_a_purge_after_a_full_disk_has_left_a_file_without_a_batch() {
+    let mut cluster = small(1, 3);
+    cluster.converge(secs(5));
+    let follower = NodeId(cluster.leader(secs(5)).0 % 3 + 1);
+    let term = cluster.group(follower).watermarks().term;
+    // Only the head of the next file is written.
+    let full = || Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("log");
+    cluster.sim.fault(follower, full().times(1));
+    cluster.sim.fault(follower, full().skip(1).times(u64::MAX));
+    cluster.propose(b"refused");
+    let group = cluster.group(follower);
+    cluster.sim.run_until(move || group.figures().log.waits_for_room, secs(5));
+    cluster.kill(follower);
+    cluster.sim.clear_faults(follower);
+    cluster.restart(follower);
+    for n in 0..150_u8 {
+        cluster.propose(&[n; 90]);
+    }
+    cluster.converge(secs(10));
+    assert!(cluster.group(follower).figures().purged.index >= LogIndex(30));
+    (1..=3).for_each(|node| cluster.kill(NodeId(node)));
+    cluster.restart(follower);
+    cluster.sim.run_for(Nanos::from_millis(50));
+    assert!(cluster.group(follower).watermarks().term >= term);
+}
+
 /// A follower needs entries that the leader's log has purged. It gets the snapshot and then the entries after it.
 #[cfg(feature = "all-tests")]
 #[test]

@@ -49,7 +49,7 @@ pub struct CoreSide {
 
 /// State of the simulated world.
 pub struct World {
-    pub(super) options: SimOptions,
+    pub options: SimOptions,
     pub(super) rng: Rng,
     pub(super) trace: Trace,
     pub(super) now: Nanos,

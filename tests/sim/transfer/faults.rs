@@ -55,7 +55,7 @@ fn a_file_that_shrinks_while_it_is_sent_out_of_the_page_cache_costs_its_connecti
     rig.sim.host(source).disk.overwrite(&path, &[]);
     rig.sim.run_for(Nanos::from_secs(5));
     assert!(target.stats.failed.get() > 0, "the connection ended in the middle of a chunk");
-    assert_eq!(target.store.held().count(), 1, "the other one is here");
+    assert_eq!(target.store.inventory.held().count(), 1, "the other one is here");
     let shrunk = rig.samples.remove(1);
     assert_eq!(rig.sim.host(rig.target).disk.file(&format!("/data/dest/{}", shrunk.path)), None);
     rig.nothing_wrong_stands();
@@ -207,7 +207,7 @@ fn slow_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
         rig.nothing_wrong_stands();
         rig.sim.restart(target);
         let second = rig.start_target();
-        let held: u64 = second.store.held().map(|held| held.len).sum();
+        let held: u64 = second.store.inventory.held().map(|held| held.len).sum();
         rig.finish(&second);
         let kept = held + second.stats.chunks_reused.get() * CHUNK_BYTES as u64;
         assert_eq!(
@@ -286,7 +286,7 @@ fn slow_a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
     rig.sim.host(target_node).disk.set_capacity("/data", 5 << 20);
     let target = rig.start_target();
     rig.sim.run_for(Nanos::from_secs(20));
-    assert_eq!(target.store.held().count(), 2, "the large one alone waits");
+    assert_eq!(target.store.inventory.held().count(), 2, "the large one alone waits");
     rig.nothing_wrong_stands();
     rig.sim.host(target_node).disk.set_capacity("/data", 1 << 30);
     rig.finish(&target);

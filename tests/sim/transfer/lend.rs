@@ -59,7 +59,7 @@ fn start_with(rig: &mut Rig, helper: Helper) -> Team {
 fn brought(rig: &mut Rig, team: &Team, chunks: u64) {
     let stats = Rc::clone(&team.target.stats);
     rig.sim.run_until(move || stats.chunks_lent.get() >= chunks, Nanos::from_secs(60));
-    assert_eq!(team.target.store.held().count(), 0, "it is in the middle");
+    assert_eq!(team.target.store.inventory.held().count(), 0, "it is in the middle");
 }
 
 fn stands(rig: &Rig) -> bool {
@@ -135,7 +135,7 @@ fn slow_another_core_fetches_a_large_part_of_many_large_segments() {
         let mut rig = Rig::new(seed, &sizes);
         let team = start(&mut rig);
         let store = Rc::clone(&team.target.store);
-        rig.sim.run_until(move || store.held().next().is_some(), Nanos::from_secs(60));
+        rig.sim.run_until(move || store.inventory.held().next().is_some(), Nanos::from_secs(60));
         let stats = &team.target.stats;
         let before = stats.bytes_fetched.get();
         assert!(before < rig.total() / 2, "{before} of {} bytes before the first stood", rig.total());
@@ -309,7 +309,7 @@ fn cut_in_the_middle(seed: u64, sabotage: Sabotage) -> (u64, u64) {
     let mut rig = Rig::new(seed, &[BYTES]);
     let (source, node) = (rig.source, rig.target);
     let first = start(&mut rig);
-    first.target.store.sabotage(sabotage);
+    first.target.store.disk.sabotage(sabotage);
     brought(&mut rig, &first, 1 + seed);
     rig.sim.cut(source, node);
     let stats = Rc::clone(&first.target.stats);
@@ -362,7 +362,7 @@ fn slow_a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
         rig.sim.power_cut_with(node, Loss::All);
         rig.sim.restart(node);
         let second = start(&mut rig);
-        assert_eq!(second.target.store.held().count(), 1, "it is believed");
+        assert_eq!(second.target.store.inventory.held().count(), 1, "it is believed");
         rig.finish(&second.target);
         assert_eq!(second.target.stats.bytes_fetched.get(), 0);
     }
@@ -384,8 +384,11 @@ fn slow_a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_aga
         rig.sim.run_for(Nanos::from_millis(500));
         assert!(team.helper.is_free(), "it knows");
         let (store, want) = (Rc::clone(&team.target.store), rig.want(0));
-        rig.sim.block_on(&core, async move { store.discard_staged(want.id).await.expect("a sound disk") });
-        assert!(team.target.store.staged().is_empty(), "nobody has a claim to it");
+        rig.sim.block_on(
+            &core,
+            async move { store.staging.discard_staged(want.id).await.expect("a sound disk") },
+        );
+        assert!(team.target.store.staging.staged().is_empty(), "nobody has a claim to it");
         let (driver, want) = (Rc::clone(&team.target.driver), rig.want(0));
         assert!(rig.sim.block_on(&core, async move { driver.want(want) }));
         rig.finish(&team.target);

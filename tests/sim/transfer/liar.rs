@@ -80,7 +80,7 @@ fn slow_forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands()
         rig.sim.run_for(Nanos::from_secs(5));
         let lost = target.driver.with_plan(|plan| plan.unavailable().next());
         assert_eq!(lost.map(|lost| lost.failure), Some(Failure::Corrupt), "{what}");
-        assert_eq!(target.store.held().count(), 0, "{what}");
+        assert_eq!(target.store.inventory.held().count(), 0, "{what}");
         rig.nothing_wrong_stands();
     }
 }
@@ -113,7 +113,7 @@ fn slow_a_node_that_sends_a_wrong_share_is_reported_as_corrupt_and_the_rest_come
         assert_eq!(*fetched.done.borrow(), Some(Ok(())), "{what}");
         let told = [(NodeId(9), Told::Asked), (NodeId(9), Told::Failed(Failure::Corrupt))];
         assert_eq!(*fetched.told.borrow(), told, "{what}");
-        assert_eq!(fetched.store.held().count(), 1, "{what}");
+        assert_eq!(fetched.store.inventory.held().count(), 1, "{what}");
         rig.nothing_wrong_stands();
     }
 }

@@ -76,7 +76,7 @@ fn slow_the_same_content_under_several_names_is_fetched_once_and_each_name_lands
         rig.sim.power_cut_with(rig.target, Loss::All);
         rig.sim.restart(rig.target);
         let again = rig.start_target();
-        assert_eq!(again.store.held().count(), 8, "each has a record of its own");
+        assert_eq!(again.store.inventory.held().count(), 8, "each has a record of its own");
         rig.finish(&again);
         assert_eq!(again.stats.bytes_fetched.get(), 0);
     }
@@ -91,7 +91,7 @@ fn content_that_is_held_lands_without_any_source() {
     rig.sim.partition(&[source], &[node]);
     want_rest(&mut rig, &target);
     rig.sim.run_for(Nanos::SECOND);
-    assert_eq!((target.stats.linked.get(), target.store.held().count()), (1, 2));
+    assert_eq!((target.stats.linked.get(), target.store.inventory.held().count()), (1, 2));
     rig.sim.heal();
     rig.finish(&target);
     assert_eq!(target.stats.bytes_fetched.get(), distinct(&rig));
@@ -157,7 +157,7 @@ fn slow_content_whose_file_is_removed_during_the_link_is_still_linked_or_fetched
 
 fn remove(rig: &mut Rig, target: &Target, index: usize) {
     let (core, store, id) = (rig.sim.core(rig.target, 0), Rc::clone(&target.store), rig.want(index).id);
-    rig.sim.block_on(&core, async move { store.remove(id).await.map(drop).expect("a sound disk") });
+    rig.sim.block_on(&core, async move { store.removal.remove(id).await.map(drop).expect("a sound disk") });
 }
 
 #[cfg(feature = "all-tests")]
@@ -205,7 +205,7 @@ fn slow_a_node_that_fails_while_it_links_resumes_and_lands_nothing_unverified() 
         let second = rig.start_target();
         rig.finish(&second);
         again += second.stats.linked.get();
-        assert_eq!(second.store.held().count(), 4);
+        assert_eq!(second.store.inventory.held().count(), 4);
     }
     if seeds.is_complete() {
         assert!(again > 5, "{again} were linked in the second life");
@@ -221,10 +221,10 @@ fn a_segment_that_is_forgotten_while_its_local_content_is_read_does_not_land() {
     rig.sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(5))).on(OpKind::Read).path("file-0").times(2));
     want_rest(&mut rig, &target);
     rig.sim.run_for(Nanos::SECOND);
-    assert_eq!(target.store.held().count(), 1);
+    assert_eq!(target.store.inventory.held().count(), 1);
     rig.sim.core(node, 0).enter(|| target.driver.forget(forgotten.id));
     rig.sim.run_for(Nanos::from_secs(20));
-    assert_eq!((target.stats.linked.get(), target.store.held().count()), (1, 2));
+    assert_eq!((target.stats.linked.get(), target.store.inventory.held().count()), (1, 2));
     assert_eq!(staged(&mut rig), [""; 0]);
 }
 
@@ -240,7 +240,10 @@ fn a_removal_waits_for_the_record_of_a_path_that_was_registered_again_with_its_c
     assert_eq!(target.stats.linked.get(), 0);
     let (core, store) = (rig.sim.core(node, 0), target.store.clone());
     core.enter(|| target.driver.forget(id));
-    rig.sim.block_on(&core, async move { store.remove(id).await }).expect("it is removed");
+    rig.sim.block_on(&core, async move { store.removal.remove(id).await }).expect("it is removed");
     rig.sim.run_for(Nanos::from_secs(10));
-    assert_eq!((target.store.held().count(), rig.sim.host(node).disk.file(&path).is_some()), (0, false));
+    assert_eq!(
+        (target.store.inventory.held().count(), rig.sim.host(node).disk.file(&path).is_some()),
+        (0, false)
+    );
 }

@@ -30,7 +30,7 @@ fn relay(rig: &mut Rig) -> (Peer, Core, Landing) {
         let store = Rc::new(store);
         let begin = async |(want, bytes): &(ringway::segment::Want, Vec<u8>)| {
             let chunks = ChunkList::from(tree(bytes)).verify(want.root).expect("its own");
-            store.begin(want.clone(), chunks).await.expect("new")
+            store.lander.begin(want.clone(), chunks).await.expect("new")
         };
         let second = begin(&samples[1]).await;
         second.write_chunk(0, Buffer::from_bytes(&samples[1].1)).await.0.expect("room");

@@ -33,7 +33,7 @@ fn slow_late_data_of_a_cancelled_segment_counts_as_progress_for_those_after_it()
     let (driver, begun) = (Rc::clone(&target.driver), rig.sim.now());
     rig.sim.run_until(move || driver.with_plan(|plan| plan.is_empty()), LONG);
     let took = rig.sim.now().since(begun);
-    assert_eq!((target.stats.failed.get(), target.store.held().count()), (0, 1));
+    assert_eq!((target.stats.failed.get(), target.store.inventory.held().count()), (0, 1));
     assert!(took > PROGRESS_TIMEOUT, "{took:?}: the large one was never in its way");
 }
 
@@ -104,7 +104,7 @@ fn list(bytes: &[u8]) -> VerifiedChunks {
 
 /// Stages these chunks of a segment.
 async fn stage(store: &Store, want: segment::Want, content: &[u8], present: &[usize]) {
-    let landing = store.begin(want, list(content)).await.expect("room");
+    let landing = store.lander.begin(want, list(content)).await.expect("room");
     for index in present {
         let chunk = Buffer::from_bytes(&content[index * CHUNK_BYTES..][..CHUNK_BYTES]);
         landing.write_chunk(*index as u32, chunk).await.0.expect("room");

@@ -112,7 +112,7 @@ fn a_share_counts_as_load_while_it_is_asked_for_and_one_that_does_not_come_backs
     let chosen = |tried: &[NodeId], now| {
         target.driver.with_sources(|sources| sources.choose(other, SOURCE, tried, now))
     };
-    assert_eq!(target.store.held().count(), 0, "the share is waited for");
+    assert_eq!(target.store.inventory.held().count(), 0, "the share is waited for");
     assert_eq!(chosen(&[], now), Some(SOURCE), "each has one fetch");
     let begun = rig.sim.now();
     rig.finish(&target);

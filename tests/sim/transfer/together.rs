@@ -55,7 +55,7 @@ fn a_small_segment_waits_for_no_large_one() {
     let slow = rig.sim.fault(source, slow);
     let (target, begun) = (rig.start_target(), rig.sim.now());
     let store = Rc::clone(&target.store);
-    rig.sim.run_until(move || store.held().next().is_some(), Nanos::SECOND);
+    rig.sim.run_until(move || store.inventory.held().next().is_some(), Nanos::SECOND);
     let beside = rig.sim.now().since(begun);
     assert!(beside.0 <= 2 * alone.0, "{alone} alone, {beside} beside one that does not come");
     rig.finish(&target);
@@ -71,7 +71,7 @@ fn a_segment_that_the_source_lacks_fails_alone() {
         rig.samples.insert(3, absent);
         let (target, begun) = (rig.start_target(), rig.sim.now());
         let store = Rc::clone(&target.store);
-        rig.sim.run_until(move || store.held().count() == 6, Nanos::SECOND);
+        rig.sim.run_until(move || store.inventory.held().count() == 6, Nanos::SECOND);
         assert!(rig.sim.now().since(begun) < Nanos::SECOND);
         assert_eq!(target.stats.bytes_fetched.get(), 6 * LEAF as u64, "each once");
         let absent = rig.want(3).id;
@@ -90,7 +90,7 @@ fn half_a_batch(seed: u64) -> (Rig, Target) {
     let target = rig.start_target();
     let stats = Rc::clone(&target.stats);
     rig.sim.run_until(move || stats.bytes_fetched.get() >= 8 * LEAF as u64, Nanos::from_secs(60));
-    assert_eq!(target.store.held().count(), 0, "the batch has not come to its end");
+    assert_eq!(target.store.inventory.held().count(), 0, "the batch has not come to its end");
     (rig, target)
 }
 
@@ -105,8 +105,8 @@ fn slow_a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
         core.enter(|| target.driver.forget(forgotten.id));
         let driver = Rc::clone(&target.driver);
         rig.sim.run_until(move || driver.with_plan(|plan| plan.is_empty()), Nanos::from_secs(60));
-        assert_eq!(target.store.held().count(), 15);
-        assert!(!target.store.is_staged(forgotten.id, forgotten.root));
+        assert_eq!(target.store.inventory.held().count(), 15);
+        assert!(!target.store.staging.is_staged(forgotten.id, forgotten.root));
         let path = format!("/data/dest/{}", rig.samples[2].path);
         assert_eq!(rig.sim.host(rig.target).disk.file(&path), None);
     }
@@ -260,9 +260,15 @@ fn a_segment_that_is_forgotten_while_its_batch_is_staged_does_not_land() {
         rig.sim.fault(node, Rule::new(Fault::Slow(Nanos::from_secs(5))).on(OpKind::Write).path("staging"));
         let target = rig.start_target();
         rig.sim.run_for(Nanos::from_secs(2));
-        assert_eq!((target.stats.bytes_fetched.get(), target.store.held().count()), (rig.total(), 0));
+        assert_eq!(
+            (target.stats.bytes_fetched.get(), target.store.inventory.held().count()),
+            (rig.total(), 0)
+        );
         rig.sim.core(node, 0).enter(|| target.driver.forget(forgotten.id));
         rig.sim.run_for(Nanos::from_secs(10));
-        assert_eq!((target.store.held().count(), target.store.staged()), (count - 1, vec![]));
+        assert_eq!(
+            (target.store.inventory.held().count(), target.store.staging.staged()),
+            (count - 1, vec![])
+        );
     }
 }

@@ -3,19 +3,20 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ringway::engine::{
-    ChangeError, CommitError, DirectoryAdapter, DirectoryScanError, Durability, SealRule, SkipReason,
-    block_on,
+    ChangeError, CommitError, DirectoryAdapter, DirectoryScanError, Durability, ProblemKind, SealRule, Shard,
+    SkipReason, block_on,
 };
 use ringway::testing::TestCluster;
 
 use crate::nodes::{patient, seal};
 use support::wait::{PATIENCE, until};
 
-fn paths(shard: &ringway::engine::Shard) -> Vec<(String, u32)> {
+fn paths(shard: &Shard) -> Vec<(String, u32)> {
     let page = shard.segments(None, 1000).wait().expect("a page");
     page.segments.into_iter().map(|segment| (segment.path, segment.version)).collect()
 }
@@ -202,4 +203,102 @@ fn slow_a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() 
     block_on(adapter.commit(&shard, options)).expect("committed").expect("news");
     assert!(adapter.spared().is_empty());
     assert!(paths(&shard).is_empty());
+}
+
+const FETCHED: [&str; 3] = ["a", "cold/b", "hot/c"];
+
+/// Lets the second node fetch files and begin an adapter. Changes its directory while it is stopped.
+fn restarted_after(change: impl FnOnce(&mut TestCluster, &Path)) -> TestCluster {
+    let mut nodes = TestCluster::new(3);
+    FETCHED.iter().for_each(|path| seal(&nodes.shard(1), path, &path.repeat(20_000).into_bytes()));
+    commit_anew(&nodes.shard(1), Durability::Landed(3));
+    commit_anew(&nodes.shard(2), Durability::Committed);
+    let directory = nodes.shard(2).directory().to_owned();
+    nodes.stop(2);
+    change(&mut nodes, &directory);
+    nodes.open(2);
+    nodes
+}
+
+fn commit_anew(shard: &Shard, durability: Durability) {
+    let mut adapter = block_on(DirectoryAdapter::of(shard, SealRule::All)).expect("it runs");
+    block_on(adapter.commit(shard, patient(durability))).expect("no error");
+}
+
+/// Returns the paths that the second node names as removed and back.
+fn returned(nodes: &TestCluster) -> Vec<String> {
+    let problems = nodes.engine(2).problems().into_iter();
+    problems.filter(|one| one.kind == ProblemKind::NotRegistered).filter_map(|one| one.path).collect()
+}
+
+/// The node had no link of the files that it had fetched, took their absence for a loss, and fetched them again.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_fetched_files_that_the_engine_removes_while_the_node_is_stopped_are_deleted() {
+    let nodes = restarted_after(|_, directory| {
+        fs::remove_file(directory.join("a")).expect("removed");
+        fs::remove_dir_all(directory.join("hot")).expect("removed");
+    });
+    let shard = nodes.shard(2);
+    shard.sync(PATIENCE).wait().expect("it has caught up");
+    commit_anew(&shard, Durability::Committed);
+    assert_eq!(paths(&shard), listed(&[("cold/b", 1)]));
+    assert!(!shard.directory().join("a").exists() && !shard.directory().join("hot").exists());
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_an_adapter_deletes_no_fetched_file_of_a_wiped_directory_or_of_a_bare_folder() {
+    for gone in [&FETCHED[..], &["cold/b"]] {
+        let nodes = restarted_after(|_, directory| {
+            gone.iter().for_each(|path| fs::remove_file(directory.join(path)).expect("removed"));
+            fs::write(directory.join("new"), b"x").expect("written");
+        });
+        let shard = nodes.shard(2);
+        commit_anew(&shard, Durability::Committed);
+        shard.sync(PATIENCE).wait().expect("it has caught up");
+        commit_anew(&shard, Durability::Committed);
+        assert_eq!(paths(&shard).len(), 4);
+        until("the files are named", || returned(&nodes) == gone);
+        let kept = shard.restore_missing_files(returned(&nodes), PATIENCE).wait().expect("they are there");
+        assert_eq!(kept.restored, gone);
+        until("the problems end", || returned(&nodes).is_empty());
+    }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_removed_file_comes_back_if_the_engine_of_another_node_has_gone_on_with_it() {
+    let nodes = restarted_after(|nodes, directory| {
+        fs::remove_file(directory.join("a")).expect("removed");
+        seal(&nodes.shard(3), "later", b"x");
+        commit_anew(&nodes.shard(3), Durability::Committed);
+    });
+    let shard = nodes.shard(2);
+    shard.sync(PATIENCE).wait().expect("it has caught up");
+    commit_anew(&shard, Durability::Committed);
+    assert!(shard.directory().join("a").exists() && paths(&shard).len() == 4);
+    until("the file is named", || returned(&nodes) == ["a"]);
+}
+
+/// An adapter that had never committed kept the name of a lost file free, and deleted the file after a failover.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_file_that_a_standby_loses_comes_back() {
+    let mut nodes = TestCluster::new(3);
+    FETCHED.iter().for_each(|path| seal(&nodes.shard(1), path, &path.repeat(20_000).into_bytes()));
+    commit_anew(&nodes.shard(1), Durability::Landed(3));
+    block_on(DirectoryAdapter::of(&nodes.shard(2), SealRule::All)).expect("it runs");
+    let lost = nodes.shard(2).directory().join("a");
+    nodes.stop(2);
+    fs::remove_file(&lost).expect("removed");
+    nodes.open(2);
+    nodes.shard(2).sync(PATIENCE).wait().expect("it has caught up");
+    assert!(lost.exists());
+    commit_anew(&nodes.shard(2), Durability::Committed);
+    assert_eq!(paths(&nodes.shard(2)).len(), 3);
 }

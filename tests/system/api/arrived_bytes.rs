@@ -1,7 +1,7 @@
 //! Tests that an object has the bytes that were written. Its digest was once taken from whatever the disk returned.
 
 use std::fs::{self, File};
-use std::io::{IoSlice, Seek, Write};
+use std::io::{Cursor, IoSlice, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 
 use ringway::testing::TestCluster;
@@ -76,5 +76,36 @@ fn a_new_file_may_be_changed_by_its_writer_only() {
     lent.as_file().write_all_at(b"y", 0).expect("written");
     for (file, bytes) in [(written(), b"abc"), (sought, b"xbc"), (lent, b"ybc")] {
         assert_eq!(stored(&shard, Ok(file.into())).expect("sound"), bytes);
+    }
+}
+
+/// A seek ended the check of a new file, so an engine that patched a header could put rotten bytes on every node.
+#[test]
+fn a_new_file_with_any_seeks_makes_its_object_unless_one_of_its_bits_has_changed() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1).within(PATIENCE);
+    let private = shard.directory().with_file_name(".ringway/checkpoints");
+    for seed in Seeds::all_of(0..24) {
+        let mut chance = Chance(seed / 2);
+        let mut file = shard.create().wait().expect("created");
+        let mut model = Cursor::new(Vec::new());
+        let size = chance.one_of(&[9, 20_000]);
+        for _ in 0..=chance.below(8) {
+            // The place may be inside of the file, at its end, or beyond it.
+            let to = SeekFrom::Start(chance.below(model.get_ref().len() + size) as u64);
+            let count = 1 + chance.below(size);
+            let bytes = chance.bytes(count);
+            file.seek(to).and_then(|_| file.write_all(&bytes)).expect("written");
+            model.seek(to).and_then(|_| model.write_all(&bytes)).expect("written");
+        }
+        let bytes = model.into_inner();
+        let rots = seed % 2 == 1;
+        for name in fs::read_dir(&private).expect("it exists").filter(|_| rots) {
+            let at = chance.below(bytes.len());
+            // The file of an earlier put may go meanwhile.
+            let Ok(found) = File::options().write(true).open(name.expect("listed").path()) else { continue };
+            found.write_all_at(&[bytes[at] ^ 1], at as u64).expect("written");
+        }
+        assert!(stored(&shard, Ok(file.into())) == (!rots).then_some(bytes), "seed {seed}");
     }
 }

@@ -66,7 +66,7 @@ fn a_recovery_keeps_content_that_is_only_in_the_log_or_under_its_old_name() {
     cluster.stop(1);
     fs::remove_file(directory.join("blocked")).expect("removed");
     request.confirmed = true;
-    recover(request, SECRET).expect("recovered");
+    assert_eq!(recover(request, SECRET).expect("recovered").groups[1].missing, []);
     cluster.open(1);
     let has = |path, bytes: &[u8]| fs::read(directory.join(path)).is_ok_and(|found| found == bytes);
     until("both land", || has("blocked/large", LARGE) && has("blocked/small", b"small"));
@@ -93,8 +93,7 @@ fn slow_a_node_that_joins_a_recovery_gives_the_dropped_objects_their_files() {
     };
     confirm(&cluster, 1);
     cluster.open(1);
-    cluster.open(2).left_behind().wait().expect("it runs");
-    cluster.stop(2);
+    cluster.builder(2).open().expect_err("it has changes that the recovery lacks");
     fs::remove_file(&blocked).expect("removed");
     confirm(&cluster, 2);
     assert!(

@@ -125,7 +125,7 @@ fn a_listing_is_one_sorted_version_without_the_files_of_ringway() {
         seal(&shard, path, b"old");
         NewSegment { labels: vec![("kind".to_owned(), "table".to_owned())], ..NewSegment::at(path) }
     };
-    let of_log = ringway::tail::log_path("a", 1);
+    let of_log = ringway::growing_rules::log_path("a", 1);
     change(&shard, names.iter().chain([&of_log]).map(|path| Change::Register(file(path))));
     let (view, label) =
         (shard.current_view().wait().expect("complete"), SegmentFilter::label("kind", "table"));

@@ -40,12 +40,6 @@ fn parted() -> TestCluster {
     nodes
 }
 
-/// Starts a node until it learns of the recovery.
-fn left_behind(nodes: &mut TestCluster, node: usize) {
-    nodes.open(node).left_behind().wait().expect("it runs");
-    nodes.stop(node);
-}
-
 /// Waits until a node's copy has these bytes, without a writer.
 #[track_caller]
 fn has(nodes: &TestCluster, node: usize, path: &str, bytes: &[u8]) {
@@ -65,7 +59,6 @@ fn slow_a_survivor_with_more_appends_joins_only_when_asked_and_keeps_them() {
     nodes.open(1);
     Appender::with(&nodes.shard(1), "wal", b"new;");
     for node in [2, 3] {
-        left_behind(&mut nodes, node);
         let refused = nodes.builder(node).open().expect_err("it has more").to_string();
         assert!(refused.contains("`ringway recover --config FILE` lists them"), "{refused}");
         let listed = recovered(&nodes, node, &[], false);
@@ -95,9 +88,12 @@ fn slow_the_furthest_copy_is_taken_over_from_a_root_whose_log_is_lost() {
     assert_eq!((&listed.groups[1].root, &listed.growing[1].root), (&nodes.root(1), &Some(nodes.root(3))));
     assert!(files(&nodes.root(1).join("shard-0000/.ringway/tails")) == before);
     assert_eq!(recovered(&nodes, 1, &[3], true).growing, listed.growing);
+    // Node 2 cannot reach the recovered node at its start, and learns of the recovery while it runs.
+    let left_behind = nodes.open(2).left_behind();
     nodes.open(1);
     has(&nodes, 1, "later", b"later;");
-    left_behind(&mut nodes, 2);
+    left_behind.wait().expect("it runs");
+    nodes.stop(2);
     nodes.open(2);
     has(&nodes, 2, "later", b"later;");
     Appender::with(&nodes.shard(2), "wal", b"new;");

@@ -76,5 +76,8 @@ fn slow_a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_a
     for index in 4..400 {
         fs::remove_file(source.join(index.to_string())).expect("ours");
     }
+    // A kill leaves staging files. They stayed for good, unless the next import used their names.
+    write(root, "node-1/import/worker-3/99", b"half");
     succeeded(&crate::processes::up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]));
+    assert!(!root.join("node-1/import/worker-3/99").exists());
 }

@@ -105,10 +105,9 @@ fn a_key_without_effect_is_a_warning_and_one_with_effect_is_none() {
 #[test]
 fn every_module_can_have_a_level_and_other_words_are_named() {
     let check = checker();
-    let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src")).expect("the sources");
-    let names = files.map(|file| file.expect("listed").file_name().to_string_lossy().replace(".rs", ""));
+    let released = include_str!("../../tidy/public_api/released_names.txt").lines();
     let all =
-        names.filter(|name| name != "lib" && name != "main").map(|name| format!("ringway::{name}=debug"));
+        released.filter_map(|line| line.strip_prefix("Log target: ")).map(|name| format!("{name}=debug"));
     assert_eq!(
         errors(&check(&format!("log = 'INFO, openraft=warn, {}'", all.collect::<Vec<_>>().join(",")))),
         ""

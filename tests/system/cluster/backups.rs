@@ -111,7 +111,7 @@ fn damage_in_a_backup_is_found_and_never_restored() {
         fleet.register(1, name, PATIENCE).expect("registered");
     }
     let dir = fleet.root.join("backups");
-    assert_eq!(on(&dir, "list", &[]).status.code(), Some(2));
+    assert_eq!(on(&dir, "list", &[]).status.code(), Some(1));
     create(&fleet, 1, &dir, &[]);
     assert_eq!(on(&dir, "check", &[]).status.code(), Some(0));
     let file = kept(&dir).remove(0);
@@ -170,6 +170,23 @@ fn a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without_lo
     assert!(!has_claim());
     succeeded(&on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]));
     assert_eq!(files(&to).into_keys().collect::<Vec<_>>(), ["SHA256SUMS", "shard-0000/a", "shard-0000/b"]);
+}
+
+/// A restore once added its lines to any file of that name.
+#[test]
+fn a_restore_leaves_a_foreign_list_of_digests_alone() {
+    let fleet = Fleet::founded(1);
+    write(&fleet.segments(1), "a", b"a");
+    fleet.register(1, "a", PATIENCE).expect("registered");
+    let place = Place::new();
+    let dir = place.dir.path().join("backups");
+    let to = place.dir.path().join("restored");
+    create(&fleet, 1, &dir, &[]);
+    let foreign = format!("{}  debian.iso\n", "0".repeat(64));
+    write(&to, "SHA256SUMS", foreign.as_bytes());
+    let before = files(&to);
+    refused(&on(&dir, "restore", &["--to", utf8(&to)]), 1, "\"SHA256SUMS\" is not of this backup");
+    assert!(files(&to) == before);
 }
 
 /// The message of a full disk had no path.

@@ -100,7 +100,9 @@ fn fetches(root: &Path, nodes: &Endpoints, content: &[u8]) {
     let output = file.to_str().expect("utf-8");
     assert!(fetch(&["by/hand", "--from", "1500000", "--to", output]).status.success());
     assert_eq!(fs::read(&file).expect("there"), content);
-    for (asked, code) in [(vec!["none"], 2), (vec!["by/hand", "--from", "3000001"], 2)] {
+    let misfit = fetch(&["by/hand", "--from", "2999990", "--to", output]);
+    assert!(errors(&misfit).contains("has 3000000 bytes, and not 2999990"), "{}", errors(&misfit));
+    for (asked, code) in [(vec!["none"], 1), (vec!["by/hand", "--from", "3000001"], 2)] {
         assert_eq!(fetch(&asked).status.code(), Some(code), "{asked:?}");
     }
 }
@@ -151,7 +153,7 @@ fn check_refusals(root: &Path, nodes: &Endpoints, dir: &Path) {
         ([&["register"][..], &to(1), &["--secret-file", other, "x"]].concat(), 4, "secret"),
         ([&["register"][..], &to(1), &good, &["not-there"]].concat(), 1, "not-there"),
         ([&["register"][..], &to(1), &good, &["../../identity"]].concat(), 1, "identity"),
-        ([&["register"][..], &to(1), &good, &["--shard", "9", "x"]].concat(), 2, "no shard 9"),
+        ([&["register"][..], &to(1), &good, &["--shard", "9", "x"]].concat(), 1, "no shard 9"),
         (vec!["status", "--endpoint", &nobody], 6, &nobody),
         ([&["transfer-leader"][..], &to(1), &good, &["--group", "1", "--to", "9"]].concat(), 1, ""),
     ];

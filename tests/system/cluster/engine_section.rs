@@ -43,7 +43,7 @@ fn a_section_is_checked_an_engine_is_suggested_and_a_reload_asks_for_a_restart()
     fleet.start(1);
     fleet.wait("the engine is suggested", |fleet| fleet.log(1).contains("set `engine = \"delta\"`"));
     fleet.all_ready();
-    refused(&fleet.run(1, &["cuts", "wait"]), 2, "no section [register.0] with `engine` or `markers`");
+    refused(&fleet.run(1, &["cuts", "wait"]), 1, "no section [register.0] with `engine` or `markers`");
     assert!(check("engine = 'delta'").status.success());
     assert_eq!(json(&fleet.run(1, &["reload", "-o", "json"]))["needs_restart"][0], "register.0.engine");
 }

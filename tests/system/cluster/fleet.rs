@@ -232,6 +232,15 @@ impl Fleet {
         self.signal(number, libc::SIGCONT);
     }
 
+    /// Returns the resident memory of a node in MiB.
+    #[cfg(feature = "all-tests")]
+    pub fn resident_mib(&self, number: u64) -> u64 {
+        let id = self.processes[index(number)].as_ref().expect("it runs").id();
+        let status = fs::read_to_string(format!("/proc/{id}/status")).expect("it runs");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux tells it");
+        line.trim_end_matches("kB").trim().parse::<u64>().expect("a number") >> 10
+    }
+
     /// Sends a signal to a node.
     pub fn signal(&self, number: u64, signal: i32) {
         self.processes[index(number)].as_ref().expect("it runs").signal(signal);

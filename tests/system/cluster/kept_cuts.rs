@@ -1,20 +1,26 @@
 //! Tests that a large loss reaches the replicas, and that the cut before it is kept whole until somebody decides.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::Value;
 
-use super::cuts::{SECTION, commit, cut, found, hidden, pinned, steer, tree, until_same, with_sections};
+use super::cuts::{
+    SECTION, Tree, commit, cut, found, hidden, pinned, steer, tree, until_same, with_sections,
+};
 use super::fleet::{Fleet, loopback};
 use super::mass_deletion::problems_of;
 use crate::disk::Disk;
 use crate::processes::Place;
-use support::binary::{chmod, content, errors, json, write};
+use support::binary::{
+    chmod, content, errors, exited, files, json, program, refused, succeeded, utf8, write,
+};
 
 /// Gives a directory a folder of three files, with a mode and a link.
-fn fill(directory: &Path, folder: &str, bytes: usize) {
+pub(super) fn fill(directory: &Path, folder: &str, bytes: usize) {
     (1..=3)
         .for_each(|seed| write(directory, &format!("{folder}/{seed}"), &content(seed + bytes as u64, bytes)));
     symlink("1", directory.join(folder).join("link")).expect("made");
@@ -22,7 +28,7 @@ fn fill(directory: &Path, folder: &str, bytes: usize) {
 }
 
 /// Takes a folder out of the first node's directory in one step, and waits for that cut.
-fn lose(fleet: &Fleet, folder: &str) {
+pub(super) fn lose(fleet: &Fleet, folder: &str) {
     let away = fleet.segments(1).with_file_name("away");
     fs::rename(fleet.segments(1).join(folder), &away)
         .and_then(|()| fs::remove_dir_all(away))
@@ -31,10 +37,106 @@ fn lose(fleet: &Fleet, folder: &str) {
 }
 
 /// Returns the first path of each kept cut that a node lists.
-fn kept(fleet: &Fleet, node: u64) -> Vec<Value> {
+pub(super) fn kept(fleet: &Fleet, node: u64) -> Vec<Value> {
     let listed = fleet.run(node, &["deletions", "list", "-o", "json"]);
     let cuts = listed.status.success().then(|| json(&listed)["cuts"].as_array().cloned()).flatten();
     cuts.unwrap_or_default().iter().map(|cut| cut["paths"][0].clone()).collect()
+}
+
+/// Starts one node that keeps a cut with small files and then large ones. Returns the tree of that cut too.
+fn with_kept_cut(root: &Path) -> (Fleet, Tree) {
+    let fleet = found(Fleet::new(root, &loopback(1)), SECTION);
+    fill(&fleet.segments(1), "first", 1000);
+    fill(&fleet.segments(1), "old", 300_000);
+    commit(&fleet, 1, "1");
+    let whole = tree(&fleet.segments(1)).expect("nothing changes it");
+    lose(&fleet, "old");
+    fleet.wait("the cut is kept", |_| kept(&fleet, 1) == ["old/1"]);
+    (fleet, whole)
+}
+
+/// Asserts that each file under a final name has its whole content, and that the large files are missing.
+#[track_caller]
+fn has_only_the_small_files(copy: &Path, whole: &Tree) {
+    let mut found = tree(copy).expect("nothing changes it");
+    found.retain(|path, _| {
+        !path.starts_with(".ringway") && copy.join(path).symlink_metadata().expect("there").is_file()
+    });
+    for (path, file) in &found {
+        assert!(*file == whole[path], "{path} has {} of {} bytes", file.3.len(), whole[path].3.len());
+    }
+    assert_eq!(Vec::from_iter(found.keys()), ["HEAD", "first/1", "first/2", "first/3"]);
+}
+
+/// The copy once wrote straight to the final names. A kill left a truncated file under its real name, and a repetition
+/// refused the directory.
+#[test]
+fn a_killed_copy_of_a_kept_cut_leaves_no_part_of_a_file_and_a_repetition_resumes_it() {
+    let Place { root, dir, .. } = &Place::new();
+    let (fleet, whole) = with_kept_cut(root);
+    let copy = dir.path().join("new/copy");
+    let discard = ["deletions", "discard", "--to", utf8(&copy)];
+    // The kernel kills the command in the middle of the first large file.
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "ulimit -c 0; ulimit -f 100; exec \"$@\"", "sh"]).arg(program()).args(discard);
+    limited.arg("--endpoint").arg(fleet.admin[0].to_string()).arg("--secret-file").arg(&fleet.secret);
+    assert_eq!(limited.output().expect("a shell").status.signal(), Some(libc::SIGXFSZ));
+    has_only_the_small_files(&copy, &whole);
+
+    let first = fs::read(copy.join("first/1")).expect("there");
+    let longer = [&first[..], b"+"].concat();
+    let foreign: [(&str, &[u8]); 6] = [
+        ("notes", b"mine"),
+        (".ringway/notes", b"mine"),
+        ("first/link", b"no link"),
+        ("first/1", &content(9, first.len())),
+        ("first/1", &longer),
+        // A file that ended where a chunk begins made the comparison panic.
+        ("first/1", b""),
+    ];
+    for (path, bytes) in foreign {
+        write(&copy, path, bytes);
+        let before = files(&copy);
+        refused(&fleet.run(1, &discard), 2, &format!("it is not empty, and {path:?} is not from a copy"));
+        assert!(files(&copy) == before, "{path}");
+        fs::remove_file(copy.join(path)).expect("removed");
+    }
+
+    let running = fs::File::open(&copy).expect("there");
+    running.lock().expect("nobody has it");
+    refused(&fleet.run(1, &discard), 1, "another process uses it");
+    drop(running);
+
+    // An engine's directory that has lost files has a part of the cut too.
+    let engine = dir.path().join("engine");
+    write(&engine, "first/1", &first);
+    refused(&fleet.run(1, &["deletions", "discard", "--to", utf8(&engine)]), 2, "it is not empty");
+
+    // The second name keeps a new file from getting the same inode.
+    let witness = dir.path().join("witness");
+    fs::hard_link(copy.join("first/2"), &witness).expect("linked");
+    for _ in 0..2 {
+        assert_eq!(fleet.told(1, &discard)["files"], 7);
+        assert!(tree(&copy).as_ref() == Some(&whole));
+    }
+    assert_eq!(witness.metadata().expect("there").nlink(), 2, "a file that has landed is not written again");
+    assert_eq!(kept(&fleet, 1), ["old/1"]);
+}
+
+#[test]
+fn a_copy_of_a_kept_cut_that_fills_the_disk_is_resumed_when_there_is_room() {
+    let Place { root, dir, .. } = &Place::new();
+    let small = dir.path().join("small");
+    let Some(_disk) = Disk::in_memory(&small, 2048, 1000) else { return };
+    let (fleet, whole) = with_kept_cut(root);
+    let copy = small.join("copy");
+    let discard = ["deletions", "discard", "--to", utf8(&copy)];
+    write(&small, "filler", &vec![1; 1900 << 10]);
+    exited(&fleet.run(1, &discard), 5);
+    has_only_the_small_files(&copy, &whole);
+    fs::remove_file(small.join("filler")).expect("removed");
+    succeeded(&fleet.run(1, &discard));
+    assert!(tree(&copy) == Some(whole));
 }
 
 #[cfg(feature = "all-tests")]

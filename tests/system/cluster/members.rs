@@ -45,7 +45,7 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     succeeded(&told);
     let lines = String::from_utf8_lossy(&told.stdout);
     assert!(lines.lines().count() == 2 && lines.contains("shard 1: up to date with log entry"), "{lines}");
-    refused(&run_at(root, 1, &["sync", "--to", "9", "--shard", "0"]), 2, "node 9 is no member");
+    refused(&run_at(root, 1, &["sync", "--to", "9", "--shard", "0"]), 1, "node 9 is no member");
     until("its record says so too", || {
         let members = ask(&["members", "--endpoint", &admin(root, 3)]);
         let member = &members["members"][3];

@@ -318,7 +318,7 @@ fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_nod
     crate::nodes::back_up_growing(old.as_ref(), &saved);
     let restore =
         |node| run(&["backup", "restore", &old, "--config", &path(&format!("node-{node}/node.toml"))]);
-    assert!(errors(&restore(other)).contains("restore it on one of them"));
+    assert!(errors(&restore(other)).contains("repeat the command on one of them"));
     for node in holders.iter().copied().chain([other]) {
         let done = restore(node);
         assert!(done.status.success(), "node {node}: {}", errors(&done));

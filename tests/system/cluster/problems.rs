@@ -5,7 +5,7 @@ use std::fs;
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::Fleet;
 use crate::processes::{admin, edit_config, reconfigure};
-use support::binary::json;
+use support::binary::{json, refused, run};
 use support::http::request;
 
 /// Returns the kind and the node of each problem in a list.
@@ -90,7 +90,7 @@ fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
     let target = fleet.root.join("precious");
     fs::write(&target, "precious").expect("written");
     let fetched = fleet.run(1, &["fetch", "unknown", "--to", target.to_str().expect("utf-8")]);
-    assert_eq!((fetched.status.code(), fs::read(&target).expect("there")), (Some(2), b"precious".to_vec()));
+    assert_eq!((fetched.status.code(), fs::read(&target).expect("there")), (Some(1), b"precious".to_vec()));
 }
 
 /// A node that was removed while it was down took the others for lost, and advised a recovery of the cluster.
@@ -103,4 +103,28 @@ fn slow_a_node_that_was_removed_while_it_was_down_says_so() {
     fleet.retry("node 3 is removed", 1, &["members", "remove", "--node", "3", "--yes"]);
     fleet.start(3);
     fleet.wait("it says only that", |fleet| own_kinds(fleet, 3) == ["not_a_member null"]);
+}
+
+/// These commands exited with 2, so a script could not tell an absent file from a mistyped flag.
+#[test]
+fn a_thing_that_does_not_exist_is_named_and_is_no_wrong_usage() {
+    let fleet = Fleet::founded(1);
+    for (line, named) in [
+        ("fetch absent", "absent"),
+        ("scrub absent", "absent"),
+        ("repair --restore absent", "absent"),
+        ("cluster remove-growing --yes absent", "absent"),
+        ("cluster accept-loss absent", "absent"),
+        ("segments --shard 7", "shard 7"),
+        ("cluster recover --shard 7", "shard 7"),
+        ("sync --shard 0 --to 9", "node 9"),
+    ] {
+        refused(&fleet.run(1, &Vec::from_iter(line.split(' '))), 1, named);
+    }
+    let [backups, to] = ["backups", "to"].map(|name| fleet.root.join(name).display().to_string());
+    fleet.told(1, &["backup", "create", &backups]);
+    for flag in ["--backup", "--path"] {
+        let restored = run(&["backup", "restore", &backups, "--to", &to, flag, "absent"]);
+        refused(&restored, 1, "absent");
+    }
 }

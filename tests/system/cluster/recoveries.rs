@@ -7,6 +7,7 @@ use crate::processes::{
     Place, admin, ask, config, import_one_shard, is_ready, node, run_at, segments, segments_of, setting,
     start, status_of,
 };
+use crate::s3::store::Store;
 use support::binary::{
     content, copy_tree, errors, files, json, refused, reported, run, succeeded, utf8, write,
 };
@@ -30,14 +31,11 @@ fn recover(root: &Path, node: u64, more: &[&str]) -> Output {
     run(&[&["recover", "--config", utf8(&config(root, node)), "-o", "json"], more].concat())
 }
 
-/// Nodes 2 and 3 have changes that node 1 lacks. They stop when they learn of the recovery, and join the cluster again
+/// Nodes 2 and 3 have changes that node 1 lacks. They refuse to start, and join the cluster again
 /// after `recover --yes`.
 fn join_late(root: &Path) {
-    let mut others = [start(root, 2), start(root, 3)];
-    for (number, other) in (2..).zip(&mut others) {
-        assert_eq!(other.wait().code(), Some(3));
-        let again = node(&config(root, number));
-        assert!(errors(&again).contains("`ringway recover --config FILE` lists them"), "{}", errors(&again));
+    for number in [2, 3] {
+        refused(&node(&config(root, number)), 3, "`ringway recover --config FILE` lists them");
         let listed = recover(root, number, &[]);
         assert_eq!(
             json(&listed)["only_here"][0]["paths"],
@@ -194,4 +192,52 @@ fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
     register(root, 3, "new");
     assert_eq!(manifest(root, 3), ["new", "old"]);
     assert_eq!(founding(), Some(before), "backups of the recovered cluster replace the earlier ones");
+}
+
+/// The report of a survivor without files was that of a complete one. A backup that brought them back then printed
+/// "restored 0 files".
+#[test]
+fn a_recovery_names_the_files_that_the_survivor_lacks_and_a_backup_counts_them() {
+    let mut store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    let lost = Vec::from_iter((10..32).map(|number| format!("data/lost-{number}")));
+    let large = ["data/copied", "data/drafted", "data/here", "data/twin"].map(str::to_owned);
+    for (seed, path) in (1..).zip(lost.iter().chain(&large)) {
+        let seed = if path == "data/twin" { seed - 1 } else { seed };
+        store.done(1, &format!("PUT /{path}"), &content(seed, 20_000));
+    }
+    store.done(1, "PUT /data/logged", b"small");
+    let fleet = &mut store.fleet;
+    fleet.at_rest();
+    let [backups, copy] = ["backups", "copy"].map(|name| fleet.root.join(name));
+    fleet.told(1, &["backup", "create", utf8(&backups)]);
+    fleet.stop(1);
+    let (root, files) = (&fleet.root.clone(), fleet.segments(1));
+    lost.iter().for_each(|path| std::fs::remove_file(files.join(path)).expect("it exists"));
+    let drafts = files.with_file_name(".ringway").join("drafts");
+    copy_tree(&root.join("node-1"), &copy);
+    let draft = copy.join(drafts.strip_prefix(root.join("node-1")).expect("below the root"));
+    write(&draft, "00000000000000ff", &std::fs::read(files.join("data/drafted")).expect("it exists"));
+    for name in ["copied", "drafted", "logged", "twin"] {
+        std::fs::remove_file(files.join("data").join(name)).expect("it exists");
+    }
+
+    let told = run(&["recover", "--config", utf8(&config(root, 1))]);
+    let told = String::from_utf8_lossy(&told.stdout);
+    let wanted = ["node 1 lacks 24 files", "\"data/lost-10\"", "and 4 more", "`ringway backup restore`"];
+    assert!(wanted.iter().all(|words| told.contains(words)), "{told}");
+    refused(&recover(root, 1, &["--yes", "--root", utf8(&root.join("mistyped"))]), 3, "mistyped");
+    let mut missing = Vec::from_iter(lost.iter().map(|path| serde_json::json!({"path": path, "root": null})));
+    missing.push(serde_json::json!({"path": "data/copied", "root": copy}));
+    let done = reported(&recover(root, 1, &["--yes", "--root", utf8(&copy)]));
+    assert_eq!(done["groups"][1]["missing"], serde_json::json!(missing));
+
+    fleet.start(1);
+    for path in ["data/drafted", "data/logged", "data/twin"] {
+        fleet.retry("a file that was not named is there", 1, &["fetch", path]);
+    }
+    let restored = run(&["backup", "restore", utf8(&backups), "--config", utf8(&config(root, 1))]);
+    let told = String::from_utf8_lossy(&restored.stdout);
+    assert!(told.contains("restored 23 files"), "{told}{}", errors(&restored));
+    fleet.all_ready();
 }

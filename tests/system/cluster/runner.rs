@@ -136,7 +136,7 @@ fn slow_the_runner_exits_with_the_code_of_its_engine_whichever_user_it_has() {
     assert_eq!(children(root), 0);
     refused(&run(&["--", "sh", "-c", "kill -9 $$"]), 137, "has ended");
     refused(&run(&["--", "/no/engine"]), 1, "cannot start /no/engine");
-    refused(&run(&["--shard", "1", "--", "true"]), 2, "no section [register.1]");
+    refused(&run(&["--shard", "1", "--", "true"]), 1, "no section [register.1]");
 
     let (copy, secret, nobody) = (dir.path().join("ringway"), dir.path().join("secret"), 65534);
     fs::copy(root.join("secret"), &secret).expect("copied");

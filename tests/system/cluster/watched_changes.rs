@@ -15,13 +15,13 @@ use support::wait::until;
 use super::mass_deletion::{listed, old, problems, steer, watched};
 
 /// Returns the paths that the first node names as not registered.
-fn named(root: &Path) -> Vec<String> {
+pub(super) fn named(root: &Path) -> Vec<String> {
     let all = problems(root, "not_registered");
     all.iter().map(|one| one["path"].as_str().unwrap_or_default().to_owned()).collect()
 }
 
 /// Registers files at the second node, and waits until the first node's watcher has seen them.
-fn register_elsewhere(root: &Path, files: &[(&str, &[u8])]) {
+pub(super) fn register_elsewhere(root: &Path, files: &[(&str, &[u8])]) {
     files.iter().for_each(|(path, bytes)| write(&segments(root, 2), path, bytes));
     until("node 1 has the files", || files.iter().all(|(path, bytes)| has_segment(root, 1, path, bytes)));
     write(&segments(root, 1), "later", b"x");
@@ -29,7 +29,7 @@ fn register_elsewhere(root: &Path, files: &[(&str, &[u8])]) {
 }
 
 /// Starts two nodes that both watch their directories.
-fn two_watchers(root: &Path) -> Vec<Running> {
+pub(super) fn two_watchers(root: &Path) -> Vec<Running> {
     let mut nodes = watched(root, 2, "");
     nodes[1].kill();
     add_config(root, 2, "\n[register.0]\nquiet_seconds = 1\n");
@@ -142,9 +142,9 @@ fn slow_each_change_of_a_file_of_another_node_is_a_problem_until_it_is_undone() 
     ["removed", "restored"].iter().for_each(|name| fs::remove_file(ours.join(name)).expect("removed"));
     until("the other node's deletion has come", || !listed(root).contains(&"deleted".into()));
     until("the changes are named", || {
-        // After a minute, the node fetches a removed file again.
-        let is_changed = |name: &&str| !has_segment(root, 1, name, b"first");
-        named(root) == names[1..].iter().copied().filter(is_changed).collect::<Vec<_>>()
+        let mut named = named(root);
+        named.sort();
+        named == ["overwritten", "removed", "replaced", "restored", "undone", "updated"]
     });
     assert!(names[1..].iter().all(|name| has_segment(root, 2, name, b"first")));
     assert!(has_segment(root, 1, "replaced", b"other"), "the engine's file stays");

@@ -2,9 +2,10 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::{MetadataExt, symlink};
+use std::os::unix::fs::{FileExt, MetadataExt, symlink};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::cuts::{
     SECTION, commit, configure, cut, pinned, set_aside, steer, tree, until_same, with_sections,
@@ -12,7 +13,7 @@ use super::cuts::{
 use super::fleet::Fleet;
 use super::mass_deletion::problems_of;
 use crate::processes::{Place, add_config, config, has_segment};
-use support::binary::{content, errors, files, json, overwrite, run, succeeded, write};
+use support::binary::{content, errors, files, json, overwrite, program, run, succeeded, write};
 
 #[track_caller]
 fn wait_fails(fleet: &Fleet, paths: &[&str], words: &str) {
@@ -45,7 +46,7 @@ fn slow_a_wait_has_open_files_and_unreported_writes_and_names_what_no_cut_has() 
     fleet.while_frozen(1, || {
         open.write_all(b"named").expect("written");
         write(&ours, "log/1", b"open");
-        std::thread::sleep(std::time::Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
         open.write_all(b" and more").expect("written");
     });
     steer(&fleet, 1, &["cuts", "wait", "open", ours.join("log/1").to_str().expect("utf-8")]);
@@ -192,4 +193,111 @@ fn slow_a_survivor_that_lacks_the_data_of_the_last_cut_goes_on_from_its_own() {
     cut(&fleet, 3);
     assert!(tree(&fleet.segments(3)) == whole);
     until_same(&fleet, 3);
+}
+
+/// A replica replaced an appended marker for each cut. A secondary instance of RocksDB went on reading the replaced
+/// file, and missed keys without an error.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_reader_that_holds_an_appended_marker_open_gets_every_further_byte() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = pinned(with_sections(root, "markers = ['LIST-*', 'HEAD']\nappended = ['LIST-*']\n"));
+    let list = fleet.segments(1).join("LIST-1");
+    let mut readers = Vec::new();
+    for round in 0..5 {
+        if round == 3 {
+            fleet.stop(2);
+            fleet.start(2);
+        }
+        let opened = File::options().create(true).append(true).open(&list);
+        opened.and_then(|mut file| file.write_all(&content(round, 3000))).expect("written");
+        cut(&fleet, 1);
+        until_same(&fleet, 1);
+        readers.push(File::open(fleet.segments(2).join("LIST-1")).expect("there"));
+        let whole = fs::read(&list).expect("there");
+        let has_all = |reader: &File| {
+            let mut bytes = vec![0; whole.len()];
+            reader.read_exact_at(&mut bytes, 0).is_ok() && bytes == whole
+        };
+        fleet.wait("every reader has all bytes", |_| readers.iter().all(has_all));
+    }
+    let spares = fleet.segments(2).with_file_name(".ringway/cuts/spares");
+    assert_eq!(files(&spares).len(), 2, "two files take turns");
+    fs::remove_file(list).expect("removed");
+    commit(&fleet, 1, "1");
+    fleet
+        .wait("the spares go with their marker", |_| fs::read_dir(&spares).is_ok_and(|all| all.count() == 0));
+    assert!(set_aside(&fleet, 2).is_empty());
+}
+
+/// The node appended to a marker's former file, which a copy of the replica by `cp -al` shared.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_hard_link_to_the_marker_of_a_replica_keeps_its_bytes() {
+    let Place { root, .. } = &Place::new();
+    let fleet = pinned(with_sections(root, "markers = ['LIST-*', 'HEAD']\nappended = ['LIST-*']\n"));
+    let copy = root.join("copy");
+    for round in 0..4 {
+        let opened = File::options().create(true).append(true).open(fleet.segments(1).join("LIST-1"));
+        opened.and_then(|mut file| file.write_all(&content(round, 3000))).expect("written");
+        cut(&fleet, 1);
+        until_same(&fleet, 1);
+        if round == 0 {
+            fs::hard_link(fleet.segments(2).join("LIST-1"), &copy).expect("linked");
+        }
+    }
+    assert!(fs::read(copy).expect("there") == content(0, 3000), "the copy has changed");
+}
+
+/// Returns a launcher for a process whose host seems to have just started.
+fn after_a_boot() -> Command {
+    let uptime = fs::read_to_string("/proc/uptime").expect("Linux");
+    let (seconds, _) = uptime.split_once('.').expect("a fraction");
+    let mut command = Command::new("unshare");
+    command.args(["--time", &format!("--boottime=-{seconds}")]);
+    command
+}
+
+/// A power cut took the ends of files that the engine had not flushed. The node replicated that commit.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_commit_that_a_power_cut_has_torn_stays_out_of_the_cuts() {
+    if !after_a_boot().arg("true").status().is_ok_and(|status| status.success()) {
+        return support::skip("time namespaces");
+    }
+    let Place { root, .. } = &Place::new();
+    let mut fleet = pinned(with_sections(root, SECTION));
+    let dir = fleet.segments(1);
+    let table = |seed, bytes| [content(seed, bytes), b"PAR1".to_vec()].concat();
+    write(&dir, "0.table", &table(0, 9000));
+    commit(&fleet, 1, "1");
+    until_same(&fleet, 1);
+    fleet.stop(1);
+    let torn = [("1.table", Vec::new()), ("2.table", content(2, 8192)), ("3.table", vec![0; 9004])];
+    // One file ends at a page by chance, and the other one is the first of its kind.
+    let whole = [("4.table", table(4, 8188)), ("empty.flag", Vec::new())];
+    torn.iter().chain(&whole).for_each(|(path, bytes)| write(&dir, path, bytes));
+    write(&dir, "HEAD", b"2");
+    // The new boot is less than a second before the node's start. No marker names a file that was begun after HEAD.
+    std::thread::sleep(Duration::from_millis(100));
+    write(&dir, "orphan.table", b"");
+    std::thread::sleep(Duration::from_millis(1100));
+    let mut rebooted = after_a_boot();
+    rebooted.arg(program()).stdout(Stdio::piped()).stderr(fleet.log_file(1));
+    fleet.start_by(1, &mut rebooted);
+    fleet.retry("the node answers", 1, &["status"]);
+    for (path, _) in &torn {
+        let is_named =
+            |problem: String| problem.contains(path) && problem.contains("a power cut has taken its end");
+        fleet.wait(path, |_| {
+            problems_of(root, 1, "not_registered").iter().any(|one| is_named(one.to_string()))
+        });
+        assert_eq!(fs::read(fleet.segments(2).join("HEAD")).expect("there"), b"1");
+        write(&dir, path, &table(7, 9000));
+    }
+    cut(&fleet, 1);
+    until_same(&fleet, 1);
 }

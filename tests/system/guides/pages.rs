@@ -90,14 +90,14 @@ fn slow_the_guide_to_copies_is_true() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_deployment_is_true() {
-    follow("docs/deployment.md", &[]);
+    follow("docs/deployment.md", &["curl"]);
 }
 
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_guide_to_operation_is_true() {
-    follow("docs/operation.md", &[]);
+    follow("docs/operation.md", &["curl"]);
 }
 
 #[cfg(feature = "all-tests")]

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 
 use ringway::engine::{LogError, LogPosition, ProblemKind, Shard, block_on};
-use ringway::tail::{encode_log_record, log_path};
+use ringway::growing_rules::{encode_log_record, log_path};
 use ringway::testing::TestCluster;
 
 use super::{NAME, START, append, open, options, read, record, replay};

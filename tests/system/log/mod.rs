@@ -14,9 +14,9 @@ use ringway::engine::{
     Certificates, DirectoryAdapter, LeaseKind, LeaseMode, LeaseRule, Log, LogError, LogOptions, LogPosition,
     LogReader, SealRule, SegmentFilter, Shard, TailError, TailOptions, block_on,
 };
+use ringway::growing_rules::{encode_log_end, encode_log_record, log_path};
 use ringway::ids::NodeId;
 use ringway::limits::TAIL_APPENDS_MAX;
-use ringway::tail::{encode_log_end, encode_log_record, log_path};
 use ringway::testing::TestCluster;
 
 use support::binary::{run, succeeded};

@@ -1,4 +1,4 @@
-//! Opens the buckets that levels 15 and 16, commits 5f2e76a0 and 871a7be5, have stored.
+//! Opens the buckets that levels 15 to 18, commits 5f2e76a0, 871a7be5, 24cb590d and cc2c74b7, have stored.
 
 use std::collections::BTreeMap;
 
@@ -93,4 +93,36 @@ fn slow_those_of_level_16_open_whole_and_have_a_past_once_the_level_is_raised() 
     }
     let labelled = request(3, "GET /data/labelled").send(b"");
     HEADERS.iter().for_each(|(name, value)| assert_eq!(labelled.header(name), Some(*value)));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_17_take_large_puts_on_several_cores_before_and_after_the_level_is_raised() {
+    let scene = Unpacked::new(include_bytes!("roots/17/buckets.roots"), 3);
+    let _nodes = nodes(scene.path(), "[cores]\ncount = 3\n");
+    (1..=3).for_each(|node| assert_eq!(listings(node), scene.noted("listings")));
+    done("PUT /data/before", &content("before", 3 << 20));
+    succeeds(scene.path(), &["members", "raise-level"]);
+    done("PUT /data/after", &content("after", 3 << 20));
+    let new = [("data/before", "before", 3 << 20), ("data/after", "after", 3 << 20)];
+    for (key, name, bytes) in KEYS.into_iter().chain(new) {
+        let has_it =
+            |node| request(node, &format!("GET /{key}")).send(b"").succeeded().body == content(name, bytes);
+        assert!((1..=3).all(has_it), "{key}");
+    }
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_18_count_for_a_quota_once_the_level_is_raised() {
+    let scene = Unpacked::new(include_bytes!("roots/18/buckets.roots"), 3);
+    let _nodes = nodes(scene.path(), "");
+    (1..=3).for_each(|node| assert_eq!(listings(node), scene.noted("listings")));
+    succeeds(scene.path(), &["members", "raise-level"]);
+    succeeds(scene.path(), &["key", "add", "team"]);
+    succeeds(scene.path(), &["bucket", "set", "data", "--quota", "1kB"]);
+    // The command's node has applied the quota when it answers.
+    assert_eq!(request(1, "PUT /data/more").send(b"x").error(), "403 QuotaExceeded");
 }

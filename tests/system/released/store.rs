@@ -1,4 +1,4 @@
-//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 to 16 have stored.
+//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 to 18 have stored.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -100,6 +100,20 @@ fn slow_those_of_level_15_go_on_too_and_stream_their_puts_once_the_level_has_ris
 #[ignore = "CI tier"]
 fn slow_those_of_level_16_go_on_too() {
     objects_go_on(&Unpacked::new(include_bytes!("roots/16/store.roots"), 3));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_17_go_on_too() {
+    objects_go_on(&Unpacked::new(include_bytes!("roots/17/store.roots"), 3));
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_18_go_on_too() {
+    objects_go_on(&Unpacked::new(include_bytes!("roots/18/store.roots"), 3));
 }
 
 fn objects_go_on(scene: &Unpacked) -> [Engine; 3] {

@@ -11,7 +11,6 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use tempfile::TempDir;
 
@@ -60,7 +59,6 @@ fn rebind_all(folder: &Path, inodes: &Inodes) {
             Some("identity") => rebind_identity(&path),
             Some("birth") => fs::remove_file(&path).expect("a node writes it again"),
             Some("inventory") => rebind_inventory(&path, inodes),
-            Some("notes") => renew_trash(&path),
             _ if path.is_dir() => rebind_all(&path, inodes),
             _ => (),
         }
@@ -74,24 +72,6 @@ fn rebind_identity(path: &PathBuf) {
     bytes[56..64].copy_from_slice(&inode.to_le_bytes());
     let checksum = crc32fast::hash(&bytes[..64]);
     bytes[64..].copy_from_slice(&checksum.to_le_bytes());
-    fs::write(path, bytes).expect("written in place");
-}
-
-/// Dates each note of a trash to the present, so that its file does not expire (docs/internals/formats.md, 25).
-fn renew_trash(path: &Path) {
-    let now = u64::try_from(UNIX_EPOCH.elapsed().expect("after 1970").as_nanos()).expect("before 2554");
-    let mut bytes = fs::read(path).expect("readable");
-    let mut rest = &mut bytes[..];
-    while !rest.is_empty() {
-        assert!(rest.starts_with(b"RWT1"), "a note");
-        let after_text = |at: usize, _| at + 2 + usize::from(u16::from_le_bytes([rest[at], rest[at + 1]]));
-        let length = (0..=2 * rest[66]).fold(67, after_text);
-        let (frame, behind) = rest.split_at_mut(length + 4);
-        frame[16..24].copy_from_slice(&now.to_le_bytes());
-        let checksum = crc32fast::hash(&frame[..length]);
-        frame[length..].copy_from_slice(&checksum.to_le_bytes());
-        rest = behind;
-    }
     fs::write(path, bytes).expect("written in place");
 }
 

@@ -64,7 +64,7 @@ fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_restore_brings_buckets_back_only_into_the_same_shards() {
+fn slow_a_restore_brings_buckets_back_also_where_other_shards_are_fixed_for_them() {
     let old = Store::found(1, "2");
     for bucket in BUCKETS {
         old.done(1, &format!("PUT /{bucket}"), b"");
@@ -78,17 +78,21 @@ fn slow_a_restore_brings_buckets_back_only_into_the_same_shards() {
     let restore = |to: &Store| {
         run(&["backup", "restore", &backups, "--config", &config(&to.fleet.root, 1).display().to_string()])
     };
-    let (fresh, used) = (Store::found(1, "3"), Store::found(1, "3"));
+    let fresh = Store::found(1, "3");
+    let used = Store::found(1, "3");
     used.done(1, "PUT /early", b"");
-    assert!(errors(&restore(&used)).contains("`s3.shards = [0, 1]`"));
-    assert!(restore(&fresh).status.success());
-    for bucket in BUCKETS {
-        let [before, after] = [&old, &fresh].map(|store| store.done(1, &format!("GET /{bucket}/a/"), b""));
-        assert_eq!(after.text(), bucket);
-        for name in ["etag", "last-modified", "content-type"] {
-            assert_eq!(after.header(name), before.header(name));
+    for new in [&fresh, &used] {
+        let restored = restore(new);
+        assert!(restored.status.success(), "{}", errors(&restored));
+        for bucket in BUCKETS {
+            let [before, after] = [&old, new].map(|store| store.done(1, &format!("GET /{bucket}/a/"), b""));
+            assert_eq!(after.text(), bucket);
+            for name in ["etag", "last-modified", "content-type"] {
+                assert_eq!(after.header(name), before.header(name));
+            }
         }
     }
+    used.done(1, "HEAD /early", b"");
 }
 
 /// Regression test: a node that was busy for 300 ms had no address for the others, and its upload failed with 503.

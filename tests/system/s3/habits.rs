@@ -118,7 +118,7 @@ fn the_message_and_the_log_explain_a_refusal_and_tell_no_secret() {
         let request =
             names[..count].iter().fold(store.request(1, "GET /"), |all, name| all.with(name, "hush"));
         request.send(b"").succeeded();
-        expect(&store, 1, &[("PUT /data?lifecycle=", 501, "PutBucketLifecycleConfiguration")]);
+        expect(&store, 1, &[("PUT /data?policy=", 501, "PutBucketPolicy")]);
     }
     store.fleet.add_to_all("log_requests = true\n");
     assert!(store.fleet.run(1, &["reload"]).status.success());
@@ -139,7 +139,7 @@ fn the_message_and_the_log_explain_a_refusal_and_tell_no_secret() {
         ("x-amz-novel-100", 1),
         ("x-amz-novel-", 100),
         ("only the first 100", 1),
-        ("operation=PutBucketLifecycleConfiguration status=501", 1),
+        ("operation=PutBucketPolicy status=501", 1),
         ("upstream.", 1),
         ("reason=\"GetObject cannot do what the header `x-amz-server-side-encryption-customer-key`", 1),
         ("\nforged", 0),

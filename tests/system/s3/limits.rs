@@ -108,3 +108,19 @@ fn slow_a_node_that_stops_finishes_its_answers() {
     store.fleet.stop(1);
     assert!(reader.join().expect("it ends").expect("it is read").ends_with(&bytes));
 }
+
+/// Regression test: an idle node kept a third of the memory that a burst of connections had taken.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_burst_of_connections_gives_its_memory_back() {
+    let store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    store.done(1, "PUT /data/large", &content(1, 12 << 20));
+    let before = store.fleet.resident_mib(1);
+    let connections = hold(&store, 200, &store.request(1, "GET /data/large").head(b""));
+    store.fleet.wait("the answers wait in memory", |_| store.fleet.resident_mib(1) > before + 500);
+    drop(connections);
+    // A wait that asks the node would make it allocate, and so give memory back.
+    support::wait::until("the memory is back", || store.fleet.resident_mib(1) < before + 100);
+}

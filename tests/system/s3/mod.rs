@@ -7,18 +7,22 @@ mod certificates;
 mod completions;
 mod damage;
 mod elsewhere;
+#[cfg(feature = "all-tests")]
+mod full_disks;
 mod habits;
 mod key_files;
 mod limits;
 mod objects;
 mod operations;
 mod plain_files;
+mod ranges;
 mod reach;
 mod readiness;
 mod repeats;
 mod settings;
 mod stops;
-mod store;
+pub mod store;
+mod teams;
 mod uploads;
 
 #[cfg(feature = "all-tests")]

@@ -51,6 +51,26 @@ fn a_repeated_conditional_copy_tells_its_own_result() {
     assert_eq!((copy(), store.done(1, "GET /data/b", b"").text()), (Vec::new(), "later".to_owned()));
 }
 
+/// The repetition had no tag once another client had replaced the copy, although the source still told it.
+#[test]
+fn a_repeated_copy_that_was_replaced_has_the_tag_of_its_unchanged_source() {
+    let store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    store.done(1, "PUT /data/a", b"first");
+    let copy = || {
+        let request = store.request(1, "PUT /data/b").with("x-amz-copy-source", "data/a");
+        let request = request.with("if-none-match", "*").with("amz-sdk-invocation-id", "one");
+        request.send(b"").succeeded().all("ETag")
+    };
+    let etag = copy();
+    for line in ["PUT /data/b", "DELETE /data/b"] {
+        store.done(1, line, b"later");
+        assert_eq!(copy(), etag, "after {line}");
+    }
+    store.done(1, "PUT /data/a", b"second");
+    assert_eq!(copy(), [""; 0], "the new source says nothing of the copy");
+}
+
 /// An upload at another node outlived its bucket, and was completed into the next one of that name.
 #[cfg(feature = "all-tests")]
 #[test]

@@ -88,7 +88,7 @@ fn an_operator_sees_an_abandoned_file_and_removes_it() {
     succeeded(&ask(&["cluster", "remove-growing", PATH]));
     assert_eq!(following.wait().code(), Some(1));
     assert_eq!(shard.growing_files(PATIENCE).wait(), Ok(Vec::new()));
-    refused(&ask(&["cluster", "remove-growing", PATH]), 2, "has no growing file");
+    refused(&ask(&["cluster", "remove-growing", PATH]), 1, "has no growing file");
 }
 
 #[cfg(feature = "all-tests")]
@@ -135,7 +135,7 @@ fn slow_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {
     let refused_opening = shard.open_tail(PATH, options.within(Duration::from_secs(1))).wait();
     assert!(matches!(refused_opening, Err(TailError::NoQuorum { .. })), "{refused_opening:?}");
     let accept = |path: &str| fleet.run(2, &["cluster", "accept-loss", path]);
-    refused(&accept("other"), 2, "\"other\"");
+    refused(&accept("other"), 1, "\"other\"");
     succeeded(&accept(PATH));
     shard.open_tail(PATH, options.within(PATIENCE)).wait().expect("the loss is accepted");
 }

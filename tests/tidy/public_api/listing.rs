@@ -47,7 +47,7 @@ impl Listing {
     fn module(&mut self, document: &Document, module: &Value, path: &str) {
         for item in document.items(&module["inner"]["module"]["items"]) {
             let imported = &item["inner"]["use"];
-            if path.is_empty() && item["name"] == "internal" {
+            if path.is_empty() && imported["name"] == "internal" {
                 continue;
             }
             if imported["is_glob"] == true {

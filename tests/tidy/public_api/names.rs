@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use support::page::table_in;
 
 use super::header;
+use crate::source::{name_at, words};
 
 pub const RELEASED: &str = "tests/tidy/public_api/released_names.txt";
 
@@ -45,22 +46,29 @@ pub fn all(root: &Path) -> BTreeSet<String> {
         .filter_map(|line| line.strip_prefix("### ringway "))
         .for_each(|name| _ = add("Command", name));
     header::facts(&read("include/ringway.h")).iter().for_each(|fact| _ = add("C", fact));
-    for module in entries(&root.join("src")).filter(|module| logs(module)) {
-        add("Log target", &format!("ringway::{}", module.file_stem().expect("a name").display()));
-    }
+    log_targets(root).iter().for_each(|target| _ = add("Log target", target));
     names
 }
 
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(folder).expect("a folder of the sources").map(|entry| entry.expect("readable").path())
-}
-
-/// Returns whether a module writes to the log.
-fn logs(module: &Path) -> bool {
-    match module.is_dir() {
-        true => entries(module).any(|part| logs(&part)),
-        false => fs::read_to_string(module).is_ok_and(|text| text.contains("tracing::")),
+/// Returns the targets that the calls of the log have, down to the name after `ringway::`.
+fn log_targets(root: &Path) -> BTreeSet<String> {
+    let mut sources = Vec::new();
+    crate::collect(root, &root.join("src"), &mut sources);
+    let mut targets = BTreeSet::new();
+    for source in &sources {
+        let module = source.path.trim_start_matches("src/").trim_start_matches("bin/ringway/");
+        let module = module.split(['/', '.']).next().expect("a name");
+        for at in words(&source.code, "tracing::") {
+            let rest = &source.code[at + "tracing::".len()..];
+            let Some(arguments) = rest[name_at(rest).len()..].strip_prefix("!(") else { continue };
+            let target = match arguments.trim_start().strip_prefix("target: ") {
+                Some(fixed) => fixed.strip_prefix("log_target::").map(|name| name_at(name).to_lowercase()),
+                None => Some(module.to_owned()),
+            };
+            targets.extend(target.map(|name| format!("ringway::{name}")));
+        }
     }
+    targets
 }
 
 /// Splits the line of an argument at its closed list of values, if it has one. Ignores whether the argument is

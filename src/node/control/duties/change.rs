@@ -4,15 +4,15 @@ use super::lead::best_successors;
 use super::member_report::reports;
 use super::offers::{choice, gather_offers};
 use super::send::check_member;
-use crate::cluster::{
-    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Unfit, Way,
-};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::level::reach_level;
 use crate::node::control::question::{commit_current, lease_command};
 use crate::node::state::control::Control;
 use crate::raft::CommandFormat;
-use crate::types::duties::{DutyChange, DutyError, PlanChange};
+use crate::shard::types::duties::{DutyChange, DutyError, PlanChange};
+use crate::state::cluster::{
+    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Unfit, Way,
+};
 use crate::uring::{Core, deadline};
 
 /// Time within which the next writer of a directory has to answer, before the present one stops its engine.
@@ -90,7 +90,8 @@ async fn hand_over(
     to: Option<NodeId>,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    let (group, machine) = (&control.group, control.group.machine());
+    let group = &control.group;
+    let machine = control.group.machine();
     let cut = machine.borrow().cut_shard(lease);
     if let Some(shard) = cut {
         return Box::pin(choose_writer(control, shard, to, until)).await;
@@ -168,7 +169,9 @@ async fn choose_writer(
     to: Option<NodeId>,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    let (group, machine, lease) = (&control.group, control.group.machine(), LeaseId::writer(shard));
+    let group = &control.group;
+    let machine = control.group.machine();
+    let lease = LeaseId::writer(shard);
     let catch_up = || group.read_barrier(until.since(Core::current().now()));
     let refused = |why: String| DutyError::Refused { why };
     let to = match to {
@@ -194,7 +197,8 @@ async fn choose_writer(
 
 /// Returns the shards for buckets. A leader confirms it if there are none.
 pub(crate) async fn bucket_shards(control: &Control, within: Nanos) -> Result<Vec<ShardId>, DutyError> {
-    let (group, machine) = (&control.group, control.group.machine());
+    let group = &control.group;
+    let machine = control.group.machine();
     if machine.borrow().bucket_shards().is_empty() {
         group.read_barrier(within).await.map_err(|_| DutyError::NoLeader { last: group.leader() })?;
     }
@@ -207,12 +211,14 @@ pub(crate) async fn fix_bucket_shards(
     shards: Vec<ShardId>,
     within: Nanos,
 ) -> Result<Vec<ShardId>, DutyError> {
-    let (until, machine) = (Core::current().now().plus(within), control.group.machine());
+    let until = Core::current().now().plus(within);
+    let machine = control.group.machine();
     let fixed = || Some(machine.borrow().bucket_shards().to_vec()).filter(|fixed| !fixed.is_empty());
     if fixed().is_none() {
         reach_level(control, Level::BUCKETS, until).await?;
         // A node that starts tells the cluster its engines' directories at the same time.
-        let (own, assigned) = (control.group.node(), &control.parts.assigned);
+        let own = control.group.node();
+        let assigned = &control.parts.assigned;
         let sections = control.parts.duties.sections();
         let are_told = || {
             let state = machine.borrow();
@@ -239,9 +245,12 @@ pub(crate) async fn fix_bucket_shards(
 
 /// Names a standby as the next writer of a shard with sections, unless one is named. Waits until that has the lease.
 async fn give_way(control: &Control, shard: ShardId, until: Nanos) -> Result<(), DutyError> {
-    let (group, machine, lease) = (&control.group, control.group.machine(), LeaseId::writer(shard));
+    let group = &control.group;
+    let machine = control.group.machine();
+    let lease = LeaseId::writer(shard);
     let offers = gather_offers(&control.duties, |_| true).await;
-    let (seen, holder) = (machine.borrow().lease(lease).epoch, machine.borrow().holder(lease));
+    let seen = machine.borrow().lease(lease).epoch;
+    let holder = machine.borrow().holder(lease);
     let standby = choice(&control.duties, &machine.borrow(), shard, &offers).standby();
     let is_named = machine.borrow().successor(lease).is_some();
     match standby {

@@ -9,16 +9,16 @@
 use std::rc::Rc;
 
 use super::lead::best_successors;
-use crate::cluster::{ClusterState, LeaseChange, LeaseId, LeaseKind, LeaseMode, ReplicaState, Way};
-use crate::ids::{Nanos, ShardId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::ids::{Nanos, ShardId};
+use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::node::control::question::{lease_command, propose_as};
 use crate::node::state::duty_board::{Tenure, lease_at};
 use crate::node::state::duty_keeper::{DutyKeeper, Known};
 use crate::node::state::request::ask_shard;
 use crate::raft::GroupRole;
-use crate::types::duties::ClusterEvent;
-use crate::types::reply::Reply;
+use crate::shard::types::duties::ClusterEvent;
+use crate::shard::types::reply::Reply;
+use crate::state::cluster::{ClusterState, LeaseChange, LeaseId, LeaseKind, LeaseMode, ReplicaState, Way};
 use crate::uring::{Core, Priority, deadline, sleep};
 
 /// Interval between two confirmations of the leases that this node holds.
@@ -61,8 +61,11 @@ pub(super) async fn hold_leases(keeper: Rc<DutyKeeper>) {
 
 /// Notes which leases this node holds. Returns whether it expects to hold another one in a moment.
 fn hold(keeper: &Rc<DutyKeeper>) -> bool {
-    let (core, machine) = (Core::current(), keeper.group.machine());
-    let (now, state, mut known) = (core.now(), machine.borrow(), keeper.holding.known.borrow_mut());
+    let core = Core::current();
+    let machine = keeper.group.machine();
+    let now = core.now();
+    let state = machine.borrow();
+    let mut known = keeper.holding.known.borrow_mut();
     if known.read.0 != state.applied() {
         read_leases(keeper, &state, &mut known, now);
     }
@@ -71,8 +74,8 @@ fn hold(keeper: &Rc<DutyKeeper>) -> bool {
     for shard in keeper.board.sections() {
         let id = LeaseId::writer(shard);
         let Tenure { epoch, is_ours, lasts, .. } = keeper.board.tenure(id);
-        let (is_asked, is_confirmed) =
-            (is_ours && state.successor(id).is_some(), age.is_some_and(|age| age < lasts));
+        let is_asked = is_ours && state.successor(id).is_some();
+        let is_confirmed = age.is_some_and(|age| age < lasts);
         keeper.board.with_section(shard, |section, _| section.follow(epoch, is_asked, is_confirmed, now));
     }
     for kind in LeaseKind::ALL {
@@ -118,7 +121,9 @@ fn read_leases(keeper: &DutyKeeper, state: &ClusterState, known: &mut Known, now
     let sections = keeper.board.sections();
     let mut tenures = Vec::with_capacity(count);
     for id in (0..count).map(lease_at) {
-        let (lease, holder, successor) = (state.lease(id), state.holder(id), state.successor(id));
+        let lease = state.lease(id);
+        let holder = state.holder(id);
+        let successor = state.successor(id);
         let copy = id.shard.map_or(Some(ReplicaState::Present), |shard| state.copy(own, shard));
         let is_ours =
             holder == Some(own) && lease.holder.is_some_and(|one| one.incarnation == keeper.incarnation);
@@ -284,7 +289,8 @@ async fn propose_changes(keeper: &DutyKeeper, changes: Vec<LeaseChange>, what: &
         changes.into_iter().partition(|one| one.lease.shard.is_some());
     let entries = [of_shards].into_iter().chain(of_cluster.into_iter().map(|change| vec![change]));
     for changes in entries.filter(|changes| !changes.is_empty()) {
-        let (count, until) = (changes.len(), Core::current().now().plus(PROPOSE_TIMEOUT));
+        let count = changes.len();
+        let until = Core::current().now().plus(PROPOSE_TIMEOUT);
         let (format, command) = lease_command(changes);
         let outcome = Box::pin(propose_as(&keeper.group, format, &command, until)).await;
         tracing::info!(count, ?outcome, "{what}");

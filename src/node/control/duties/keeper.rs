@@ -16,14 +16,14 @@ use std::sync::Arc;
 use super::hold::{hold_leases, next_lease_look};
 use super::lead::{Leading, lead};
 use super::sections::tell_sections;
-use crate::cluster::{ClusterState, Level, MoveReason, Replica, ReplicaState, ShardReplicas};
-use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::base::ids::{Incarnation, Nanos, NodeId};
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_keeper::{DutyKeeper, Holding, RequestQueue};
 use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{Group, GroupRole};
-use crate::types::duties::ClusterEvent;
-use crate::types::placement::Holders;
+use crate::shard::types::duties::ClusterEvent;
+use crate::shard::types::placement::Holders;
+use crate::state::cluster::{ClusterState, Level, MoveReason, Replica, ReplicaState, ShardReplicas};
 use crate::uring::{Core, Dir, Notify, Priority, deadline};
 
 /// Interval between two looks while no lease is on.
@@ -83,7 +83,8 @@ async fn watch(keeper: Rc<DutyKeeper>) {
         note_placement(&keeper);
         tell_sections(&keeper);
         if role == GroupRole::Leader {
-            let (now, rules) = (Core::current().now(), keeper.parts.health_rules);
+            let now = Core::current().now();
+            let rules = keeper.parts.health_rules;
             Box::pin(lead(&keeper, leading.get_or_insert_with(|| Leading::new(rules, now)))).await;
         } else {
             leading = None;
@@ -136,7 +137,10 @@ fn note_placement(keeper: &DutyKeeper) {
     for (shard, replicas) in now.iter() {
         let known = before.get(shard).unwrap_or(&empty);
         for (node, replica) in replicas.iter().filter(|(node, one)| known.get(*node) != Some(*one)) {
-            let (shard, node, state, reason) = (*shard, *node, replica.state, replica.reason);
+            let shard = *shard;
+            let node = *node;
+            let state = replica.state;
+            let reason = replica.reason;
             let sources = present(replicas);
             keeper.tell(ClusterEvent::ReplicaChanged { shard, node, state, sources, reason });
         }

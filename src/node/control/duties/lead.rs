@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use super::member_report::reports;
 use super::offers::{Writers, lead_writers};
-use crate::cluster::{
+use crate::base::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
+use crate::node::control::question::{MemberReport, commit_as, lease_command};
+use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
+use crate::shard::replica::Attempt;
+use crate::shard::types::duties::ClusterEvent;
+use crate::state::cluster::{
     Candidate, ClusterState, Health, HealthMonitor, HealthRules, LeaseChange, LeaseId, LeaseKind, LeaseSigns,
     Outcome, Step, Way, choose, due,
 };
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
-use crate::node::control::question::{MemberReport, commit_as, lease_command};
-use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
-use crate::replica::Attempt;
-use crate::types::duties::ClusterEvent;
 use crate::uring::Core;
 
 /// Silence after which a member is not asked whether it takes a lease.
@@ -103,7 +103,8 @@ impl Leading {
     fn due(&mut self, state: &ClusterState, id: LeaseId, own: NodeId, now: Nanos) -> Option<Step> {
         let lease = Some(state.lease(id))
             .filter(|lease| lease.is_on() && state.is_separate(id) && state.cut_shard(id).is_none())?;
-        let (holder, successor) = (state.holder(id), state.successor(id));
+        let holder = state.holder(id);
+        let successor = state.successor(id);
         // The leader names a successor only for a holder that is unfit, or in favour of the watcher.
         let is_successor_chosen = id.shard.is_none()
             && successor.is_some_and(|to| !state.has_engine(to, id))
@@ -145,7 +146,8 @@ impl Leading {
         step: Step,
         answers: &Answers,
     ) -> Option<LeaseChange> {
-        let (lease, now) = (state.lease(id), Core::current().now());
+        let lease = state.lease(id);
+        let now = Core::current().now();
         let since = self.seen.get(&id).map_or(now, |seen| seen.epoch.1);
         let avoided = lease.lost_by.filter(|_| now.since(since) < lease.rule.cool_down());
         let best = || {
@@ -200,7 +202,8 @@ pub(super) async fn lead(keeper: &DutyKeeper, leading: &mut Leading) {
     let now = Core::current().now();
     let Some(answered) = keeper.group.answered() else { return };
     for change in leading.monitor.observe(now, &answered) {
-        let (member, health) = (change.node, change.now);
+        let member = change.node;
+        let health = change.now;
         match (change.before, health) {
             (Health::Unknown, Health::Healthy) => {}
             (_, Health::Healthy) => {
@@ -232,7 +235,8 @@ pub(super) async fn lead(keeper: &DutyKeeper, leading: &mut Leading) {
 /// Takes the steps that are due, with one entry for all shards of a kind. The cluster's leases come first and the
 /// writers before the compactors, because each choice counts in the later ones.
 async fn grant_leases(keeper: &DutyKeeper, leading: &mut Leading, now: Nanos) {
-    let (machine, own) = (keeper.group.machine(), keeper.group.node());
+    let machine = keeper.group.machine();
+    let own = keeper.group.node();
     let of_cluster = LeaseKind::ALL.map(|kind| vec![LeaseId::from(kind)]);
     let of_shards = LeaseKind::ALL.map(|kind| machine.borrow().shard_leases(kind).collect::<Vec<_>>());
     if !of_cluster
@@ -261,8 +265,10 @@ async fn grant_leases(keeper: &DutyKeeper, leading: &mut Leading, now: Nanos) {
 
 /// Commits changes of one lease of the cluster, or of the leases of shards.
 pub(super) async fn commit_changes(keeper: &DutyKeeper, changes: Vec<LeaseChange>) {
-    let (LeaseChange { lease, to, way, .. }, count) = (changes[0], changes.len());
-    let (kind, from) = (lease.kind, keeper.group.machine().borrow().holder(lease));
+    let LeaseChange { lease, to, way, .. } = changes[0];
+    let count = changes.len();
+    let kind = lease.kind;
+    let from = keeper.group.machine().borrow().holder(lease);
     if lease.shard.is_none() {
         keeper.tell(ClusterEvent::FailoverStarted { lease: kind, from });
     }

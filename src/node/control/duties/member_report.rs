@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::{GroupId, Nanos, NodeId};
+use crate::base::ids::{GroupId, Nanos, NodeId};
 use crate::node::control::question::{MemberReport, report_of};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_keeper::DutyKeeper;
 use crate::node::state::placement::members_of;
 use crate::node::state::request::read_core;
 use crate::shard::Shard;
-use crate::types::duties::GroupReport;
+use crate::shard::types::duties::GroupReport;
 use crate::uring::{Core, Priority};
 
 /// Time-out of a member's answer.
@@ -75,7 +75,8 @@ fn shard_groups(node: &CoreNode) -> Vec<GroupReport> {
     let group = |shard: Shard| {
         let marks = shard.watermarks();
         let leads = shard.group().live_leader() == Some(node.parts.config.node);
-        let (committed, installed) = (marks.committed.0, marks.installed.0);
+        let committed = marks.committed.0;
+        let installed = marks.installed.0;
         GroupReport { group: shard.id().group().0, leads, committed, installed }
     };
     node.shards.values().map(group).collect()

@@ -8,16 +8,16 @@ use std::collections::BTreeMap;
 
 use super::lead::{ANSWERS_WITHIN, commit_changes};
 use super::member_report::ANSWER_TIMEOUT;
-use crate::cluster::{
-    ClusterState, HealthMonitor, LeaseChange, LeaseId, OfferedDirectory, Offers, ReplicaState, WriterChoice,
-    WriterOffer, WriterSigns,
-};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::wire::decode_value;
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
 use crate::node::state::placement::members_of;
+use crate::state::cluster::{
+    ClusterState, HealthMonitor, LeaseChange, LeaseId, OfferedDirectory, Offers, ReplicaState, WriterChoice,
+    WriterOffer, WriterSigns,
+};
 use crate::uring::{Core, Priority};
-use crate::wire::decode_value;
 
 /// Interval between two looks at the offers.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(200);
@@ -84,7 +84,8 @@ pub(super) async fn lead_writers(
     writers.again = now.plus(LOOK_INTERVAL);
     let offers = gather_offers(keeper, |node| !monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
     let change = |shard| {
-        let (state, lease) = (machine.borrow(), LeaseId::writer(shard));
+        let state = machine.borrow();
+        let lease = LeaseId::writer(shard);
         let mut choice = choice(keeper, &state, shard, &offers);
         writers.observe(&mut choice, monitor, keeper.group.node(), now);
         let (to, way) = choice.due()?;
@@ -112,7 +113,8 @@ pub(super) fn choice<'a>(
 
 /// Returns the offers of this node and of the members that `is_asked`. No node is asked while none has a section.
 pub(super) async fn gather_offers(keeper: &DutyKeeper, is_asked: impl Fn(NodeId) -> bool) -> Offers {
-    let (own, is_used) = (keeper.group.node(), keeper.group.machine().borrow().cut_shards().next().is_some());
+    let own = keeper.group.node();
+    let is_used = keeper.group.machine().borrow().cut_shards().next().is_some();
     let members = members_of(&keeper.group.machine().borrow());
     let others = members.into_iter().filter(|(node, _)| is_used && *node != own && is_asked(*node));
     let ask = |(node, member)| {
@@ -132,7 +134,8 @@ pub(super) async fn gather_offers(keeper: &DutyKeeper, is_asked: impl Fn(NodeId)
     offers
 }
 
-/// Returns the offers of this node. It offers nothing for a copy that it has not opened.
+/// Returns the offers of this node. It offers nothing for a copy that it has not opened. Without a section, it only
+/// tells that it may have files, which a first cut of another node would move to the quarantine.
 pub(crate) fn own_offers(keeper: &DutyKeeper) -> Vec<(ShardId, WriterOffer)> {
     let offer = |shard: ShardId| {
         let copy = keeper.group.machine().borrow().copy(keeper.group.node(), shard);
@@ -140,6 +143,14 @@ pub(crate) fn own_offers(keeper: &DutyKeeper) -> Vec<(ShardId, WriterOffer)> {
         let offer = keeper.board.with_section(shard, |section, _| section.offer);
         (shard, offer.filter(|_| !is_closed).unwrap_or_default())
     };
-    let sections = keeper.board.sections().into_iter();
-    sections.filter(|shard| shard.0 < keeper.parts.config.shards).map(offer).collect()
+    let sections = keeper.board.sections();
+    let followed = |shard: ShardId| {
+        let directory = keeper.board.ask_followed(shard);
+        (directory != OfferedDirectory::Empty)
+            .then_some((shard, WriterOffer { directory, has_runner: false }))
+    };
+    let mut others = Vec::from_iter(keeper.group.machine().borrow().cut_shards());
+    others.retain(|shard| !sections.contains(shard));
+    let own = sections.into_iter().filter(|shard| shard.0 < keeper.parts.config.shards).map(offer);
+    own.chain(others.into_iter().filter_map(followed)).collect()
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::Level;
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
+use crate::base::problems::{Problem, ProblemKind, Received, Severity};
+use crate::base::wire::{DecodeError, decode_value, encode_value};
 use crate::node::control::question::Question;
 use crate::node::state::duty_keeper::DutyKeeper;
-use crate::problems::{Problem, ProblemKind, Received, Severity};
+use crate::state::cluster::Level;
 use crate::uring::{Core, Priority};
-use crate::wire::{DecodeError, decode_value, encode_value};
 
 /// Time-out of a member's answer.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
@@ -43,7 +43,8 @@ pub(super) async fn problems_of(
     keeper: &DutyKeeper,
     nodes: impl Iterator<Item = NodeId>,
 ) -> BTreeMap<NodeId, Vec<Problem>> {
-    let (own, level) = (keeper.group.node(), keeper.group.machine().borrow().level());
+    let own = keeper.group.node();
+    let level = keeper.group.machine().borrow().level();
     let mut members = keeper.group.agreed_members();
     let others = nodes.filter(|node| *node != own && level >= Level::PROBLEMS);
     let ask = |(node, member)| {
@@ -63,7 +64,8 @@ pub(super) async fn problems_of(
 
 /// Returns the answer to `Question::Problems`.
 pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
-    let (mut told, mut bytes) = (Vec::new(), 0);
+    let mut told = Vec::new();
+    let mut bytes = 0;
     let mut rest: Vec<Problem> = Vec::new();
     for problem in problems {
         bytes += problem.message.len() + problem.remedy.len() + problem.path.as_ref().map_or(0, String::len);
@@ -102,7 +104,8 @@ fn decode(bytes: &[u8]) -> Result<Vec<Problem>, DecodeError> {
         .or_else(|_| decode_value(bytes).map(|problems| Answer { severities: Vec::new(), problems }))?;
     let mut severities = severities.iter().map(|name| Severity::named(name));
     let problem = |Told { kind, shard, node, path, message, remedy, seconds, count }| {
-        let (kind, severity) = (ProblemKind::named(&kind), severities.next());
+        let kind = ProblemKind::named(&kind);
+        let severity = severities.next();
         Problem::from(Received { kind, severity, shard, node, path, message, remedy, seconds, count })
     };
     Ok(problems.into_iter().map(problem).collect())
@@ -111,7 +114,7 @@ fn decode(bytes: &[u8]) -> Result<Vec<Problem>, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::ShardId;
+    use crate::base::ids::ShardId;
 
     fn problems(count: u32) -> Vec<Problem> {
         let problem = |number: u32| {

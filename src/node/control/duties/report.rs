@@ -7,12 +7,12 @@ use super::member_report::reports;
 use super::offers::gather_offers;
 use super::problems::problems_of;
 use super::vacancy::{shown_leases, vacancy};
-use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Offers, Role};
-use crate::ids::{GroupId, Nanos, NodeId, ShardId};
+use crate::base::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::node::control::question::MemberReport;
 use crate::node::state::control::{Control, Presence};
 use crate::node::state::duty_keeper::Verdict;
-use crate::types::duties::{ClusterMember, ClusterReport, EngineStats, LeaseStatus};
+use crate::shard::types::duties::{ClusterMember, ClusterReport, EngineStats, LeaseStatus};
+use crate::state::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Offers, Role};
 use crate::uring::Core;
 
 /// Gathers the report. Returns an empty one before the cluster is founded.
@@ -37,7 +37,8 @@ pub(crate) async fn report_cluster(control: &Control) -> ClusterReport {
             is_leader: leader == Some(id),
         };
         let told = problems.remove(&id);
-        let (tells_problems, problems) = (told.is_some(), told.unwrap_or_default());
+        let tells_problems = told.is_some();
+        let problems = told.unwrap_or_default();
         ClusterMember { tells_problems, problems, ..member_of(&state, member, &known, &committed) }
     });
     let members: Vec<ClusterMember> = members.collect();

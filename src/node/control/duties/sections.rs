@@ -3,12 +3,12 @@
 
 use std::rc::Rc;
 
-use crate::cluster::{CommandV11, Level, Outcome, WRITER_PATIENCE};
-use crate::ids::{Nanos, ShardId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::ids::{Nanos, ShardId};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::question::propose_v11;
 use crate::node::state::duty_keeper::DutyKeeper;
-use crate::problems::{Problem, ProblemKind};
+use crate::state::cluster::{CommandV11, Level, Outcome, WRITER_PATIENCE};
 use crate::uring::{Core, Priority, sleep};
 
 /// Pause after this node has told its sections.
@@ -16,8 +16,10 @@ const RETRY: Nanos = Nanos::from_millis(500);
 
 /// Begins to tell the cluster this node's sections, if it knows other ones.
 pub(super) fn tell_sections(keeper: &Rc<DutyKeeper>) {
-    let (node, machine) = (keeper.group.node(), keeper.group.machine());
-    let (state, mut shards) = (machine.borrow(), keeper.board.sections());
+    let node = keeper.group.node();
+    let machine = keeper.group.machine();
+    let state = machine.borrow();
+    let mut shards = keeper.board.sections();
     shards.retain(|shard| {
         shard.0 < keeper.parts.config.shards && state.bucket_shards().binary_search(shard).is_err()
     });
@@ -27,7 +29,8 @@ pub(super) fn tell_sections(keeper: &Rc<DutyKeeper>) {
     if !is_due || keeper.tells_sections.replace(true) {
         return;
     }
-    let (keeper, command) = (Rc::clone(keeper), CommandV11::Sections { node, shards });
+    let keeper = Rc::clone(keeper);
+    let command = CommandV11::Sections { node, shards };
     drop(Core::current().spawn(Priority::Urgent, async move {
         let until = Core::current().now().plus(PROPOSE_TIMEOUT);
         if let Ok(Outcome::Refused(why)) = Box::pin(propose_v11(&keeper.group, &command, until)).await {
@@ -41,8 +44,10 @@ pub(super) fn tell_sections(keeper: &Rc<DutyKeeper>) {
 
 /// Returns a problem for each section of this node that the cluster does not know.
 pub(super) fn untold_sections(keeper: &DutyKeeper) -> Vec<Problem> {
-    let (node, machine) = (keeper.group.node(), keeper.group.machine());
-    let (state, mut shards) = (machine.borrow(), keeper.board.sections());
+    let node = keeper.group.node();
+    let machine = keeper.group.machine();
+    let state = machine.borrow();
+    let mut shards = keeper.board.sections();
     shards.retain(|shard| state.node(node).is_some() && !state.sections(*shard).contains(&node));
     let problem = |shard: ShardId| {
         let (why, remedy) = if shard.0 >= keeper.parts.config.shards {

@@ -1,11 +1,11 @@
 //! Sends requests of this node's engine to the engines of other nodes.
 
-use crate::cluster::Capability;
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::node::control::question::{CAPABILITIES, Question, report_of};
 use crate::node::state::control::Control;
 use crate::raft::CallError;
-use crate::types::duties::SendError;
+use crate::shard::types::duties::SendError;
+use crate::state::cluster::Capability;
 use crate::uring::{Core, sleep};
 
 /// Pause before the second attempt. It doubles with each further one.
@@ -25,7 +25,8 @@ pub(crate) async fn send(
     let until = Core::current().now().plus(within);
     let number = CAPABILITIES.iter().position(|one| *one == work).unwrap_or_default();
     let question = Question::Request { work: number as u8, bytes }.encode();
-    let (mut pause, mut why) = (FIRST_PAUSE, "there is no such node".to_owned());
+    let mut pause = FIRST_PAUSE;
+    let mut why = "there is no such node".to_owned();
     for (attempt, to) in targets.into_iter().enumerate() {
         if attempt > 0 {
             sleep(pause).await;

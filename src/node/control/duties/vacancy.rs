@@ -3,14 +3,14 @@
 use super::hold::unfenced;
 use super::offers::choice;
 use super::sections::untold_sections;
-use crate::cluster::{
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::problems::{Problem, ProblemKind};
+use crate::node::state::duty_keeper::DutyKeeper;
+use crate::raft::GroupRole;
+use crate::state::cluster::{
     ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, NoWriter, Offers, ReplicaState, WriterChoice,
     WriterSigns,
 };
-use crate::ids::{NodeId, ShardId};
-use crate::node::state::duty_keeper::DutyKeeper;
-use crate::problems::{Problem, ProblemKind};
-use crate::raft::GroupRole;
 
 /// Returns the remedy for a lease that no node may hold, with one node as the example.
 fn plan(node: NodeId) -> String {
@@ -139,7 +139,8 @@ pub(crate) fn vacancies(keeper: &DutyKeeper) -> Vec<Problem> {
         }
     }
     if keeper.group.watermarks().role == GroupRole::Leader {
-        let (verdicts, offers) = (keeper.verdicts.borrow(), keeper.offers.borrow());
+        let verdicts = keeper.verdicts.borrow();
+        let offers = keeper.offers.borrow();
         let answers = |node: NodeId| {
             !verdicts.iter().any(|one| one.node == node.0 && one.health > Health::Healthy as u8)
         };

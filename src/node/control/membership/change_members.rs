@@ -4,17 +4,18 @@
 use std::net::SocketAddr;
 
 use super::found::life_of;
-use crate::cluster::{Command, NodeRecord, Outcome, Refusal, Role};
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::node::control::cluster_rpc::{NoOutcome, propose};
 use crate::node::control::duties::change::change_duties;
+use crate::node::control::keys::{has_plain_links, known_keys};
 use crate::node::control::level::check_newcomer;
 use crate::node::control::placing::vacate::{catch_up, member_error, vacate};
 use crate::node::state::control::Control;
 use crate::raft::Member;
-use crate::types::copies::{CopyReport, RemovalOptions};
-use crate::types::duties::{DutyChange, PlanChange};
-use crate::types::members::{MemberError, MemberRole};
+use crate::shard::types::copies::{CopyReport, RemovalOptions};
+use crate::shard::types::duties::{DutyChange, PlanChange};
+use crate::shard::types::members::{MemberError, MemberRole};
+use crate::state::cluster::{Command, NodeRecord, Outcome, Refusal, Role};
 use crate::uring::{Core, deadline};
 
 /// Time for the commit of a removal, if the question about the node's copies has used the time-out up.
@@ -78,6 +79,24 @@ pub(crate) async fn remove_member(
     Ok(report)
 }
 
+/// Refuses a newcomer to which the secrets would travel in plain, unless the operator has allowed that.
+async fn check_link_for_keys(
+    control: &Control,
+    newcomer: SocketAddr,
+    until: Nanos,
+) -> Result<(), MemberError> {
+    if !has_plain_links(control, Some(newcomer)) || control.parts.engine_facts.allows_plain_keys() {
+        return Ok(());
+    }
+    catch_up(control, until).await?;
+    if known_keys(control).by_id.is_empty() {
+        return Ok(());
+    }
+    let why = "the secrets of the cluster's access keys would travel unencrypted; set `tls = \"require\"` on all \
+               nodes, or `s3.plain_beyond_loopback = true` on this one where the network is trusted";
+    Err(MemberError::Refused { why: why.to_owned() })
+}
+
 async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
     // A removal has caught up before it checked the copies, and must not meet a node that was added since.
     let mut is_current = matches!(change, MemberChange::Remove(_));
@@ -104,6 +123,7 @@ async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result
             PlannedChange::Gone(id) => Command::RemoveNode { node: id, seen },
             PlannedChange::Known(record) => Command::SetNode { record, seen },
             PlannedChange::New(id, address, role) => {
+                Box::pin(check_link_for_keys(control, address, until)).await?;
                 control.admission.expect(id, address);
                 let life = life_of(control, id, || address, until).await;
                 let checked = match life {
@@ -118,7 +138,8 @@ async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result
                     continue;
                 }
                 let incarnation = checked.map_err(|why| MemberError::Unreachable { node: id, why })?;
-                let (name, address) = (format!("node-{id}"), address.to_string());
+                let name = format!("node-{id}");
+                let address = address.to_string();
                 let record = NodeRecord { id, name, address, admin_address: None, incarnation, role };
                 Command::SetNode { record, seen }
             }
@@ -198,7 +219,7 @@ fn recorded(role: MemberRole) -> Role {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Incarnation;
+    use crate::base::ids::Incarnation;
 
     fn record(role: Role) -> NodeRecord {
         NodeRecord {
@@ -216,9 +237,11 @@ mod tests {
         let address: SocketAddr = "10.0.0.4:7400".parse().expect("an address");
         let other: SocketAddr = "10.0.0.5:7400".parse().expect("an address");
         let add = |address, role| MemberChange::Add(NodeId(4), address, role);
-        let (voter, non_voter) = (MemberRole::Voter, MemberRole::NonVoter);
+        let voter = MemberRole::Voter;
+        let non_voter = MemberRole::NonVoter;
         let known = |role| Ok(PlannedChange::Known(record(role)));
-        let (nothing, node) = (Ok(PlannedChange::Nothing), NodeId(4));
+        let nothing = Ok(PlannedChange::Nothing);
+        let node = NodeId(4);
         assert_eq!(
             wished(add(address, voter), None),
             Ok(PlannedChange::New(node, address, Role::Promotable))

@@ -5,16 +5,16 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::cluster::{ClusterState, CommandV9, Level};
-use crate::ids::{ClusterId, Incarnation, Nanos, NodeId, ShardId};
-use crate::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{ClusterId, Incarnation, Nanos, NodeId, ShardId};
+use crate::base::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
+use crate::net::transport::{DialError, Peer, RefusedCode};
 use crate::node::control::level::raise_level;
 use crate::node::control::question::commit_as;
 use crate::node::state::control::Control;
 use crate::raft::{CommandFormat, Group, GroupRole, Member};
-use crate::transport::{DialError, Peer, RefusedCode};
-use crate::types::error::BootstrapError;
+use crate::shard::types::error::BootstrapError;
+use crate::state::cluster::{ClusterState, CommandV9, Level};
 use crate::uring::{Core, Priority, deadline, sleep};
 
 /// Pause between attempts to reach a member or a leader.

@@ -11,15 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use crate::cluster::{Command, NodeRecord};
-use crate::ids::{Incarnation, Nanos, NodeId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::ids::{Incarnation, Nanos, NodeId};
+use crate::base::limits::PROPOSE_TIMEOUT;
+use crate::net::transport::Peer;
 use crate::node::control::cluster_rpc::propose;
 use crate::node::state::control::Control;
 use crate::node::state::placement::{Moved, members_of};
 use crate::node::state::request::Request;
 use crate::raft::{GroupRole, Member};
-use crate::transport::Peer;
+use crate::state::cluster::{Command, NodeRecord};
 use crate::uring::{Core, deadline, sleep};
 
 /// Interval between two looks at the members' addresses.

@@ -15,10 +15,9 @@ use std::sync::Arc;
 
 use futures_util::future::select;
 
-use crate::broken::{self, Broken};
-use crate::cluster::{Admission, ClusterState, Command, NodeRecord, ReplicaState, Role, ShardReplicas};
-use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId};
+use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::node::control::placing::lead::away;
 use crate::node::control::placing::progress::ProgressReporter;
 use crate::node::state::admission::{PeerAdmission, Returned};
@@ -26,7 +25,10 @@ use crate::node::state::placement::Placement;
 use crate::node::state::request::{Request, ask_control};
 use crate::raft::{Group, GroupRole, Machine, MemberState, MembersError};
 use crate::shard::Shard;
-use crate::types::reply::NoAnswer;
+use crate::shard::types::reply::NoAnswer;
+use crate::state::cluster::{
+    Admission, ClusterState, Command, NodeRecord, ReplicaState, Role, ShardReplicas,
+};
 use crate::uring::{Core, MailSender, sleep, timeout};
 
 /// Interval between two comparisons.
@@ -72,7 +74,9 @@ pub(crate) async fn reconcile_cluster(group: Group<ClusterState>, admission: Rc<
             wish.filter(|_| may_change)
         };
         if let Some(record) = wish {
-            let (node, incarnation, role) = (record.id, record.incarnation, record.role);
+            let node = record.id;
+            let incarnation = record.incarnation;
+            let role = record.role;
             let seen = group.machine().borrow().nodes_changed();
             let command = Command::SetNode { record, seen }.encode();
             match group.propose(command, PROPOSE_TIMEOUT).await {
@@ -120,7 +124,8 @@ pub(crate) async fn reconcile_shard(
     cluster: MailSender<Request>,
 ) {
     let mut reconciler = MembershipReconciler::default();
-    let (group, mut told) = (shard.id().group(), BTreeSet::new());
+    let group = shard.id().group();
+    let mut told = BTreeSet::new();
     let mut reporter = ProgressReporter::default();
     let has_installed = |node, life, index| shard.copies.has_all_of_voters(node, life, index);
     while let Some(role) = look(shard.group(), reconciler.busy).await {
@@ -406,8 +411,8 @@ fn hands_over<M: Machine>(group: &Group<M>, node: NodeId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Bootstrap, Replicas};
-    use crate::ids::ClusterId;
+    use crate::base::ids::ClusterId;
+    use crate::state::cluster::{Bootstrap, Replicas};
 
     fn record(id: u64, role: Role) -> NodeRecord {
         NodeRecord {
@@ -433,11 +438,13 @@ mod tests {
     /// That retired the living root, and the node was refused for good.
     #[test]
     fn a_root_that_answered_before_the_present_one_was_recorded_is_forgotten() {
-        let (mut state, [known, found, present]) = (founded(), [2, 8, 9].map(|life| Incarnation([life; 16])));
+        let mut state = founded();
+        let [known, found, present] = [2, 8, 9].map(|life| Incarnation([life; 16]));
         let mut returning = BTreeMap::from([(NodeId(2), Returned { known, found })]);
         let record = wish(&state, &BTreeMap::new(), &mut returning).expect("the node has returned");
         assert_eq!(record.incarnation, found);
-        let (record, seen) = (NodeRecord { incarnation: present, ..record }, state.nodes_changed());
+        let record = NodeRecord { incarnation: present, ..record };
+        let seen = state.nodes_changed();
         state.apply(LogIndex(2), &Command::SetNode { record, seen }.encode());
         assert_eq!(wish(&state, &BTreeMap::new(), &mut returning), None);
     }
@@ -445,7 +452,8 @@ mod tests {
     #[test]
     fn a_node_is_recorded_as_voter_only_when_its_current_incarnation_votes() {
         let mut state = founded();
-        let (back, seen) = (record(2, Role::Promotable), state.nodes_changed());
+        let back = record(2, Role::Promotable);
+        let seen = state.nodes_changed();
         state.apply(LogIndex(2), &Command::SetNode { record: back, seen }.encode());
         let wish = |voting: &[(u64, u8)]| {
             let life = |(node, life): &(u64, u8)| (NodeId(*node), Incarnation([*life; 16]));

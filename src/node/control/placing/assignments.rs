@@ -1,14 +1,14 @@
 //! Commits the assignments of an operator, and keeps the assignments that this node has requested equal to its
 //! configuration.
 
-use crate::cluster::{AssignmentCommand, ClusterState, CommandV11, Level, Outcome, Refusal};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
 use crate::node::state::control::Control;
-use crate::problems::{Problem, ProblemKind};
 use crate::raft::Group;
-use crate::types::duties::DutyError;
+use crate::shard::types::duties::DutyError;
+use crate::state::cluster::{AssignmentCommand, ClusterState, CommandV11, Level, Outcome, Refusal};
 use crate::uring::{Core, sleep};
 
 /// Time-out of a request's commit, and of the wait until this node has applied an assignment.
@@ -36,7 +36,8 @@ pub(crate) async fn set_assignment(
 /// Requests and withdraws this node's assignments until the node stops.
 pub(crate) async fn request_assignments(control: &Control) {
     let group = &control.group;
-    let (own, reporter) = (group.node(), control.parts.problems.reporter());
+    let own = group.node();
+    let reporter = control.parts.problems.reporter();
     let configured = &control.parts.assigned;
     let problem = |shard: &ShardId, why: &str, remedy: &str| {
         let message = format!("this node asks to keep the shard, and {why}");
@@ -73,8 +74,8 @@ pub(crate) async fn request_assignments(control: &Control) {
             group.changed().until(|| (group.machine().borrow().applied() != applied).then_some(())).await;
             continue;
         }
-        let (command, until) =
-            (AssignmentCommand::Request { node: own, shards }, Core::current().now().plus(COMMIT_TIMEOUT));
+        let command = AssignmentCommand::Request { node: own, shards };
+        let until = Core::current().now().plus(COMMIT_TIMEOUT);
         if let Err(error) = Box::pin(commit(group, command, until)).await {
             let why = format!("the request has failed: {error}");
             reporter

@@ -5,15 +5,15 @@
 
 use std::cell::Cell;
 
-use crate::cluster::{ClusterState, CommandV6, Level, PlacementRules};
-use crate::ids::{LogIndex, Nanos};
+use crate::base::ids::{LogIndex, Nanos};
 use crate::node::control::level::reach_level;
 use crate::node::control::question::{commit_as, commit_current};
 use crate::node::state::control::Control;
 use crate::raft::{CommandFormat, Group};
-use crate::replica::Attempt;
-use crate::types::duties::DutyError;
-use crate::types::placement::PlacementChange;
+use crate::shard::replica::Attempt;
+use crate::shard::types::duties::DutyError;
+use crate::shard::types::placement::PlacementChange;
+use crate::state::cluster::{ClusterState, CommandV6, Level, PlacementRules};
 use crate::uring::Core;
 
 /// Log index of the latest change of the rules, in a cluster that has never had any.
@@ -59,8 +59,8 @@ pub(crate) async fn set_rules(
     // "A copy on every node" equals the rules of a cluster without any, so the state has not recorded the choice. A
     // leader would replace it with its first rules. Two changes that cancel each other leave a record, and keep a time
     // that another operator sets meanwhile. After a crash between them, a silent node is replaced a second later.
-    let (usual, rules) =
-        (PlacementRules::default().replace_after, || control.group.state().placements().rules());
+    let usual = PlacementRules::default().replace_after;
+    let rules = || control.group.state().placements().rules();
     let with =
         |replace_after_seconds| rules_command(control, PlacementChange { replace_after_seconds, ..change });
     commit_rules(control, &|| with((rules().1 == NEVER).then_some(usual + 1)), until).await?;

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use crate::ids::{Nanos, NodeId, ShardId};
-use crate::problems::{Problem, ProblemKind, ProblemReporter, Problems};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Problems};
 use crate::shard::{CopyVerdict, Obstacle};
 use crate::uring::{Core, Priority};
 
@@ -43,7 +43,8 @@ impl Inquiry {
         match &self.phase {
             Phase::Rests(until) if now < *until => None,
             Phase::Rests(_) => {
-                let (cell, asking) = (Rc::new(Cell::new(None)), Box::pin(ask()));
+                let cell = Rc::new(Cell::new(None));
+                let asking = Box::pin(ask());
                 self.phase = Phase::Asks(now, Rc::clone(&cell));
                 drop(Core::current().spawn(Priority::Urgent, async move {
                     let verdict = asking.await;

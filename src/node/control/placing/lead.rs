@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::change::set_first_rules;
-use crate::cluster::{ClusterState, CommandV6, Conditions, Level};
-use crate::ids::{Nanos, NodeId};
+use crate::base::ids::{Nanos, NodeId};
 use crate::node::control::question::commit_as;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::placing_board::PlacingBoard;
 use crate::raft::{CommandFormat, Group, GroupRole};
+use crate::state::cluster::{ClusterState, CommandV6, Conditions, Level};
 use crate::uring::{Core, sleep};
 
 /// Interval between two looks at the replicas.
@@ -57,7 +57,9 @@ pub(crate) async fn lead_placement(
         board.defer_leaving(&group.machine().borrow(), &conditions, &mut due);
         for changes in due.chunks(CHANGES_MAX) {
             for change in changes {
-                let (shard, node, reason) = (change.shard, change.node, change.reason);
+                let shard = change.shard;
+                let node = change.node;
+                let reason = change.reason;
                 tracing::info!(%shard, %node, %reason, to = ?change.to, "a replica is to change");
             }
             let command = CommandV6::Change { changes: changes.to_vec() }.encode();
@@ -85,7 +87,8 @@ pub(crate) fn away(group: &Group<ClusterState>, begun: Nanos, votes: bool) -> BT
 /// Returns the nodes that have never answered this leader, or not for this time. Returns `None` if this node does not
 /// lead, or was elected too recently to know.
 fn silent(group: &Group<ClusterState>, begun: Nanos, limit: Nanos) -> Option<Vec<NodeId>> {
-    let (answered, now) = (group.answered()?, Core::current().now());
+    let answered = group.answered()?;
+    let now = Core::current().now();
     let is_silent = |node: &NodeId| {
         *node != group.node()
             && answered.get(node).copied().flatten().is_none_or(|last| now.since(last) >= limit)

@@ -8,15 +8,15 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::oversee::{ANSWER_TIMEOUT, Answers};
 use super::question::{MemberShards, PlacingAnswer, PlacingQuestion, ask_member};
-use crate::cluster::{
-    ClusterState, LeaseId, LeaseKind, LedGroup, Level, ReplicaState, Role, ShardReplicas, Stall,
-    spread_leaders,
-};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
 use crate::node::state::control::Control;
 use crate::raft::GroupRole;
 use crate::shard::Shard;
-use crate::types::reply::{NoAnswer, Replier};
+use crate::shard::types::reply::{NoAnswer, Replier};
+use crate::state::cluster::{
+    ClusterState, LeaseId, LeaseKind, LedGroup, Level, ReplicaState, Role, ShardReplicas, Stall,
+    spread_leaders,
+};
 use crate::uring::{Core, sleep};
 
 /// Time for which an imbalance lasts, and a new leader has answered, before a group is handed over.
@@ -164,7 +164,8 @@ pub(crate) async fn offer_lead(shard: Option<Shard>, to: NodeId, replier: Replie
 
 /// Returns whether a voter answers this leader now, and has all entries that were committed a moment ago.
 async fn is_up_to_date(shard: &Shard, node: NodeId) -> bool {
-    let (group, begun) = (shard.group(), Core::current().now());
+    let group = shard.group();
+    let begun = Core::current().now();
     let may_hand_over = || {
         group.watermarks().role == GroupRole::Leader
             && !group.is_changing()

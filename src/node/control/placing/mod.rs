@@ -12,6 +12,7 @@
 //! - `assignments` commits the assignments of an operator, and those that this node requests.
 //! - `oversee` finds out why moves make no progress, and `leaders` spreads the leaders of the shards' groups. Both
 //!   run on the leader of the cluster group, and ask the members by `question`. The `PlacingBoard` keeps the results.
+//! - `room` asks for the disks and relieves nearly full nodes, from level 19 on.
 
 pub(crate) mod assignments;
 pub(crate) mod change;
@@ -22,6 +23,7 @@ pub(crate) mod oversee;
 pub(crate) mod progress;
 pub(super) mod question;
 pub(crate) mod report;
+mod room;
 pub(super) mod survey;
 pub(crate) mod vacate;
 pub(crate) mod waits;

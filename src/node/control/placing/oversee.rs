@@ -2,14 +2,15 @@
 //! learns which shards have no leader and which copies make no progress, and spreads the leaders. The other nodes fetch
 //! its findings, so that every node gives the same reasons for what waits.
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
 use super::leaders::{LeaderSpreader, may_spread};
 use super::question::{MemberShards, PlacingAnswer, PlacingQuestion, ask_member};
-use crate::cluster::{ClusterState, Conditions, Level, ReplicaState, ShardReplicas, Stall};
-use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use super::room::{RoomKeeper, minds_disks};
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::state::control::Control;
 use crate::raft::GroupRole;
+use crate::state::cluster::{ClusterState, Conditions, Level, ReplicaState, ShardReplicas, Stall};
 use crate::uring::{Core, sleep};
 
 /// Interval between two questions while a copy moves, or something is wrong.
@@ -48,23 +49,28 @@ struct Overseer {
     /// bytes that it has fetched.
     idle: Vec<((ShardId, NodeId, LogIndex, u64), Nanos)>,
     leaders: LeaderSpreader,
+    room: RoomKeeper,
 }
 
 /// Oversees the shards while this node leads the cluster, and otherwise fetches the findings, until the node stops.
 pub(crate) async fn oversee_placement(control: &Control) {
-    let (group, board) = (&control.group, &control.placing);
+    let group = &control.group;
+    let board = &control.placing;
     let mut overseer = Overseer::default();
     while !control.is_stopping.get() {
         sleep(BUSY_INTERVAL).await;
         let (is_placed, is_wanted, moves) = {
             let machine = group.machine();
             let state = machine.borrow();
-            let (is_high, shards) = (state.level() >= Level::SHARDS, state.placements().shards());
+            let is_high = state.level() >= Level::SHARDS;
+            let shards = state.placements().shards();
             let moves = shards.values().flatten().any(|(_, one)| one.state != ReplicaState::Present);
             (is_high && !shards.is_empty(), is_high && (!shards.is_empty() || may_spread(&state)), moves)
         };
         if is_wanted && group.watermarks().role == GroupRole::Leader {
-            let is_troubled = board.conditions().is_some_and(|known| known != Conditions::default());
+            let is_troubled = board.conditions().is_some_and(|known| {
+                known.is_troubled() || group.agreed_members().keys().any(|node| known.spaces.awaits(*node))
+            });
             Box::pin(overseer.look(control, moves || is_troubled)).await;
             continue;
         }
@@ -82,13 +88,19 @@ async fn fetch_conditions(control: &Control) -> Option<Conditions> {
     let member = group.agreed_members().remove(&leader)?;
     let answer = ask_member(control, (leader, &member), PlacingQuestion::Conditions, ANSWER_TIMEOUT);
     let PlacingAnswer::Conditions(conditions) = answer.await? else { return None };
-    conditions
+    if !minds_disks(&group.machine().borrow()) {
+        return conditions;
+    }
+    let answer = ask_member(control, (leader, &member), PlacingQuestion::Spaces, ANSWER_TIMEOUT);
+    let PlacingAnswer::Spaces(spaces) = answer.await? else { return None };
+    Some(Conditions { spaces, ..conditions? })
 }
 
 impl Overseer {
     async fn look(&mut self, control: &Control, is_busy: bool) {
         let group = &control.group;
-        let (board, now) = (&control.placing, Core::current().now());
+        let board = &control.placing;
+        let now = Core::current().now();
         let is_busy = is_busy || !self.leaderless.is_empty() || self.leaders.is_busy(now);
         if !is_busy && self.surveyed.is_some_and(|at| now.since(at) < REST_INTERVAL) {
             return;
@@ -101,8 +113,13 @@ impl Overseer {
             let PlacingAnswer::Shards(shards) = answer.await? else { return None };
             Some((*id, shards))
         });
-        let answers = Answers(join_all(asked).await.into_iter().flatten().collect());
-        board.set_surveyed(Some(self.judge(&group.machine().borrow(), &answers, &known)));
+        let (answers, spaces) =
+            join(join_all(asked), Box::pin(self.room.survey(control, &known, ANSWER_TIMEOUT))).await;
+        let answers = Answers(answers.into_iter().flatten().collect());
+        let found = Conditions { spaces, ..self.judge(&group.machine().borrow(), &answers, &known) };
+        board.set_surveyed(Some(found.clone()));
+        Box::pin(self.room.relieve(control, &Conditions { away: known.away, silent: known.silent, ..found }))
+            .await;
         self.leaders.look(control, &answers).await;
     }
 
@@ -114,7 +131,8 @@ impl Overseer {
         found.full.extend(
             known.full.iter().filter(|node| answers.of(**node).is_none() && state.node(**node).is_some()),
         );
-        let (leaderless, idle) = (std::mem::take(&mut self.leaderless), std::mem::take(&mut self.idle));
+        let leaderless = std::mem::take(&mut self.leaderless);
+        let idle = std::mem::take(&mut self.idle);
         // A node that is only slow to answer may be the leader.
         let is_told = |replicas: &ShardReplicas| {
             let is_gone = |node: NodeId| known.is_silent(node) || state.node(node).is_none();

@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::inquiry::Inquiry;
-use crate::cluster::{ClusterState, CommandV6, ReplicaChange, ReplicaState};
-use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::node::control::question::propose_v6;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::Request;
 use crate::raft::Group;
 use crate::shard::{CopyQuestion, Departure, Shard};
+use crate::state::cluster::{ClusterState, CommandV6, ReplicaChange, ReplicaState};
 use crate::uring::{Core, MailSender};
 
 /// Time-out of a report's commit. The reporter repeats it.
@@ -74,7 +74,8 @@ impl Leaver {
             Step::Left(index) => index,
             Step::Departs(_) | Step::Done => return,
         };
-        let (shard, cleared) = (shard.clone(), question.cleared);
+        let shard = shard.clone();
+        let cleared = question.cleared;
         let verdict = self.inquiry.poll(|| async move { shard.copies.ask_about_copy(&question).await });
         self.step = match (self.step, verdict) {
             (Step::Serves, Some(verdict)) if verdict.is_clear() => Step::Departs(verdict.index),
@@ -151,7 +152,10 @@ impl ProgressReporter {
                 | ReplicaState::Leaving
                 | ReplicaState::Deleting => continue,
             };
-            let (shard, node, seen, reason) = (shard.id(), *node, replica.since, replica.reason);
+            let shard = shard.id();
+            let node = *node;
+            let seen = replica.since;
+            let reason = replica.reason;
             changes.push(ReplicaChange { shard, node, seen, to: Some(to), reason });
         }
         changes

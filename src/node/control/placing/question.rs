@@ -8,19 +8,21 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::leaders::{Offer, offer_lead};
-use crate::cluster::{Conditions, Stall};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::problems::ProblemKind;
+use crate::base::wire::{decode_value, encode_value};
 use crate::node::control::question::Question;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{Request, ask, ask_control, read_core};
-use crate::problems::ProblemKind;
 use crate::raft::Member;
 use crate::shard::Shard;
-use crate::types::reply::{NoAnswer, Reply};
+use crate::shard::types::reply::{NoAnswer, Reply};
+use crate::state::cluster::{Conditions, Disk, Spaces, Stall};
 use crate::uring::{Core, MailSender, Priority, timeout};
-use crate::wire::{decode_value, encode_value};
 
+/// Space that a file takes beside its bytes: the rest of its last block, its name and its records.
+const FILE_BYTES: u64 = 4096;
 /// Problems of a node that keep its new replica from becoming complete, each with the reason that the leader is told.
 const STALLS: [(ProblemKind, Stall); 8] = [
     (ProblemKind::DiskFull, Stall::DiskFull),
@@ -44,6 +46,10 @@ pub(crate) enum PlacingQuestion {
     Offer(ShardId, NodeId),
     /// Tells the member that an operator has made it the leader of a shard's group.
     Chosen(ShardId),
+    /// Asks the member for its disk, and for the sizes of its shards. Exists from level 19 on.
+    OwnSpace,
+    /// Asks the cluster's leader for those of all members. Exists from level 19 on.
+    Spaces,
 }
 
 /// Answer of a member.
@@ -54,6 +60,7 @@ pub(crate) enum PlacingAnswer {
     Offer(Offer),
     /// Answer to `Chosen`.
     Noted,
+    Spaces(Spaces),
 }
 
 /// Shards of one member.
@@ -113,10 +120,13 @@ pub(crate) async fn answer_placing(first: &MailSender<Request>, bytes: &[u8]) ->
 
 /// Answers a question on the first core.
 async fn answer(control: &Control, question: PlacingQuestion) -> Result<PlacingAnswer, NoAnswer> {
-    let (board, config) = (&control.placing, &control.parts.config);
+    let board = &control.placing;
+    let config = &control.parts.config;
     Ok(match question {
         PlacingQuestion::Shards => PlacingAnswer::Shards(own_shards(control).await?),
         PlacingQuestion::Conditions => PlacingAnswer::Conditions(board.conditions()),
+        PlacingQuestion::OwnSpace => PlacingAnswer::Spaces(Box::pin(own_space(control)).await?),
+        PlacingQuestion::Spaces => PlacingAnswer::Spaces(board.conditions().unwrap_or_default().spaces),
         PlacingQuestion::Offer(shard, _) | PlacingQuestion::Chosen(shard) if shard.0 >= config.shards => {
             PlacingAnswer::Offer(Offer::Declined)
         }
@@ -140,7 +150,8 @@ async fn answer(control: &Control, question: PlacingQuestion) -> Result<PlacingA
 /// Returns the state of the shards that are open on one core.
 fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
     let state = |shard: Shard| {
-        let (marks, fetched) = (shard.watermarks(), shard.stats().bytes_fetched.get());
+        let marks = shard.watermarks();
+        let fetched = shard.stats().bytes_fetched.get();
         let leads = shard.group().live_leader() == Some(node.parts.config.node);
         let fetches = marks.installed < marks.committed;
         (shard.id(), MemberShard { is_open: true, leads, fetches, fetched, ..MemberShard::default() })
@@ -159,7 +170,8 @@ async fn own_shards(control: &Control) -> Result<MemberShards, NoAnswer> {
     for chosen in control.placing.chosen(|shard| shards[shard.0 as usize].leads) {
         shards[chosen.0 as usize].is_chosen = true;
     }
-    let (mut is_full, mut lost) = (false, Vec::new());
+    let mut is_full = false;
+    let mut lost = Vec::new();
     for problem in control.parts.problems.list() {
         lost.extend(problem.node.filter(|_| problem.kind == ProblemKind::MemberLost).map(NodeId));
         let Some((_, stall)) = STALLS.into_iter().find(|(kind, _)| *kind == problem.kind) else { continue };
@@ -169,6 +181,35 @@ async fn own_shards(control: &Control) -> Result<MemberShards, NoAnswer> {
         }
     }
     Ok(MemberShards { is_full, lost, shards })
+}
+
+/// Returns this node's disk, and the sizes of the shards that it has open.
+async fn own_space(control: &Control) -> Result<Spaces, NoAnswer> {
+    let config = &control.parts.config;
+    let mut sizes = vec![0; config.shards as usize];
+    for core in &control.parts.cores {
+        for (id, size) in read_core(core, shard_sizes).await? {
+            sizes[id.0 as usize] = size;
+        }
+    }
+    let device = control.duties.root.stat().await.map_or(0, |stat| stat.device);
+    let trash = move |node: &CoreNode| node.trash.as_ref().map_or(0, |trash| trash.index().bytes_on(device));
+    let trashed = read_core(&control.parts.cores[0], trash).await?;
+    let (total, available) =
+        control.duties.root.space().await.map_or((0, 0), |space| (space.total, space.available));
+    let used = total.saturating_sub(available).saturating_sub(trashed);
+    let disk = Disk { total, used, apart: config.segments.keys().copied().collect() };
+    Ok(Spaces { disks: vec![(config.node, disk)], sizes })
+}
+
+fn shard_sizes(node: &CoreNode) -> Vec<(ShardId, u64)> {
+    let size = |shard: Shard| {
+        let manifest = shard.replica.manifest();
+        // The folder counts as a file, so an empty shard differs from one that is not open.
+        let files = manifest.len() as u64 + 1;
+        (shard.id(), manifest.bytes_total().saturating_add(files * FILE_BYTES))
+    };
+    node.shards.values().map(size).collect()
 }
 
 #[cfg(test)]
@@ -191,6 +232,7 @@ mod tests {
                 ..Conditions::default()
             })),
             PlacingAnswer::Offer(Offer::Failed),
+            PlacingAnswer::Spaces(Spaces { disks: vec![(NodeId(1), Disk::default())], sizes: vec![7] }),
         ];
         for answer in answers {
             let bytes = encode_value(&answer).to_vec();

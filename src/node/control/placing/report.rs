@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::change::rules_command;
-use crate::cluster::{Assignment, ClusterState, CommandV6, Conditions, ReplicaState, Role, Targets};
-use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::state::control::Control;
-use crate::types::placement::{
+use crate::shard::types::placement::{
     PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
 };
+use crate::state::cluster::{Assignment, ClusterState, CommandV6, Conditions, ReplicaState, Role, Targets};
 use crate::uring::Core;
 
 /// Returns the report. With a change, its plan has the moves that would follow from the change.
@@ -83,7 +83,8 @@ fn plan(state: &ClusterState, targets: &Targets) -> Vec<PlannedMove> {
 /// Returns the conditions that the cluster's leader has observed. Without them, this node's connections decide.
 pub(crate) fn conditions(control: &Control, state: &ClusterState) -> Conditions {
     control.placing.conditions().unwrap_or_else(|| {
-        let (now, heard) = (Core::current().now(), control.heard.borrow());
+        let now = Core::current().now();
+        let heard = control.heard.borrow();
         let unheard = |limit: Nanos| {
             let unheard = heard.iter().filter(|(_, one)| !one.is_heard && now.since(one.since) >= limit);
             unheard.map(|(node, _)| *node).collect()

@@ -7,19 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 
-use crate::cluster::{Level, ReplicaState};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::base::ids::{Nanos, NodeId, ShardId};
+use crate::base::wire::{decode_value, encode_value};
 use crate::node::control::question::ask_about_copy;
 use crate::node::state::control::Control;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::ask_shard;
+use crate::shard::types::copies::{CopyReport, FileAtRisk};
+use crate::shard::types::members::MemberError;
+use crate::shard::types::reply::{NoAnswer, Reply};
 use crate::shard::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
-use crate::types::copies::{CopyReport, FileAtRisk};
-use crate::types::members::MemberError;
-use crate::types::reply::{NoAnswer, Reply};
+use crate::state::cluster::{Level, ReplicaState};
 use crate::uring::{Core, sleep};
-use crate::wire::{decode_value, encode_value};
 
 /// Number of shards that are asked at a time.
 const SHARDS_AT_A_TIME: usize = 32;
@@ -113,7 +113,8 @@ impl Survey<'_> {
     }
 
     async fn find(&self, placement: &Placement, shard: ShardId, living: &BTreeSet<NodeId>) -> Finding {
-        let (parts, leaving) = (&self.control.parts, self.question.node);
+        let parts = &self.control.parts;
+        let leaving = self.question.node;
         let is_dead = self.question.departure == Departure::Dead;
         if !placement.runs(leaving, shard) {
             let deletes = placement.replica(leaving, shard).is_some() && !is_dead;
@@ -172,7 +173,8 @@ impl Survey<'_> {
 
 /// Adds files to a list of a report. Returns the number of those that stay unnamed.
 fn name(list: &mut Vec<FileAtRisk>, shard: ShardId, files: FileList, growing: bool) -> u64 {
-    let (before, count) = (list.len(), files.count);
+    let before = list.len();
+    let count = files.count;
     let file = |(path, good_copies)| FileAtRisk { shard: shard.0, path, good_copies, growing };
     list.extend(files.named.into_iter().take(NAMED_MAX - before).map(file));
     count.saturating_sub((list.len() - before) as u64)

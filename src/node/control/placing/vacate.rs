@@ -2,17 +2,17 @@
 
 use super::progress::FAREWELL;
 use super::survey::{Findings, SIGN_TIMEOUT, Survey};
-use crate::broken::{self, Broken};
-use crate::cluster::{ClusterState, Command, Level, Node, Outcome, Refusal, Role};
-use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::base::broken::{self, Broken};
+use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::node::control::duties::change::change_duties;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::state::control::Control;
 use crate::raft::Group;
+use crate::shard::types::copies::{CopyReport, RemovalOptions};
+use crate::shard::types::duties::{DutyChange, DutyError, PlanChange};
+use crate::shard::types::members::MemberError;
 use crate::shard::{CopyQuestion, Departure};
-use crate::types::copies::{CopyReport, RemovalOptions};
-use crate::types::duties::{DutyChange, DutyError, PlanChange};
-use crate::types::members::MemberError;
+use crate::state::cluster::{ClusterState, Command, Level, Node, Outcome, Refusal, Role};
 use crate::uring::{Core, deadline, sleep};
 
 /// Pause before a node or a leader that does not answer is asked again.
@@ -56,7 +56,8 @@ async fn is_dead(control: &Control, member: NodeId) -> bool {
     if report.level >= Level::DUTIES.0 {
         return report.members.iter().any(|one| one.node == member.0 && one.state == "dead");
     }
-    let (now, limit) = (Core::current().now(), control.parts.health_rules.dead_after);
+    let now = Core::current().now();
+    let limit = control.parts.health_rules.dead_after;
     control
         .heard
         .borrow()
@@ -120,14 +121,16 @@ async fn ask_shards(
 
 /// Returns the nodes that are about to be removed, and those that were removed and may still be members of a group.
 fn going(group: &Group<ClusterState>) -> Vec<NodeId> {
-    let (members, machine) = (group.agreed_members(), group.machine());
+    let members = group.agreed_members();
+    let machine = group.machine();
     let state = machine.borrow();
     members.into_keys().filter(|id| state.node(*id).is_none()).chain(state.departing()).collect()
 }
 
 /// Waits until every file of this node has a good copy on a node that is not drained. Returns the last report.
 pub(crate) async fn wait_for_copies(control: &Control, until: Nanos) -> Result<CopyReport, MemberError> {
-    let (group, own) = (&control.group, control.parts.config.node);
+    let group = &control.group;
+    let own = control.parts.config.node;
     let mut question = CopyQuestion::new(own, Departure::Drain);
     question.also_going = {
         let machine = group.machine();
@@ -190,7 +193,8 @@ async fn answers(control: &Control, member: NodeId) -> bool {
 /// Checks that the removal can succeed, before the node stops taking changes. `moves` says whether its shards move to
 /// other nodes first.
 fn check(state: &ClusterState, leaving: NodeId, moves: bool) -> Result<(), MemberError> {
-    let (rules, others) = (state.placements().rules().0, takers(state, leaving));
+    let rules = state.placements().rules().0;
+    let others = takers(state, leaving);
     if moves && rules.is_held {
         let why =
             "the node has copies of shards, and moves are held; run `ringway cluster replicas --hold false`";
@@ -204,7 +208,8 @@ fn check(state: &ClusterState, leaving: NodeId, moves: bool) -> Result<(), Membe
         );
         return Err(MemberError::Refused { why });
     }
-    let (mut tried, next) = (state.clone(), LogIndex(state.applied().0 + 1));
+    let mut tried = state.clone();
+    let next = LogIndex(state.applied().0 + 1);
     let removal = Command::RemoveNode { node: leaving, seen: state.nodes_changed() };
     let is_last = tried.apply(next, &removal.encode()).outcome == Outcome::Refused(Refusal::LastVoter);
     let departing: Vec<NodeId> = state.departing().chain([leaving]).collect();

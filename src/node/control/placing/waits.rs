@@ -1,11 +1,11 @@
 //! Problems of the placement: shards whose copies are not where the rules want them, and a removal that has begun.
 
 use super::report::conditions;
-use crate::cluster::{AssignmentObstacle, ClusterState, Level, Role, Wait};
-use crate::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::problems::{Problem, ProblemKind};
 use crate::node::state::control::Control;
-use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
+use crate::state::cluster::{AssignmentObstacle, ClusterState, Level, Role, Wait};
 
 /// Returns the shards that wait and the assignments that are not obeyed. Only the cluster group's leader has these
 /// problems.

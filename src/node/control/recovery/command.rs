@@ -4,17 +4,19 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::survey::{ShardLog, Survey, survey};
-use crate::cluster::{ClusterState, CommandV11, GenerationCommand, Holder, Level, Outcome, Refusal, Role};
-use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
 use crate::node::state::control::Control;
 use crate::node::state::request::from_now;
 use crate::raft::Group;
-use crate::types::duties::DutyError;
-use crate::types::recovery::{
+use crate::shard::types::duties::DutyError;
+use crate::shard::types::recovery::{
     ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
+};
+use crate::state::cluster::{
+    ClusterState, CommandV11, GenerationCommand, Holder, Level, Outcome, Refusal, Role,
 };
 use crate::uring::{Core, sleep};
 
@@ -45,7 +47,8 @@ pub(crate) async fn recover(
         return Err(ShardRecoveryError::NoSuchShard(shard));
     }
     reach_level(control, Level::SHARDS, until).await?;
-    let (group, now) = (&control.group, || Core::current().now());
+    let group = &control.group;
+    let now = || Core::current().now();
     let patience = now().plus(VERDICT_WITHIN).min(until);
     let (report, command) = loop {
         match plan(control, shard, options.accept_loss).await {
@@ -110,7 +113,8 @@ async fn plan(
     if let Some(member) = heard.find(|member| report.silent.contains(&member.node)) {
         return Err(ShardRecoveryError::StillAnswers(NodeId(member.node)));
     }
-    let (taken, answering) = (answers[&source.node].log, answers.keys().copied().collect());
+    let taken = answers[&source.node].log;
+    let answering = answers.keys().copied().collect();
     let recoveries = control.generation;
     Ok((report, GenerationCommand::Recover { shard, seen, was_begun, source, taken, recoveries, answering }))
 }

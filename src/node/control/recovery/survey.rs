@@ -6,21 +6,21 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{NotHere, TakenLog};
-use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
-use crate::manifest::GrowingFile;
+use crate::base::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::base::wire::{decode_value, encode_value};
 use crate::node::control::question::ask_about_log;
+use crate::node::offline::generation::growing::is_further;
+use crate::node::offline::generation::taken::{Extent, Taken};
+use crate::node::offline::growing::StoppedShard;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::request::ask_core;
-use crate::offline::generation::growing::is_further;
-use crate::offline::generation::taken::{Extent, Taken};
-use crate::offline::growing::StoppedShard;
 use crate::raft::{GroupRole, Member};
-use crate::tail::History;
-use crate::types::reply::NoAnswer;
-use crate::wire::{decode_value, encode_value};
+use crate::shard::types::reply::NoAnswer;
+use crate::state::cluster::{NotHere, TakenLog};
+use crate::state::growing_rules::History;
+use crate::state::manifest::GrowingFile;
 
 /// Time-out of a member's answer.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
@@ -87,7 +87,8 @@ async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
         let is_unopened = node.shards.unopened_cause(id).is_some_and(|cause| cause != NotHere::Damaged);
         return ShardLog { is_opening, is_unopened, ..ShardLog::default() };
     };
-    let (group, whole) = (shard.group(), copies.iter().filter(|copy| copy.is_whole));
+    let group = shard.group();
+    let whole = copies.iter().filter(|copy| copy.is_whole);
     let mut growing: Vec<Extent> = whole.map(|copy| Extent::of(id, copy)).collect();
     // A listed file that this node has lost would otherwise pass for one that has ended.
     let had: BTreeMap<String, Option<LogIndex>> =
@@ -102,8 +103,8 @@ async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
             history: History::default(),
         });
     }
-    let (last, is_voter) =
-        (group.figures().last, group.voters().get(&config.node) == Some(&node.identity.incarnation));
+    let last = group.figures().last;
+    let is_voter = group.voters().get(&config.node) == Some(&node.identity.incarnation);
     ShardLog {
         generation: shard.replica.transport.generation(),
         log: TakenLog { end: (last.term, last.index), agreed: shard.watermarks().applied },

@@ -75,7 +75,7 @@ faults! {
     slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 541, [LostDisk, LostFiles];
     slow_a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     slow_a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
-    slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
+    slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 175, [Conditions, Kill];
     slow_a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     slow_a_compactor_that_writes_through_the_queue_is_found:
         "one_writer", QueueUnleased, 268, [WriterLease, CompactorLease, Queue];
@@ -86,20 +86,20 @@ faults! {
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
-        "acknowledged_records", TailUnpromised, 1246, [Growing, Kill, Race];
+        "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
         "late_acknowledgement", TailAcknowledgedAlone, 377, [Growing, Partition, Race];
     slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 12561, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
-        "voters", TailLearnerDropped, 2649, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
+        "voters", TailLearnerDropped, 133149, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
     slow_a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 3, [];
     slow_an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
-    slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
+    slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 22, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     slow_a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 3, [Markers, HandOver];
     slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
@@ -119,9 +119,9 @@ faults! {
     slow_a_draft_without_a_durable_name_is_found:
         "named_bytes", DraftNameUnflushed, 11, [Objects, Streams];
     slow_a_draft_whose_flush_has_failed_is_found:
-        "named_bytes", DraftFlushErrorIgnored, 255, [Objects, Ambush, FailingDisk];
+        "named_bytes", DraftFlushErrorIgnored, 397, [Objects, Ambush, FailingDisk];
     slow_a_draft_that_goes_with_its_stream_is_found:
-        "named_bytes", DraftDroppedUnswept, 68, [Objects, Ambush, Kill];
+        "named_bytes", DraftDroppedUnswept, 94, [Objects, Ambush, Kill];
     slow_a_draft_that_goes_before_its_entry_is_applied_is_found:
         "named_bytes", DraftReleasedEarly, 76, [Objects, Ambush, SlowDisk];
     slow_a_draft_that_goes_at_a_start_is_found:
@@ -133,23 +133,24 @@ faults! {
     slow_an_attempt_after_its_call_is_found:
         "linearizable", LaterAttemptIgnored, 212, [Objects, Ambush, HandOver];
     slow_an_object_whose_time_falls_is_found:
-        "object_times", ObjectTimeFalls, 94, [Objects, Ambush, HandOver];
+        "object_times", ObjectTimeFalls, 66, [Objects, Ambush, HandOver];
     slow_a_part_that_stays_is_found:
         "leftovers", PartsKept, 11, [Objects, Uploads];
     slow_a_part_without_its_upload_is_found:
         "uploads", UploadUnrequired, 66, [Objects, Uploads, HandOver];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
-    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 94, [Objects, Kill];
+    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 62, [Objects, Kill];
     slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];
     slow_puts_that_take_the_last_block_are_found: "full_disks", ReserveIgnored, 13, [Store];
     slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
     slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
     slow_shards_for_buckets_that_change_are_found: "bucket_shards", BucketShardsReplaced, 9, [Buckets, SlowLink];
+    slow_keys_that_no_leader_has_confirmed_are_found: "access_keys", KeysUnconfirmed, 118, [Buckets, Kill];
     slow_a_snapshot_that_outruns_the_notes_is_found: "bucket_ranges", NotesOutrun, 405, [Trash, Buckets, Kill];
     slow_a_removal_without_its_note_is_found: "bucket_notes", NotesNeedFiles, 128, [Trash, Buckets, Kill];
     slow_a_task_before_the_start_is_found:
         "a panic", TasksBeforeStart, 1328, [Objects, Buckets, LateUpgrade, Kill];
-    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 269, [Buckets, Kill];
+    slow_a_replayed_entry_that_takes_newer_names_is_found: "a panic", NewerNamesTaken, 128, [Buckets, Kill];
 }
 
 #[cfg(feature = "all-tests")]

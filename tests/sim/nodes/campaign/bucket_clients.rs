@@ -1,4 +1,4 @@
-//! Clients that make, fill, empty and delete a bucket, with the batches of src/daemon/s3/buckets.rs.
+//! Clients that make, fill, empty and delete a bucket, with the batches of src/bin/ringway/s3/buckets.rs.
 //!
 //! The name of a bucket is by turns a file and a folder. So a start replays entries whose paths newer files have.
 
@@ -18,7 +18,7 @@ use crate::nodes::workload::content;
 use super::plan::Item;
 use super::run::Run;
 
-const KEYS: [&str; 3] = ["bucket/a", "bucket/b", "bucket/folder/c"];
+pub const KEYS: [&str; 3] = ["bucket/a", "bucket/b", "bucket/folder/c"];
 /// Number of unanswered calls of the run at which the clients wait.
 const CALLS_MAX: usize = 8;
 

@@ -52,6 +52,7 @@ impl Run {
             self.work(millis(100))?;
         }
         self.race_for_buckets(seed);
+        self.change_keys(seed);
         let mut aim = self.aim();
         if self.plan.has(Item::Ambush) && self.choose(3) > 0 {
             self.ambush(self.without_cuts(aim));

@@ -20,6 +20,7 @@ mod events;
 mod faults;
 mod files;
 mod growing;
+mod keys;
 mod losses;
 mod objects;
 mod pairs;

@@ -79,7 +79,7 @@ impl Run {
 
     fn check_past(&mut self, node: NodeId, id: ShardId) -> Result<(), Found> {
         let Some(shard) = self.cluster.shard(node, id) else { return Ok(()) };
-        let Some((era, ranges, notes)) = shard.store().notes_of_bucket(BUCKET) else { return Ok(()) };
+        let Some((era, ranges, notes)) = shard.store().trash.notes_of_bucket(BUCKET) else { return Ok(()) };
         let noted = BTreeSet::from_iter(notes.iter().filter_map(|note| {
             let life = note.past.life()?;
             Some((note.version.id, life.era, life.began, life.ended))

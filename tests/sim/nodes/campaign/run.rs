@@ -31,6 +31,7 @@ use super::growing::ledger::Ledger;
 use super::growing::logs::Logs;
 use super::growing::readers::Reader;
 use super::growing::{PATHS, SHARD};
+use super::keys::KeyNotes;
 use super::objects::entries::{check_parts, check_times};
 use super::objects::writes::Objects;
 use super::pairs::Overlaps;
@@ -72,6 +73,7 @@ pub struct Run {
     pub registers: Registers,
     pub objects: Objects,
     pub buckets: Buckets,
+    pub keys: Rc<RefCell<KeyNotes>>,
     pub pasts: Pasts,
     pub queued: Queued,
     pub markers: Option<Markers>,
@@ -165,6 +167,7 @@ impl Run {
             registers: Registers::default(),
             objects,
             buckets: Buckets::default(),
+            keys: Rc::default(),
             pasts,
             queued: Queued::default(),
             works_until: Nanos(0),

@@ -4,12 +4,13 @@ use ringway::engine::{Change, ChangeOptions, Engine, PlacedShard, Problem, Probl
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use ringway::raft::GroupRole;
 
-use crate::nodes::checks::Found;
+use crate::nodes::checks::{BUCKET_RECORD, Found};
 use crate::nodes::leases::check_epochs;
 use crate::nodes::markers::finish;
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
 
+use super::bucket_clients::KEYS;
 use super::plan::Item;
 use super::progress::WRITES_WITHIN;
 use super::run::Run;
@@ -57,6 +58,7 @@ impl Run {
         self.check_objects()?;
         self.check_queued()?;
         self.check_buckets()?;
+        self.check_keys()?;
         check_epochs(&self.cluster)?;
         self.tell(format_args!(
             "{calls} calls are linearizable, {} deletions were checked",
@@ -89,8 +91,13 @@ impl Run {
     fn delete_lost(&mut self, shard: ShardId) -> Result<(), Found> {
         self.excuse_rotten(shard);
         self.soon(|run| {
-            let lost = run.copies.excused_paths(shard);
+            let mut lost = run.copies.excused_paths(shard);
             let Some(first) = lost.first().cloned() else { return Ok(None) };
+            // A bucket is deleted only with its keys.
+            if lost.iter().any(|path| path == BUCKET_RECORD) {
+                lost.retain(|path| !KEYS.contains(&path.as_str()));
+                lost.extend(KEYS.map(str::to_owned));
+            }
             let changes = lost.into_iter().map(|path| Change::delete(path, "lost")).collect();
             let call = run
                 .handle(run.any_writer(shard), shard)

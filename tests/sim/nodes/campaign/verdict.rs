@@ -116,6 +116,33 @@ fn slow_objects_keep_their_promises_through_kills() {
     assert_eq!(play(11, plan).1, Ok(()));
 }
 
+/// Placement moves the shard away from a full disk. The node there deleted one file in each attempt, because its
+/// inventory had no room for the record of that.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_full_node_deletes_its_copy_of_a_shard_that_has_moved() {
+    let plan = Plan::drawn(910_163).only(|item| [Item::Copies, Item::Store].contains(&item));
+    assert_eq!(plan.to_string(), "Copies,Store");
+    assert_eq!(play(910_163, plan).1, Ok(()));
+}
+
+/// A kill had left landings without their records, and the full disk took none. Their files stayed after a move.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "long tier"]
+fn long_a_node_that_gives_a_shard_up_deletes_the_files_of_unfinished_landings() {
+    assert_eq!(play(227, Plan::drawn(227)).1, Ok(()));
+}
+
+/// The empty folders of the objects stayed on a node that had an engine, and gave the shard up.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "long tier"]
+fn long_objects_take_their_folders_from_a_node_that_gives_their_shard_up() {
+    assert_eq!(play(910_057, Plan::drawn(910_057)).1, Ok(()));
+}
+
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "long tier"]

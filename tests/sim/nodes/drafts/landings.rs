@@ -10,7 +10,7 @@ use crate::nodes::ledger::file;
 use crate::nodes::object_reads::handle;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs};
-use crate::simulator::{Fault, OpKind, Rule};
+use crate::simulator::{Chance, Fault, OpKind, Rule};
 
 fn counted(kind: OpKind, path: &str) -> Rule {
     Rule::new(Fault::Slow(Nanos(0))).on(kind).path(path).times(u64::MAX)
@@ -24,6 +24,9 @@ fn slow_steady_puts_take_at_most_14_flushes_each_and_read_fetch_and_sweep_nothin
     check(&[], |scene| {
         let nodes = scene.cluster.nodes();
         let floor = scene.floor(scene.leader);
+        // A holder fetches if its streams trail, behind a lost packet or in a window that is too small for the load.
+        scene.cluster.sim.world().options.net.loss = Chance::NEVER;
+        scene.cluster.sim.world().options.net.window = (1 << 20, 1 << 20);
         scene.put()?;
         // Each load has a size, a number of different contents, and the most flushes of a put.
         for (bytes, contents, most) in
@@ -59,6 +62,8 @@ fn slow_steady_puts_take_at_most_14_flushes_each_and_read_fetch_and_sweep_nothin
 fn a_landing_waits_for_others_until_a_caller_needs_the_file() {
     check(&[], |scene| {
         let shard = handle(&scene.cluster, scene.writer);
+        // A lost packet takes longer than the wait of a landing.
+        scene.cluster.sim.world().options.net.loss = Chance::NEVER;
         for round in 0..16 {
             scene.bytes = content(100 + round, if round < 8 { 20_000 } else { 900 }).to_vec();
             let index = scene.put()?.index;
@@ -179,7 +184,7 @@ fn slow_a_version_that_goes_before_it_lands_serves_its_reader_and_enters_the_tra
                 ["drafts", "pins", "staging"].map(|folder| scene.private(node, folder)).concat(),
                 [""; 0]
             );
-            assert_eq!(scene.cluster.shard(node, SHARD).expect("it runs").store().draft_count(), 0);
+            assert_eq!(scene.cluster.shard(node, SHARD).expect("it runs").store().drafts.draft_count(), 0);
         }
         Ok(true)
     });

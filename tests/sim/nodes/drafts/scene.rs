@@ -13,6 +13,7 @@ use crate::nodes::cluster::Cluster;
 use crate::nodes::host::{ROOT, Shape, three};
 use crate::nodes::ledger::file;
 use crate::nodes::object_reads::handle;
+use crate::nodes::streams::cores_of;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
@@ -40,7 +41,13 @@ pub fn check(faults: &[Broken], scene: impl Fn(&mut Scene) -> Result<bool, Found
 
 impl Scene {
     fn new(seed: u64) -> Result<Self, Found> {
-        let shape = Shape { snapshot_entries: 50, has_placement: true, has_trash: true, ..three() };
+        let shape = Shape {
+            cores: cores_of(seed),
+            snapshot_entries: 50,
+            has_placement: true,
+            has_trash: true,
+            ..three()
+        };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.go_on(secs(5))?;

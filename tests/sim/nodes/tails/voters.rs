@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringway::engine::{MemberRole, PlacementChange, PlanChange, TailOptions};
+use ringway::growing_rules::{Spread, Term, quorum};
 use ringway::ids::{Nanos, NodeId, ShardId};
-use ringway::tail::{Spread, Term, quorum};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

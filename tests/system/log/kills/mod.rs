@@ -13,7 +13,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use ringway::tail::log_path;
+use ringway::growing_rules::log_path;
 
 use super::NAME;
 use node::{Note, notes};

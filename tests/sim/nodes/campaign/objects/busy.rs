@@ -2,7 +2,7 @@
 //! disks, and another program takes what is left. The holders start again, and a large deletion frees the space.
 
 use ringway::Batch;
-use ringway::engine::ChangeError;
+use ringway::engine::{ChangeError, LocateError};
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 
@@ -113,6 +113,11 @@ impl Run {
         let (_, handle) = self.handle(node, SHARD).ok_or_else(refused)?;
         let read =
             self.cluster.answer_of(async { handle.within(secs(15)).get(LARGE).await?.read(40..60).await })?;
+        // Placement moves a shard away from a full disk.
+        let has_moved = !self.cluster.holders(SHARD).contains(&node);
+        if has_moved && matches!(read, Err(LocateError::Elsewhere(_))) {
+            return Ok(());
+        }
         match read.as_deref() == Ok(&content(0, CHUNK_BYTES + 100)[40..60]) {
             true => Ok(()),
             false => Err(wrong(format!("reads {read:?}"))),

@@ -1,0 +1,97 @@
+//! Names that only the program `ringway`, its adapter and its tests need. They may change or vanish in any release.
+//!
+//! No module that embedders import from exports them, because a glob import would collide with an embedder's own names.
+
+#[cfg(feature = "sim")]
+mod sim;
+
+pub use crate::base::log_target::FIXED_LOG_TARGETS;
+pub use crate::base::problems::{name_config_file, remedy_of_shards, remedy_pattern};
+pub use crate::flows::pull::walk::walk_readable;
+pub use crate::flows::undelete::{restore_folders, watchers};
+pub use crate::handles::custody::{removed_files, returned_files, watch_files};
+pub use crate::handles::duties::{has_own_writer, known_bucket_shards};
+pub use crate::handles::join_token::{attachment_of, invite_with};
+pub use crate::handles::object::get_at_once;
+pub use crate::handles::put_stream::PutStream;
+#[cfg(all(feature = "capi", not(test)))]
+pub(crate) use crate::handles::repeat::repeat;
+pub use crate::handles::restore::{RestoredFiles, RestoredObject};
+pub use crate::handles::serving::{fitness, hand_leads_over};
+pub use crate::handles::upload::upload_for_parts;
+pub use crate::handles::uploads::{Joined, Uploads};
+pub use crate::handles::view::{append_segments, cached_segments};
+pub use crate::net::auth::{signer, signer_of};
+pub use crate::node::fitness::Fitness;
+#[cfg(feature = "sim")]
+pub use crate::node::open::Opened;
+pub use crate::node::root::identity::check_root;
+pub use crate::node::root::layout::ELSEWHERE;
+pub use crate::node::state::section::HandOverDelay;
+#[cfg(feature = "sim")]
+pub use crate::node::state::test_hooks::{CoreProbe, Watch};
+pub use crate::shard::types::upload_record::UploadRecord;
+pub use crate::state::cluster::{OfferedDirectory, WriterOffer};
+pub use crate::state::growing_rules::is_log_file;
+pub use crate::store::blocking::cached::CachedPart;
+pub use crate::store::blocking::imported::ImportWriter;
+pub use crate::store::blocking::new_file::{
+    create_flushed, replace_durably, replace_flushed, sync_folder, write_anew,
+};
+pub use crate::store::blocking::outline::{Outline, Shape};
+pub use crate::store::blocking::paths::{entries_below, folders, with_folders};
+pub use crate::store::segment::{Attributes, is_cut_file};
+pub use crate::uring::{
+    Foreground, ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together,
+    take_over_access,
+};
+#[cfg(feature = "sim")]
+pub use sim::{Opening, recover_here, rejoin_here, seal_here};
+
+/// Replication of an unchanged engine's directory.
+pub mod cuts {
+    pub use crate::flows::cuts::*;
+}
+
+/// The blocking way to land a file.
+pub mod landing {
+    #[cfg(all(feature = "sim", feature = "backup"))]
+    pub use crate::flows::backup::BackupFiles;
+    pub use crate::store::blocking::disk::{
+        Existing, FoundEntry, NamingDisk, PathDisk, PathError, StagingDisk,
+    };
+    pub use crate::store::blocking::host_disk::HostDisk;
+    pub use crate::store::blocking::landing::{
+        Flushed, Names, Ready, StagingFile, UnnamedFile, have_directory,
+    };
+    #[cfg(feature = "sim")]
+    pub use crate::store::blocking::placer::{Incoming, Wanted};
+    #[cfg(feature = "sim")]
+    pub use crate::store::blocking::placing::{Append, Placer, PlacingDisk};
+    pub use crate::store::blocking::tree_copy::{CopiedTree, TreeCopy, TreeCopyError, TreeEntry, TreeSource};
+}
+
+/// Access keys of the cluster.
+pub mod keys {
+    pub use crate::handles::keys::ClusterKeys;
+    pub use crate::state::cluster::{AccessKey, AccessKeys, KeyChange};
+}
+
+/// Buckets and their past.
+pub mod buckets {
+    pub use crate::base::buckets::{
+        BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_RESTORES, BUCKET_SETTINGS, DELETED_BUCKET, Doubt, KEEP_LABEL,
+        Life, LogClock, Moment, NotedRange, QUOTA_LABEL, RULES_LABEL, Setback, Stamp, bucket_of, place_of,
+        reach,
+    };
+    #[cfg(feature = "backup")]
+    pub use crate::flows::backup::{SavedBucket, saved_bucket};
+    pub use crate::handles::bucket_limits::{
+        BucketUse, OldPage, bucket_use, old_uploads, old_versions, ruled_buckets,
+    };
+    pub use crate::handles::buckets::{LocalBuckets, live_versions};
+    pub use crate::shard::types::buckets::{
+        BucketNote, BucketRoom, BucketVersion, LiveBucket, LivePage, NotePage, ShardBuckets, TrashedBucket,
+    };
+    pub use crate::store::blocking::digests::RootHasher;
+}

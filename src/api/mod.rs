@@ -1,0 +1,20 @@
+//! Names that the crate exports. `lib.rs` gives each module its public path.
+//!
+//! | module | content |
+//! |---|---|
+//! | `internal` | names that only the program and the tests need, without a promise |
+//! | `engine` | the builder, guests, logs and checkpoints, and the released list of names |
+//! | `admin`, `status` | the documented paths of operations and reports |
+//! | `capi` | the interface for C |
+//! | `testing` | clusters for the tests of an embedder |
+
+pub mod admin;
+// Its exported symbols would make the unit tests compile code for the whole engine.
+#[cfg(all(feature = "capi", not(test)))]
+#[expect(unsafe_code, reason = "callers pass pointers")]
+pub mod capi;
+pub mod engine;
+pub mod internal;
+pub mod status;
+#[cfg(feature = "testing")]
+pub mod testing;

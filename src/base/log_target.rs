@@ -1,0 +1,38 @@
+//! Targets of log events. Filters name them, so they are released and do not follow the folders.
+//!
+//! All other events have the paths of their modules as targets. These are in `uring`, `raft`, `shard` and `node`.
+
+/// `serve` and `pull`.
+pub(crate) const COPY: &str = "ringway::copy";
+/// Cuts of an engine's directory.
+pub(crate) const CUTS: &str = "ringway::cuts";
+/// The embedding API.
+pub(crate) const ENGINE: &str = "ringway::engine";
+/// Growing files.
+pub(crate) const GROWING: &str = "ringway::growing";
+/// Features of the host.
+pub(crate) const HOST: &str = "ringway::host";
+/// Small durable records.
+pub(crate) const JOURNAL: &str = "ringway::journal";
+/// Work on a stopped node.
+pub(crate) const OFFLINE: &str = "ringway::offline";
+/// Proposals and barriers of a shard.
+pub(crate) const REPLICA: &str = "ringway::replica";
+/// Files of the data root.
+pub(crate) const ROOT: &str = "ringway::root";
+/// The store of segments.
+pub(crate) const SEGMENT: &str = "ringway::segment";
+/// Transfers of segments.
+pub(crate) const TRANSFER: &str = "ringway::transfer";
+/// Connections between nodes.
+pub(crate) const TRANSPORT: &str = "ringway::transport";
+/// Restores from the trash.
+pub(crate) const TRASH: &str = "ringway::trash";
+/// Contents of puts.
+pub(crate) const TYPES: &str = "ringway::types";
+
+/// All targets above. None of them has further targets below it.
+pub const FIXED_LOG_TARGETS: [&str; 14] = [
+    COPY, CUTS, ENGINE, GROWING, HOST, JOURNAL, OFFLINE, REPLICA, ROOT, SEGMENT, TRANSFER, TRANSPORT, TRASH,
+    TYPES,
+];

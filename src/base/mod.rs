@@ -1,0 +1,25 @@
+//! Plain values and pure functions that all other folders use. Nothing here does I/O.
+//!
+//! | module | content |
+//! |---|---|
+//! | `ids` | typed ids, log positions, times and digests |
+//! | `limits` | the bounds that modules share, and their relations |
+//! | `config` | the configuration of a node |
+//! | `stats`, `problems`, `log_target` | counters, the list of problems, and the targets of log events |
+//! | `broken` | faults that tests inject |
+//! | `heap` | a hint for the allocator |
+//! | `buckets` | the paths of buckets, the time of a log, and ranges of notes (D46) |
+//! | `wire` | frames and records as bytes |
+//! | `digest` | the hash tree of a segment, and the SHA-256 kernels |
+
+pub mod broken;
+pub(crate) mod buckets;
+pub mod config;
+pub mod digest;
+pub(crate) mod heap;
+pub mod ids;
+pub mod limits;
+pub(crate) mod log_target;
+pub(crate) mod problems;
+pub mod stats;
+pub mod wire;

@@ -1,0 +1,177 @@
+//! Secrets, certificates and tokens, read from their files.
+
+use std::path::Path;
+
+use ringway::engine::{Access, CertificateRole, Certificates, Problem};
+use ringway::internal::signer_of;
+
+use super::{s3_certificate, secret};
+use crate::cli::process::exit::{Exit, Failure};
+use crate::daemon::clock::since_epoch;
+use crate::daemon::{AdminRules, Loaded, TlsFiles};
+use crate::s3;
+
+/// Secrets, certificates and tokens of a node, from the files that its configuration names.
+pub(crate) struct ReadAccess {
+    pub(crate) secret: String,
+    pub(crate) previous: Option<String>,
+    pub(crate) tls: Option<OwnTls>,
+    pub(crate) admin: AdminRules,
+    pub(crate) s3: Option<s3::Rules>,
+}
+
+/// Certificates of this process, and their files.
+pub(crate) struct OwnTls {
+    pub(crate) files: TlsFiles,
+    pub(crate) role: CertificateRole,
+    pub(crate) certificates: Certificates,
+}
+
+/// Reads all files of a node. The certificate must have the node's number. Its other flaws do not prevent a start,
+/// because the node can still be read, and takes up a better file by itself.
+pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
+    let (secret, token) = secret::read_with_token(&loaded.secret_file)?;
+    let previous = loaded.previous_secret_file.as_deref().map(secret::read_with_token).transpose()?;
+    let (previous, earlier) = previous.unzip();
+    let role = CertificateRole::Node(loaded.node.node);
+    let tls = loaded.changeable.tls.clone().map(|files| OwnTls::read(files, role)).transpose()?;
+    if let Some(tls) = &tls
+        && tls.certificates.own().node != Some(loaded.node.node)
+    {
+        tls.check()?;
+    }
+    let s3 = loaded
+        .s3
+        .clone()
+        .map(|settings| s3_rules(settings, tls.as_ref(), &secret, previous.as_deref()))
+        .transpose()?;
+    let admin = AdminRules {
+        tokens: std::iter::once(token).chain(earlier).collect(),
+        reads_need_token: loaded.changeable.admin_read_token,
+        tls: tls.as_ref().filter(|_| loaded.changeable.admin_tls).map(|tls| tls.certificates.https()),
+        s3: s3.as_ref().map(|rules| s3::Offer::of(rules).into()),
+    };
+    Ok(ReadAccess { secret, previous, tls, admin, s3 })
+}
+
+fn s3_rules(
+    settings: s3::Settings,
+    tls: Option<&OwnTls>,
+    secret: &str,
+    previous: Option<&str>,
+) -> Result<s3::Rules, Failure> {
+    let (keys, keys_digests) = s3_keys(&settings, secret, previous)?;
+    let tls = tls.map(|tls| s3_tls(&tls.files, &tls.certificates)).transpose()?;
+    let certificate = settings.certificate.as_ref().map(s3_certificate::read).transpose()?;
+    Ok(s3::Rules { settings, keys, keys_digests, tls, certificate })
+}
+
+/// Returns the access keys of the file and of the environment, with their digests under the cluster's secrets.
+pub(crate) fn s3_keys(
+    settings: &s3::Settings,
+    secret: &str,
+    previous: Option<&str>,
+) -> Result<(s3::Keys, Vec<String>), Failure> {
+    let text =
+        settings.keys_file.as_deref().map(|path| secret::read_private("access keys", path)).transpose()?;
+    let keys = s3::Keys::read(&String::from_utf8_lossy(&text.unwrap_or_default())).map_err(|why| {
+        let failure = Failure::new(Exit::Config, why);
+        settings.keys_file.iter().fold(failure, |failure, path| failure.at(path.display()))
+    })?;
+    let digests = [secret].into_iter().chain(previous).map(|secret| keys.digest(secret)).collect();
+    Ok((keys, digests))
+}
+
+/// Checks that the endpoint for S3 can work. A flaw of the rules in force does not hold up other changes.
+pub(crate) fn check_s3(rules: &s3::Rules, in_force: Option<&s3::Rules>) -> Result<(), Failure> {
+    let is_new = |flaw: &&String| in_force.is_none_or(|old| !old.settings.flaws.contains(flaw));
+    if let Some(flaw) = rules.settings.flaws.iter().find(is_new) {
+        return Err(Failure::new(Exit::Config, flaw));
+    }
+    if in_force.is_none_or(|old| s3_certificate::differs(rules, old)) {
+        s3_certificate::check(rules)?;
+    }
+    Ok(())
+}
+
+/// Returns the TLS settings of the endpoint for S3.
+pub(crate) fn s3_tls(files: &TlsFiles, certificates: &Certificates) -> Result<s3::Tls, Failure> {
+    let found = Certificates::decode(&read_public(&files.authority)?);
+    let mut authority = rustls::RootCertStore::empty();
+    authority.add_parsable_certificates(
+        found.map_err(|why| Failure::new(Exit::Config, why).at(files.authority.display()))?,
+    );
+    Ok(s3::Tls { own: signer_of(certificates), authority: authority.into() })
+}
+
+impl ReadAccess {
+    /// Returns the access with which the node proves itself.
+    pub(crate) fn access(&self) -> Result<Access, Failure> {
+        access(&self.secret, self.previous.as_deref(), self.tls.as_ref())
+    }
+}
+
+impl OwnTls {
+    /// Reads the files. A private key that other users can read is refused.
+    pub(crate) fn read(files: TlsFiles, role: CertificateRole) -> Result<Self, Failure> {
+        let authority = read_public(&files.authority)?;
+        let own = read_public(&files.certificate)?;
+        let key =
+            (files.key != files.certificate).then(|| secret::read_private("key", &files.key)).transpose()?;
+        let certificates =
+            Certificates::from_pem(&authority, &own, key.as_ref().unwrap_or(&own)).map_err(|error| {
+                let file = match error.part {
+                    "authority" => &files.authority,
+                    "key" => &files.key,
+                    _ => &files.certificate,
+                };
+                Failure::new(Exit::Config, error.why).at(file.display())
+            })?;
+        // The mode is checked last, because a certificate without a key may be public. The cause is then the lack.
+        if key.is_none() {
+            secret::read_private("key", &files.key)?;
+        }
+        Ok(Self { files, role, certificates })
+    }
+
+    /// Checks that peers would accept the certificate now.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        let checked = self.certificates.check(self.role, now());
+        checked.map_err(|error| Failure::new(Exit::Config, error.why).at(self.files.certificate.display()))
+    }
+
+    /// Checks that these certificates may replace those in force. A flaw that the same chain has already does not hold
+    /// up other changes, such as the removal of a leaked secret or authority.
+    pub(crate) fn check_after(&self, in_force: Option<&Self>) -> Result<(), Failure> {
+        match in_force {
+            Some(old) if self.certificates.has_chain_of(&old.certificates) && old.check().is_err() => Ok(()),
+            _ => self.check(),
+        }
+    }
+
+    /// Returns a problem if peers would refuse the certificate, now or soon.
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        Some(
+            self.certificates
+                .problem(self.role, now())?
+                .at_path(self.files.certificate.display().to_string()),
+        )
+    }
+}
+
+/// Reads a file or a pipe that others may read, such as one with certificates.
+pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, Failure> {
+    secret::read_file_or_pipe(path).map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
+}
+
+pub(crate) fn access(secret: &str, previous: Option<&str>, tls: Option<&OwnTls>) -> Result<Access, Failure> {
+    let access = Access::new(secret, previous).map_err(|error| Failure::new(Exit::Config, error))?;
+    Ok(match tls {
+        Some(tls) => access.with_tls(tls.files.mode, tls.certificates.clone()),
+        None => access,
+    })
+}
+
+pub(super) fn now() -> u64 {
+    since_epoch().as_secs()
+}

@@ -1,0 +1,185 @@
+//! Reads a node for a backup through its admin endpoint. The node passes requests on for shards that others hold.
+
+use ringway::engine::{
+    BackupSource, HeldShard, NodeError, PlacementReport, SourceCluster, SourceFile, SourceVersion, TailBytes,
+    TailPlace,
+};
+use ringway::ids::{LogIndex, ShardId};
+
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client, repeated};
+use crate::cli::files::follow::read;
+use crate::cli::process::exit::Failure;
+use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
+
+/// Time in which a node of an older version has to catch up with its leader.
+const SYNC_MILLIS: u64 = 5000;
+/// Time in which bytes become readable that the node has. A sealed file has to land first.
+const FOLLOW_MILLIS: u64 = 2000;
+
+/// Node to copy from.
+pub(super) struct Source {
+    endpoint: Endpoint,
+}
+
+/// View that the node holds.
+struct HeldView<'a> {
+    source: &'a Source,
+    shard: u32,
+    view: String,
+    /// Last path of the view. The page after it is empty.
+    last: Option<String>,
+}
+
+impl Source {
+    pub(super) fn new(node: &WriteArgs) -> Result<Self, Failure> {
+        Ok(Self { endpoint: cluster_client(node)? })
+    }
+
+    fn page(&self, body: &ViewBody) -> Result<ViewPage, RequestError> {
+        repeated(|| self.endpoint.post("/v1/view", body))
+    }
+
+    /// Opens a view, and returns its first page.
+    fn open(&self, shard: u32, stale: bool) -> Result<ViewPage, NodeError> {
+        let body = ViewBody { shard, view: None, after: None, stale, last: false };
+        let mut page = self.page(&body)?;
+        if page.growing.is_some() {
+            return Ok(page);
+        }
+        // A node of an older version gives a stale view without a word.
+        if !stale {
+            let sync = SyncBody { shard, to: None, timeout_millis: SYNC_MILLIS };
+            let unconfirmed = |why: &dyn std::fmt::Display| {
+                NodeError::Unavailable(format!(
+                    "a node of an older version does not confirm that it is up to date: {why}"
+                ))
+            };
+            let synced = self.endpoint.post::<SyncReport>("/v1/sync", &sync);
+            let due = synced.map_err(|error| unconfirmed(&NodeError::from(error)))?.due;
+            if page.index < due {
+                page = self.page(&body)?;
+            }
+            if page.index < due {
+                return Err(unconfirmed(&"its view lacks changes"));
+            }
+        }
+        let tails = self.endpoint.get::<StatusReport>("/v1/status")?.growing.tails;
+        page.growing =
+            Some(tails.into_iter().filter(|tail| tail.shard == shard).map(|tail| tail.path).collect());
+        Ok(page)
+    }
+}
+
+impl BackupSource for Source {
+    fn describe(&self) -> Result<SourceCluster, NodeError> {
+        let StatusReport { status, founding, .. } = self.endpoint.get("/v1/status")?;
+        let placed = match self.endpoint.get::<PlacementReport>("/v1/placement") {
+            // A node of an older version holds every shard.
+            Err(error) if error.is_unknown() => PlacementReport::default(),
+            placed => placed?,
+        };
+        let shards = match placed.shards.is_empty() {
+            true => self.endpoint.shards()?.into_iter().map(ShardId).collect(),
+            false => placed.shards.iter().map(|shard| ShardId(shard.shard)).collect(),
+        };
+        let source = SourceCluster::new(status, founding, shards);
+        match self.endpoint.get("/v1/cluster") {
+            Err(error) if error.is_unknown() => Ok(source),
+            cluster => Ok(source.with_settings(&cluster?, &placed)),
+        }
+    }
+
+    fn hold(
+        &self,
+        shard: ShardId,
+        stale: bool,
+    ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError> {
+        let ViewPage { view, index, mut segments, mut next, growing, growing_ends } =
+            self.open(shard.0, stale)?;
+        while next.is_some() {
+            let page = self.page(&ViewBody {
+                shard: shard.0,
+                view: Some(view.clone()),
+                after: next,
+                stale,
+                last: false,
+            })?;
+            segments.extend(page.segments);
+            next = page.next;
+        }
+        let last = segments.last().map(|row| row.path.clone());
+        let mut version = SourceVersion::default();
+        (version.index, version.growing) = (LogIndex(index), growing.unwrap_or_default());
+        version.growing_ends = growing_ends;
+        version.files = segments.into_iter().map(file_of).collect::<Result<_, _>>()?;
+        Ok((version, Box::new(HeldView { source: self, shard: shard.0, view, last })))
+    }
+
+    fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
+        let path = path.to_owned();
+        let place = Some(place.to_string());
+        let body = TailBody { shard: shard.0, path, place, reader: None, wait_millis: FOLLOW_MILLIS };
+        let answer = repeated(|| self.endpoint.post_for_bytes("/v1/tail", &body))?;
+        let piece = read(&answer).and_then(|(head, bytes)| Some((head.place.parse().ok()?, bytes.to_vec())));
+        // The answer to a gap has no bytes.
+        let mut found = TailBytes::default();
+        (found.place, found.bytes) =
+            piece.ok_or_else(|| NodeError::Refused("the node's answer has no place".to_owned()))?;
+        Ok(found)
+    }
+}
+
+fn file_of(row: ViewRow) -> Result<SourceFile, NodeError> {
+    let (Ok(id), Ok(root)) = (row.segment.parse(), row.root.parse()) else {
+        return Err(NodeError::Refused(format!(
+            "the node lists {:?} without a valid id and digest",
+            row.path
+        )));
+    };
+    let mut file = SourceFile::new(id, row.path, row.bytes, root);
+    (file.tier, file.labels, file.put_at, file.absent) = (row.tier, row.labels, row.put_at, row.absent);
+    Ok(file)
+}
+
+impl HeldShard for HeldView<'_> {
+    fn chunk(&self, file: &SourceFile, chunk: u32) -> Result<Vec<u8>, NodeError> {
+        self.content(file, chunk, &[])
+    }
+
+    fn small_files(&self, files: &[&SourceFile]) -> Result<Vec<u8>, NodeError> {
+        files.split_first().map_or(Ok(Vec::new()), |(first, further)| self.content(first, 0, further))
+    }
+
+    fn keep_alive(&self) -> Result<(), NodeError> {
+        Ok(self.source.page(&self.after_last(false)).map(drop)?)
+    }
+}
+
+/// The node would keep deleted files for another minute.
+impl Drop for HeldView<'_> {
+    fn drop(&mut self) {
+        let _ends_by_itself = self.source.endpoint.post::<ViewPage>("/v1/view", &self.after_last(true));
+    }
+}
+
+impl HeldView<'_> {
+    /// Returns a chunk of a file, followed by some of the further files.
+    fn content(&self, file: &SourceFile, chunk: u32, further: &[&SourceFile]) -> Result<Vec<u8>, NodeError> {
+        let body = ContentBody {
+            shard: self.shard,
+            segment: file.id.to_string(),
+            chunk,
+            view: Some(self.view.clone()),
+            further: further.iter().map(|file| file.id.to_string()).collect(),
+        };
+        Ok(repeated(|| self.source.endpoint.post_for_bytes("/v1/content", &body))?)
+    }
+
+    /// Returns the request for the empty page after the last path.
+    fn after_last(&self, last: bool) -> ViewBody {
+        let view = Some(self.view.clone());
+        let after = self.last.clone();
+        ViewBody { shard: self.shard, view, after, stale: false, last }
+    }
+}

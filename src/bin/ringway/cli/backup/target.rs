@@ -1,0 +1,117 @@
+//! Registers restored files at a node on this host, through its admin endpoint.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use ringway::config::NodeConfig;
+use ringway::engine::{ClusterReport, NewSegment, NodeError, PlacementReport, RestoreTarget, TrashListing};
+use ringway::ids::{Digest, ShardId};
+use ringway::internal::RestoredFiles;
+use serde::de::IgnoredAny;
+
+use crate::cli::access::secret;
+use crate::cli::client::endpoint::{Endpoint, PAGE, each_segment, repeated};
+use crate::cli::process::exit::Failure;
+use crate::daemon::{
+    self, ChangeBody, DutyBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport,
+    TrashListBody,
+};
+
+/// Time limit of one registration. The answer has to come before the client gives the request up.
+const WITHIN_MILLIS: u64 = 15_000;
+
+/// Node to restore.
+pub(super) struct Target {
+    loaded: Loaded,
+    endpoint: Endpoint,
+}
+
+impl Target {
+    pub(super) fn new(config: &Path) -> Result<Self, Failure> {
+        let loaded = daemon::load(config)?;
+        let (_, token) = secret::read_with_token(&loaded.secret_file)?;
+        Ok(Self { endpoint: Endpoint::of_node(&loaded)?.with_token(&token), loaded })
+    }
+}
+
+impl RestoreTarget for Target {
+    fn node_config(&self) -> &NodeConfig {
+        &self.loaded.node
+    }
+
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
+        Ok(repeated(|| self.endpoint.get("/v1/placement"))?)
+    }
+
+    fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
+        match repeated(|| self.endpoint.get("/v1/cluster")) {
+            Err(error) if error.is_unknown() => Ok(None),
+            report => Ok(Some(report?)),
+        }
+    }
+
+    fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
+        let configured = self.loaded.s3.as_ref().and_then(|settings| settings.shards.clone());
+        let body = DutyBody::BucketShards {
+            shards: configured.unwrap_or_else(|| shards.to_vec()),
+            timeout_millis: WITHIN_MILLIS,
+        };
+        repeated(|| self.endpoint.post::<IgnoredAny>("/v1/duties", &body))?;
+        Ok(self.cluster_report()?.unwrap_or_default().bucket_shards)
+    }
+
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {
+        let mut all = BTreeMap::new();
+        let page = |after: Option<&str>| repeated(|| self.endpoint.segments(shard.0, after, PAGE));
+        each_segment(page, |row| _ = all.insert(row.segment.path, row.segment.root))?;
+        Ok(all)
+    }
+
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
+        let tails = repeated(|| self.endpoint.get::<StatusReport>("/v1/status"))?.growing.tails;
+        Ok(tails.into_iter().filter(|tail| tail.shard == shard.0).map(|tail| tail.path).collect())
+    }
+
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
+        let facts = |file: &NewSegment| FileFacts {
+            sha256: file.flat.map(|digest| digest.to_string()),
+            tier: file.tier,
+            labels: file.labels.clone(),
+        };
+        let paths = files.iter().map(|file| file.path.clone()).collect();
+        let mut body = ChangeBody::new(shard.0, "register", paths, WITHIN_MILLIS);
+        body.facts = files.iter().map(facts).collect();
+        Ok(repeated(|| self.endpoint.change(&body)).map(drop)?)
+    }
+
+    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
+        match repeated(|| self.endpoint.post_patiently::<IgnoredAny>("/v1/restored", files)) {
+            Err(error) if error.is_unknown() => Ok(false),
+            finished => Ok(finished.map(|IgnoredAny| true)?),
+        }
+    }
+
+    fn watchers(&self, shard: ShardId) -> Vec<u64> {
+        let body = TrashListBody { shard: shard.0, after: None, skipped: Vec::new() };
+        self.endpoint
+            .post::<TrashListing>("/v1/trash/list", &body)
+            .map(|page| page.watched_by)
+            .unwrap_or_default()
+    }
+
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        let body = TailRestoreBody { shard: shard.0, path: path.to_owned(), bytes, root: root.to_string() };
+        match repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &body)) {
+            Err(error) if error.is_unknown() => {
+                Err(NodeError::Refused("a node of an older version restores no growing files".to_owned()))
+            }
+            report => Ok(report?.restored),
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! `ringway key`: adds, lists and removes the access keys of the whole cluster, through any node.
+
+use std::io::{self, Write};
+
+use clap::{Args, Subcommand};
+
+use super::restore::bucket_name;
+use crate::cli::client::args::{ReadArgs, WriteArgs};
+use crate::cli::client::endpoint::{again, cluster_client, read_client};
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::log;
+use crate::cli::process::output::{Output, list as numbers, print, shell_word, shown};
+use crate::daemon::keys::{KeyBody, KeyChanged, KeyList, KeyRow};
+
+/// Commands about access keys.
+#[derive(Subcommand, Debug)]
+pub(crate) enum KeyCommand {
+    /// Add an access key to all nodes, and print its secret once.
+    Add(AddKey),
+    /// List the keys of the cluster, and those of the node's file.
+    List(ListKeys),
+    /// Remove an access key from all nodes.
+    ///
+    /// The command names each node that has not confirmed the removal, and then exits with 9. Requests that have begun
+    /// go on.
+    Remove(RemoveKey),
+}
+
+/// `ringway key add`.
+#[derive(Args, Debug)]
+pub(crate) struct AddKey {
+    #[command(flatten)]
+    node: WriteArgs,
+    /// Id of the key, such as the name of a team.
+    id: String,
+    /// Bucket that the key may use. Can be repeated. Without it, the key may use all.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = bucket_name)]
+    bucket: Vec<String>,
+    /// Let the key only read.
+    #[arg(long)]
+    read_only: bool,
+}
+
+/// `ringway key list`.
+#[derive(Args, Debug)]
+pub(crate) struct ListKeys {
+    #[command(flatten)]
+    node: ReadArgs,
+}
+
+/// `ringway key remove`.
+#[derive(Args, Debug)]
+pub(crate) struct RemoveKey {
+    #[command(flatten)]
+    node: WriteArgs,
+    /// Id of the key.
+    id: String,
+}
+
+pub(crate) fn run(command: KeyCommand, output: Output) -> Result<(), Failure> {
+    match command {
+        KeyCommand::Add(args) => add(&args, output),
+        KeyCommand::List(args) => list(&args, output),
+        KeyCommand::Remove(args) => remove(&args, output),
+    }
+}
+
+fn add(args: &AddKey, output: Output) -> Result<(), Failure> {
+    let buckets = Some(args.bucket.clone()).filter(|buckets| !buckets.is_empty());
+    let body = KeyBody { id: args.id.trim().to_owned(), remove: false, read_only: args.read_only, buckets };
+    let added = change(&args.node, &body)?;
+    print(output, &added, |out| {
+        writeln!(out, "export AWS_ACCESS_KEY_ID={}", shell_word(added.id.as_ref()))?;
+        writeln!(out, "export AWS_SECRET_ACCESS_KEY={}", added.secret.as_deref().unwrap_or_default())
+    })?;
+    if !added.unconfirmed.is_empty() {
+        log::say(&format!(
+            "node {} does not answer, and gets the key when it is back",
+            numbers(&added.unconfirmed)
+        ));
+    }
+    Ok(())
+}
+
+fn remove(args: &RemoveKey, output: Output) -> Result<(), Failure> {
+    let removed =
+        change(&args.node, &KeyBody { id: args.id.trim().to_owned(), remove: true, ..KeyBody::default() })?;
+    print(output, &removed, |out| writeln!(out, "removed key {}", shown(&removed.id)))?;
+    if !removed.in_files_of.is_empty() {
+        log::say(&format!(
+            "the file of node {} has a key with this id, which is valid",
+            numbers(&removed.in_files_of)
+        ));
+    }
+    if removed.unconfirmed.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "node {} has not confirmed the removal; a stopped node never takes the key again, but one that is cut off \
+         does until it is back; `ringway key list` asks again",
+        numbers(&removed.unconfirmed)
+    );
+    Err(Failure::new(Exit::Incomplete, why))
+}
+
+fn list(args: &ListKeys, output: Output) -> Result<(), Failure> {
+    let endpoint = read_client(&args.node)?;
+    let listed: KeyList = again(|| endpoint.get("/v1/keys"))?;
+    print(output, &listed, |out| {
+        write_table(out, &listed.keys)?;
+        listed.unconfirmed.iter().try_for_each(|node| {
+            writeln!(out, "node {node} has not confirmed these keys: it does not answer, or is older")
+        })
+    })
+}
+
+fn change(node: &WriteArgs, body: &KeyBody) -> Result<KeyChanged, Failure> {
+    let endpoint = cluster_client(node)?;
+    again(|| endpoint.post_patiently("/v1/keys", body))
+}
+
+fn write_table(out: &mut dyn Write, keys: &[KeyRow]) -> io::Result<()> {
+    if keys.is_empty() {
+        return writeln!(out, "no keys; `ringway key add ID` makes one");
+    }
+    let width = keys.iter().map(|key| key.id.len()).fold("key".len(), usize::max);
+    writeln!(out, "{:width$}  kept in  may          buckets", "key")?;
+    for key in keys {
+        let place = if key.is_of_file { "file" } else { "cluster" };
+        let rights = if key.read_only { "read" } else { "read, write" };
+        let buckets = key.buckets.as_ref().map_or_else(|| "(all)".to_owned(), |buckets| buckets.join(","));
+        writeln!(out, "{:width$}  {place:7}  {rights:11}  {}", shown(&key.id), shown(&buckets))?;
+    }
+    Ok(())
+}

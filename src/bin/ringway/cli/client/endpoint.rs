@@ -1,0 +1,491 @@
+//! HTTP client for the admin endpoint of a running node.
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind};
+use rustls::crypto::ring;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
+use ureq::{Agent, RequestBuilder};
+
+use super::address::AdminAddress;
+use super::args::{EndpointArgs, ReadArgs, WriteArgs};
+use super::choice::{Wanted, choose};
+use super::silence::{GivenUp, watched};
+use crate::cli::access::credentials::read_public;
+use crate::cli::access::secret::read_token;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::limit;
+use crate::daemon::{
+    ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, local_address,
+};
+
+/// Time to wait for the answer of a node that is alive.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of segments in one page.
+pub(crate) const PAGE: usize = 1000;
+/// Largest answer in bytes. A page of segments is smaller, even if all its paths have the maximum length.
+const ANSWER_BYTES_MAX: u64 = 64 << 20;
+
+/// Longest time for a body that keeps moving.
+const BODY_TIME: Duration = Duration::from_secs(3600);
+
+/// Time for a change to be committed, and for a switchover.
+pub(crate) const COMMIT_MILLIS: u64 = 30_000;
+/// Time to wait for an answer, in addition to the time limit of the request.
+pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
+/// Number of attempts at a request that fails for a passing reason.
+const ATTEMPTS: u32 = 5;
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(500);
+/// Time for which a frozen node is not asked again. The further requests of a failing command then take no time.
+const FROZEN_TIME: Duration = Duration::from_secs(1);
+
+/// Routes with a body that change nothing.
+const QUESTIONS: [&str; 11] = [
+    "/v1/chunks",
+    "/v1/content",
+    "/v1/copies",
+    "/v1/cuts/wait",
+    "/v1/invite",
+    "/v1/scrub",
+    "/v1/sync",
+    "/v1/tail",
+    "/v1/trash/content",
+    "/v1/trash/list",
+    "/v1/view",
+];
+
+/// Answer without content.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Done {}
+
+/// Reason why a request failed.
+#[derive(Debug)]
+pub(crate) struct RequestError {
+    /// HTTP status of the answer. `None` if there was no answer.
+    status: Option<u16>,
+    message: String,
+    /// Whether the command has waited for the answer as long as it may.
+    is_given_up: bool,
+}
+
+impl RequestError {
+    /// Whether the node is frozen, or the command's time limit has passed.
+    pub(crate) fn is_given_up(&self) -> bool {
+        self.is_given_up
+    }
+
+    /// Whether the node refused the request for good, so that a repetition is refused too.
+    pub(crate) fn is_conflict(&self) -> bool {
+        self.status == Some(409)
+    }
+
+    /// Whether the node does not know the path of the request, because it has an older version.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.status == Some(404)
+    }
+
+    /// Whether the node asks for a token.
+    pub(crate) fn is_unauthorized(&self) -> bool {
+        self.status == Some(401)
+    }
+
+    /// Whether the request is being carried out and has to be repeated.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.status == Some(423)
+    }
+
+    /// Whether the removal of a dead node waits for a leader or a growing file, and has to be repeated.
+    pub(crate) fn is_hindered(&self) -> bool {
+        self.status == Some(424)
+    }
+
+    /// Whether a repetition of the request may succeed.
+    pub(crate) fn is_passing(&self) -> bool {
+        matches!(self.status, None | Some(503))
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        let exit = match error.status {
+            Some(401 | 403) => Exit::Auth,
+            None | Some(503) => Exit::Unreachable,
+            Some(400) => Exit::Usage,
+            Some(_) => Exit::Failed,
+        };
+        Self::new(exit, error.message)
+    }
+}
+
+impl From<RequestError> for NodeError {
+    fn from(error: RequestError) -> Self {
+        match error.status {
+            None => Self::Unreachable(error.message),
+            Some(401 | 403) => Self::Unauthorized(error.message),
+            Some(503) => Self::Unavailable(error.message),
+            Some(_) => Self::Refused(error.message),
+        }
+    }
+}
+
+/// Client of a running node's admin endpoint.
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    /// URL without a path.
+    address: String,
+    agent: Agent,
+    /// Token that every request carries.
+    token: Option<String>,
+    /// Time to wait for an answer to begin, and then for each further part of it.
+    timeout: Duration,
+    /// Silence after which the node counts as frozen.
+    silence: Duration,
+    /// Last time at which this client or a clone has found the node frozen.
+    frozen: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Endpoint {
+    /// Returns a client that waits for each answer up to `timeout`, also if the node is frozen.
+    pub(crate) fn new(address: SocketAddr, timeout: Duration) -> Self {
+        let client = Self::of_host(&address.to_string(), None, timeout).expect("no authority is read");
+        Self { silence: timeout, ..client }
+    }
+
+    /// Returns the client of an address that a person has given.
+    pub(super) fn at(
+        given: &AdminAddress,
+        authority: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Self, Failure> {
+        let unresolved = |error| Failure::new(Exit::Unreachable, error);
+        Self::check(given, authority)?;
+        match authority {
+            None => Self::of_host(&given.address.reach().map_err(unresolved)?.to_string(), None, timeout),
+            // The certificate names the host as the operator does.
+            Some(_) => Self::of_host(given.address.given(), authority, timeout),
+        }
+    }
+
+    /// Refuses an authority that cannot be used, and a URL with TLS whose token would travel in the clear.
+    pub(super) fn check(given: &AdminAddress, authority: Option<&Path>) -> Result<(), Failure> {
+        if given.is_https && authority.is_none() {
+            return Err(Failure::new(Exit::Usage, "TLS needs --authority-file").at(given));
+        }
+        authority.map_or(Ok(()), |path| roots(path).map(drop))
+    }
+
+    fn of_host(host: &str, authority: Option<&Path>, timeout: Duration) -> Result<Self, Failure> {
+        let address = format!("{}://{host}", if authority.is_some() { "https" } else { "http" });
+        let agent = agent(authority)?;
+        let silence = limit::silence();
+        Ok(Self { address, agent, token: None, timeout, silence, frozen: Arc::default() })
+    }
+
+    /// Returns the client of the node with this configuration.
+    pub(crate) fn of_node(loaded: &Loaded) -> Result<Self, Failure> {
+        let missing = || Failure::new(Exit::Config, "the configuration has no `admin` address");
+        // No certificate names the unspecified address.
+        let address = local_address(loaded.admin.ok_or_else(missing)?);
+        let tls = loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls);
+        Self::of_host(&address.to_string(), tls.map(|tls| tls.authority.as_path()), REQUEST_TIMEOUT)
+    }
+
+    /// Lets every request carry a token.
+    pub(crate) fn with_token(self, token: &str) -> Self {
+        Self { token: Some(token.to_owned()), ..self }
+    }
+
+    /// Returns a client of the same node that waits for each answer up to `timeout`.
+    pub(crate) fn within(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
+    fn request<B>(&self, method: fn(&Agent, String) -> RequestBuilder<B>, path: &str) -> RequestBuilder<B> {
+        let request = method(&self.agent, format!("{}{path}", self.address));
+        // A given limit replaces the command's own times.
+        let time = Some(if limit::end().is_some() { limit::silence() + BODY_TIME } else { self.timeout });
+        let config = request.config().timeout_resolve(time).timeout_connect(time).timeout_recv_response(time);
+        let request = config.timeout_per_read(time).timeout_per_write(time).build();
+        match &self.token {
+            Some(token) => request.header("Authorization", format!("Bearer {token}")),
+            None => request,
+        }
+    }
+
+    /// Sends a request, and returns the status and the content of its answer.
+    fn exchange(&self, path: &str, body: Option<Vec<u8>>) -> Result<(u16, Vec<u8>), RequestError> {
+        let frozen = || self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_change = body.is_some() && !QUESTIONS.contains(&path);
+        let doubt = if is_change { "; a change that was sent may still happen" } else { "" };
+        let given_up = |why: String| RequestError { is_given_up: true, ..self.failed(why) };
+        let silent = || {
+            format!(
+                "no answer for {}; the node is frozen or cut off",
+                humantime::format_duration(self.silence)
+            )
+        };
+        if frozen().is_some_and(|found| found.elapsed() < FROZEN_TIME) {
+            return Err(given_up(silent()));
+        }
+        let asking = self.clone();
+        let probing = self.clone();
+        let path = path.to_owned();
+        let request = move || {
+            let mut answer = match body {
+                None => asking.request(Agent::get, &path).call(),
+                Some(body) => {
+                    asking.request(Agent::post, &path).content_type("application/json").send(&body[..])
+                }
+            }?;
+            // A buffer that grows would be copied, and would get new pages from the kernel each time.
+            let announced = answer.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX);
+            let mut content = Vec::with_capacity(announced as usize);
+            answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).reader().read_to_end(&mut content)?;
+            Ok((answer.status().as_u16(), content))
+        };
+        // A node that stops closes its listener first, and then answers the requests that it has.
+        let probe = move || probing.probe().map_or_else(|error| is_refused(&error), |_| true);
+        match watched(request, probe, self.silence) {
+            Ok(answer) => answer.map_err(|error| self.unreachable(&error)),
+            Err(GivenUp::Silent) => {
+                *frozen() = Some(Instant::now());
+                Err(given_up(silent() + doubt))
+            }
+            Err(GivenUp::Late) => Err(given_up(limit::passed() + doubt)),
+            Err(GivenUp::NoThread(error)) => Err(self.failed(error)),
+        }
+    }
+
+    /// Returns the content of a successful answer.
+    fn content(&self, path: &str, body: Option<Vec<u8>>) -> Result<Vec<u8>, RequestError> {
+        match self.exchange(path, body)? {
+            (200, content) => Ok(content),
+            (status, content) => {
+                let ErrorBody { error } = self.document(status, &content)?;
+                Err(RequestError { status: Some(status), message: error, is_given_up: false })
+            }
+        }
+    }
+
+    fn document<T: DeserializeOwned>(&self, status: u16, content: &[u8]) -> Result<T, RequestError> {
+        let other = |error| format!("the answer (HTTP {status}) is not that of an admin endpoint: {error}");
+        serde_json::from_slice(content).map_err(|error| self.failed(other(error)))
+    }
+
+    /// Returns the status of the answer to a request that needs no token, and that the node's cores have to answer.
+    fn probe(&self) -> Result<u16, ureq::Error> {
+        let request = self.agent.get(format!("{}/readyz", self.address)).config();
+        Ok(request.timeout_global(Some(self.silence + FROZEN_TIME)).build().call()?.status().as_u16())
+    }
+
+    /// Returns whether the node is ready.
+    pub(super) fn is_ready(&self) -> Result<bool, RequestError> {
+        self.probe().map(|status| status == 200).map_err(|error| self.unreachable(&error))
+    }
+
+    fn unreachable(&self, error: &ureq::Error) -> RequestError {
+        let hint = if is_refused(error) {
+            "; does the node run?"
+        } else if error.to_string().contains("invalid peer certificate") {
+            "; the node's certificate must be valid, name this host, and come from the given authority"
+        } else if matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)) {
+            "; is this the address `admin` of its configuration? With TLS, give --authority-file"
+        } else {
+            ""
+        };
+        self.failed(format!("{error}{hint}"))
+    }
+
+    /// Returns the error of a request without an answer.
+    fn failed(&self, why: impl std::fmt::Display) -> RequestError {
+        let message = format!("{}: {why}", self.address.trim_start_matches("http://"));
+        RequestError { status: None, message, is_given_up: false }
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
+        self.document(200, &self.content(path, None)?)
+    }
+
+    pub(crate) fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, RequestError> {
+        self.document(200, &self.post_for_bytes(path, body)?)
+    }
+
+    /// Sends a request that the node ends by itself as soon as its work stands still.
+    pub(crate) fn post_patiently<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, RequestError> {
+        self.within(BODY_TIME).post(path, body)
+    }
+
+    /// Sends a request whose answer is no document.
+    pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, RequestError> {
+        self.content(path, Some(serde_json::to_vec(body).map_err(|error| self.failed(error))?))
+    }
+
+    /// Returns an answer that is plain text.
+    pub(crate) fn text(&self, path: &str) -> Result<String, RequestError> {
+        Ok(String::from_utf8_lossy(&self.content(path, None)?).into_owned())
+    }
+
+    /// Returns the status of the node.
+    pub(crate) fn status(&self) -> Result<NodeStatus, RequestError> {
+        self.get("/v1/status")
+    }
+
+    /// Returns the shards that the node has open, or cannot open.
+    pub(crate) fn shards(&self) -> Result<Vec<u32>, RequestError> {
+        let StatusReport { status, problems, .. } = self.get("/v1/status")?;
+        let unopened = problems.iter().filter(|problem| problem.kind == ProblemKind::ShardUnopened);
+        let open = status.shards.iter().map(|shard| shard.shard);
+        let shards: BTreeSet<u32> = open.chain(unopened.filter_map(|problem| problem.shard)).collect();
+        Ok(shards.into_iter().collect())
+    }
+
+    /// Returns a page of a shard's manifest.
+    pub(crate) fn segments(
+        &self,
+        shard: u32,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<SegmentRows, RequestError> {
+        let from = after.map(|path| format!("&after={}", escape(path))).unwrap_or_default();
+        self.get(&format!("/v1/segments?shard={shard}&limit={limit}{from}"))
+    }
+
+    /// Commits a batch.
+    pub(crate) fn change(&self, body: &ChangeBody) -> Result<ChangeReport, RequestError> {
+        self.post("/v1/change", body)
+    }
+}
+
+/// Returns the client of the one node that a command is about. A list is refused.
+pub(crate) fn client(args: &EndpointArgs) -> Result<Endpoint, Failure> {
+    client_within(args, REQUEST_TIMEOUT)
+}
+
+pub(crate) fn client_within(args: &EndpointArgs, timeout: Duration) -> Result<Endpoint, Failure> {
+    match &args.endpoint[..] {
+        [only] => Endpoint::at(only, args.authority_file.as_deref(), timeout),
+        all => {
+            let all: Vec<String> = all.iter().map(ToString::to_string).collect();
+            let why = "this command acts on the node that it asks, so give one address with --endpoint";
+            Err(Failure::new(Exit::Usage, format!("{why}, and not the list {}", all.join(","))))
+        }
+    }
+}
+
+/// Returns the client of a node that is only read. Of a list, it takes the first node that answers.
+pub(crate) fn read_client(args: &ReadArgs) -> Result<Endpoint, Failure> {
+    let token = args.secret_file.as_deref().map(read_token).transpose()?;
+    let timeout = REQUEST_TIMEOUT + args.timeout.unwrap_or_default();
+    Ok(Endpoint { token, ..choose(&args.endpoint, Wanted::Answering, timeout)? })
+}
+
+/// Returns the client for a request that any node can answer. Of a list, it prefers the first node that is ready.
+pub(crate) fn cluster_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
+    let token = Some(read_token(&args.secret_file)?);
+    Ok(Endpoint { token, ..choose(&args.endpoint, Wanted::Ready, REQUEST_TIMEOUT)? })
+}
+
+/// Returns the client of the one node that a command changes. A list is refused.
+pub(crate) fn write_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
+    write_client_within(args, REQUEST_TIMEOUT)
+}
+
+pub(crate) fn write_client_within(args: &WriteArgs, timeout: Duration) -> Result<Endpoint, Failure> {
+    let token = Some(read_token(&args.secret_file)?);
+    Ok(Endpoint { token, ..client_within(&args.endpoint, timeout)? })
+}
+
+fn is_refused(error: &ureq::Error) -> bool {
+    matches!(error, ureq::Error::Io(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+fn escape(text: &str) -> String {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
+    text.bytes()
+        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
+/// Returns the certificates of an authority's file.
+fn roots(path: &Path) -> Result<RootCerts, Failure> {
+    let found = Certificates::decode(&read_public(path)?);
+    let found = found.map_err(|why| Failure::new(Exit::Config, why).at(path.display()))?;
+    let roots: Vec<Certificate<'static>> =
+        found.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
+    Ok(RootCerts::new_with_certs(&roots))
+}
+
+/// Returns a client, which speaks TLS if it has an authority.
+fn agent(authority: Option<&Path>) -> Result<Agent, Failure> {
+    // The node itself answers, so no proxy is needed. A proxy from the environment could read the token.
+    let config = Agent::config_builder()
+        .timeout_send_body(Some(BODY_TIME))
+        .timeout_recv_body(Some(BODY_TIME))
+        .http_status_as_error(false)
+        .proxy(None)
+        .https_only(authority.is_some())
+        .max_redirects(0);
+    let Some(path) = authority else { return Ok(config.build().into()) };
+    #[expect(
+        deprecated,
+        reason = "`ring` lacks post-quantum algorithms, and is the provider that we build with"
+    )]
+    let provider = Arc::new(ring::default_provider());
+    let tls = TlsConfig::builder()
+        .provider(TlsProvider::Rustls)
+        .root_certs(roots(path)?)
+        .unversioned_rustls_crypto_provider(provider)
+        .build();
+    Ok(config.tls_config(tls).build().into())
+}
+
+/// Calls `take` with each segment of a manifest. `page` requests the page after a path.
+pub(crate) fn each_segment<E>(
+    page: impl Fn(Option<&str>) -> Result<SegmentRows, E>,
+    mut take: impl FnMut(SegmentRow),
+) -> Result<(), E> {
+    let mut after: Option<String> = None;
+    loop {
+        let SegmentRows { segments, next, .. } = page(after.as_deref())?;
+        segments.into_iter().for_each(&mut take);
+        after = next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Repeats a request like `repeated`, and fails the command with its last error.
+pub(crate) fn again<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<T, Failure> {
+    repeated(request).map_err(Failure::from)
+}
+
+/// Repeats a request that failed for a passing reason.
+pub(crate) fn repeated<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<T, RequestError> {
+    let mut done = request();
+    for _ in 1..ATTEMPTS {
+        if !done.as_ref().is_err_and(|error| error.is_passing() && !error.is_given_up) {
+            break;
+        }
+        thread::sleep(PAUSE);
+        done = request();
+    }
+    done
+}

@@ -1,0 +1,164 @@
+//! `ringway register`, `ringway delete` and `ringway compact`: change the manifest of a shard.
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use crate::cli::client::args::{OfShard, Within, WriteArgs, value_word};
+use crate::cli::client::endpoint::{PAGE, cluster_client, each_segment, write_client};
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, count, print};
+use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow};
+
+/// When a change counts as done.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Durability {
+    /// The entry is committed.
+    #[default]
+    Committed,
+    /// The files are on a majority of the replicas.
+    Quorum,
+    /// The files are on every replica.
+    All,
+}
+
+/// `ringway register`.
+#[derive(Args, Debug)]
+pub(crate) struct Register {
+    #[command(flatten)]
+    pub(crate) node: WriteArgs,
+    #[command(flatten)]
+    pub(crate) shard: OfShard,
+    #[command(flatten)]
+    pub(crate) within: Within,
+    /// When the command succeeds.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) durability: Durability,
+    /// Replace the content of paths that are registered already.
+    #[arg(long)]
+    pub(crate) update: bool,
+    /// Paths relative to the shard's directory.
+    #[arg(required = true)]
+    pub(crate) paths: Vec<String>,
+}
+
+/// `ringway delete`.
+#[derive(Args, Debug)]
+pub(crate) struct Delete {
+    #[command(flatten)]
+    node: WriteArgs,
+    #[command(flatten)]
+    shard: OfShard,
+    #[command(flatten)]
+    within: Within,
+    /// Reason for events and logs.
+    #[arg(long, default_value = "operator")]
+    reason: String,
+    /// Fail and delete nothing if a path is not registered.
+    #[arg(long)]
+    strict: bool,
+    /// List the registered paths, and delete nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask. On a terminal, the command asks otherwise.
+    #[arg(short, long)]
+    yes: bool,
+    /// Paths relative to the shard's directory.
+    #[arg(required = true)]
+    paths: Vec<String>,
+}
+
+/// `ringway compact`.
+#[derive(Args, Debug)]
+pub(crate) struct Compact {
+    #[command(flatten)]
+    node: WriteArgs,
+    #[command(flatten)]
+    shard: OfShard,
+    #[command(flatten)]
+    within: Within,
+    /// Name of the compaction job. The reason of the deletions has it.
+    #[arg(long)]
+    job: String,
+    /// Path of a segment that the new files replace. Can be repeated.
+    #[arg(long, required = true)]
+    source: Vec<String>,
+    /// Paths of the new files, relative to the shard's directory.
+    paths: Vec<String>,
+}
+
+pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
+    let kind = if args.update { "update" } else { "register" };
+    let mut body = ChangeBody::new(args.shard.id, kind, args.paths.clone(), args.within.millis());
+    body.durability = value_word(args.durability);
+    let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/change", &body)?;
+    print(output, &report, |out| {
+        let ChangeReport { index, landed, replicas, .. } = report;
+        let files = count(args.paths.len() as u64, "file");
+        let rest = if landed < replicas { "; the others fetch them" } else { "" };
+        writeln!(out, "registered {files} (log entry {index}); copied to {landed} of {replicas} nodes{rest}")
+    })?;
+    match report.reached {
+        true => Ok(()),
+        false => Err(Failure::failed(
+            "registered, but fewer nodes than asked have the files by now; copying goes on",
+        )),
+    }
+}
+
+pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
+    if args.dry_run {
+        return would_delete(args, output);
+    }
+    let what = count(args.paths.len() as u64, "path");
+    confirm(
+        &format!("Delete {what} of shard {} from the list of files and the replicas?", args.shard.id),
+        args.yes,
+    )?;
+    let endpoint = cluster_client(&args.node)?;
+    let mut body = ChangeBody::new(args.shard.id, "delete", args.paths.clone(), args.within.millis());
+    (body.reason, body.strict) = (args.reason.clone(), args.strict);
+    let report: ChangeReport = endpoint.post_patiently("/v1/change", &body)?;
+    print(output, &report, |out| {
+        let deleted = count((args.paths.len() - report.absent.len()) as u64, "path");
+        writeln!(out, "deleted {deleted} (log entry {})", report.index)?;
+        report.absent.iter().try_for_each(|path| writeln!(out, "not registered: {path}"))
+    })
+}
+
+/// Lists the segments that a deletion would remove.
+fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
+    let endpoint = cluster_client(&args.node)?;
+    let mut found = AllSegments { segments: Vec::new() };
+    let is_named =
+        |row: &SegmentRow| args.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path);
+    let page = |after: Option<&str>| endpoint.segments(args.shard.id, after, PAGE);
+    each_segment(page, |row| found.segments.extend(Some(row).filter(is_named)))?;
+    print(output, &found, |out| {
+        found.segments.iter().try_for_each(|row| writeln!(out, "would delete {}", row.segment.path))?;
+        let absent = args.paths.len().saturating_sub(found.segments.len());
+        if absent > 0 { writeln!(out, "not registered: {}", count(absent as u64, "path")) } else { Ok(()) }
+    })
+}
+
+#[derive(Serialize)]
+pub(super) struct AllSegments {
+    pub(super) segments: Vec<SegmentRow>,
+}
+
+/// Replaces segments by their compaction.
+pub(crate) fn compact(args: &Compact, output: Output) -> Result<(), Failure> {
+    let body = CompactBody {
+        shard: args.shard.id,
+        job: args.job.clone(),
+        outputs: args.paths.clone(),
+        sources: args.source.clone(),
+        timeout_millis: args.within.millis(),
+    };
+    let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/compact", &body)?;
+    print(output, &report, |out| {
+        let new = args.paths.len() as u64;
+        let old = args.source.len() as u64;
+        writeln!(out, "{} replaced by {}", count(old, "segment"), count(new, "segment"))
+    })
+}

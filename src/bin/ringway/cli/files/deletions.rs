@@ -1,0 +1,179 @@
+//! `ringway deletions`: lists, confirms or discards the deletions that a watched directory holds back, and the cuts
+//! that are kept after a large loss.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use ringway::internal::cuts::Shown;
+
+use super::kept_cut;
+use crate::cli::client::args::WatchedShard;
+use crate::cli::client::endpoint::write_client_within;
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, count, print};
+use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport};
+
+/// Time to wait for an answer, in addition to the time limit of the request.
+const ANSWER_TIME: Duration = Duration::from_secs(30);
+
+/// Command for held deletions and kept cuts.
+#[derive(Subcommand, Debug)]
+pub(crate) enum DeletionsCommand {
+    /// List the files whose deletion is held back, or that only a kept cut has.
+    List(Deletions),
+    /// Delete these files on every node.
+    ///
+    /// The command shows the files and asks. It deletes nothing if the list has changed before the answer.
+    Confirm {
+        #[command(flatten)]
+        which: Deletions,
+        /// Do not ask. On a terminal, the command asks otherwise.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Bring these files back into the directory. No file is replaced.
+    Discard {
+        #[command(flatten)]
+        which: Deletions,
+        /// Copy the whole kept cut to this new directory on this host, and leave the shard as it is. A repetition
+        /// resumes the copy.
+        #[arg(long, value_name = "DIR")]
+        to: Option<PathBuf>,
+    },
+}
+
+/// Deletions that a command is about.
+#[derive(Args, Debug)]
+pub(crate) struct Deletions {
+    #[command(flatten)]
+    of: WatchedShard,
+    /// Number of one kept cut. Without it, `discard` takes the newest one, and the other commands all.
+    #[arg(long, value_name = "NUMBER")]
+    cut: Option<u64>,
+}
+
+pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Failure> {
+    let (Deletions { of, cut }, action) = match command {
+        DeletionsCommand::List(which) => (which, DeletionsAction::List),
+        DeletionsCommand::Confirm { which, .. } => (which, DeletionsAction::Confirm),
+        DeletionsCommand::Discard { which, .. } => (which, DeletionsAction::Discard),
+    };
+    let shard = of.shard.id;
+    let endpoint = write_client_within(&of.node, of.within.timeout + ANSWER_TIME)?;
+    let post = |action, list_id| -> Result<DeletionsReport, Failure> {
+        let body = DeletionsBody { shard, action, timeout_millis: of.within.millis(), cut: *cut, list_id };
+        Ok(endpoint.post("/v1/deletions", &body)?)
+    };
+    // An older node would take a request about one cut for one about all deletions.
+    let listed = || match post(DeletionsAction::List, None)? {
+        listed if listed.cuts.is_empty() && cut.is_some() => Err(no_cut(shard)),
+        listed => Ok(listed),
+    };
+    let mut list_id = None;
+    match command {
+        DeletionsCommand::Confirm { yes: false, .. } => list_id = Some(ask(shard, cut.is_some(), &listed)?),
+        DeletionsCommand::Discard { to: Some(to), .. } => {
+            let kept = listed()?.cuts.pop().ok_or_else(|| no_cut(shard))?;
+            let report = DeletionsReport::of(kept_cut::copy(&endpoint, shard, &kept.head, to)?);
+            let files = count(report.files, "file");
+            let cut = kept.cut;
+            let report = DeletionsReport { cuts: vec![kept], ..report };
+            return print(output, &report, |out| {
+                writeln!(out, "shard {shard}: {files} of cut {cut} copied to {}", to.display())
+            });
+        }
+        DeletionsCommand::List(_) | DeletionsCommand::Confirm { .. } | DeletionsCommand::Discard { .. } => {
+            _ = cut.map(|_| listed()).transpose()?
+        }
+    }
+    let is_bound = list_id.is_some();
+    let report = post(action, list_id)?;
+    if is_bound && report.list_id.is_none() {
+        eprintln!(
+            "warning: the node is of an older version, and also deletes files that went after the last list"
+        );
+    }
+    print(output, &report, |out| write_report(out, shard, &report, action))
+}
+
+/// Shows the files and asks whether to delete them. Returns the id by which the node binds the answer to these files.
+fn ask(
+    shard: u32,
+    names_cut: bool,
+    listed: &dyn Fn() -> Result<DeletionsReport, Failure>,
+) -> Result<String, Failure> {
+    let shown = match listed() {
+        Ok(shown) => shown,
+        Err(failure) if names_cut => return Err(failure),
+        // A kept cut that cannot be read goes too.
+        Err(_) => {
+            confirm(&format!("Delete the files of all kept cuts of shard {shard} on every node?"), false)?;
+            return Ok(String::new());
+        }
+    };
+    let mut text = Vec::new();
+    write_report(&mut text, shard, &shown, DeletionsAction::List)?;
+    write!(text, "Delete {} of shard {shard} on every node?", count(shown.files, "file"))?;
+    confirm(&String::from_utf8_lossy(&text), shown.files == 0)?;
+    if let Some(id) = shown.list_id {
+        return Ok(id);
+    }
+    // An older node ignores the id, so only a second list shows a change.
+    let files_of = |report: DeletionsReport| {
+        let cuts = Vec::from_iter(report.cuts.into_iter().map(|kept| (kept.cut, kept.files, kept.paths)));
+        (report.files, report.paths, report.gives_no_cut, cuts)
+    };
+    if files_of(listed()?) != files_of(shown) {
+        return Err(Failure::new(Exit::Failed, Shown::CHANGED));
+    }
+    Ok(String::new())
+}
+
+fn write_report(
+    out: &mut dyn Write,
+    shard: u32,
+    report: &DeletionsReport,
+    action: DeletionsAction,
+) -> io::Result<()> {
+    if action == DeletionsAction::List && !report.cuts.is_empty() {
+        write_kept(out, report)?;
+        if !report.gives_no_cut {
+            let files = count(report.files, "deleted file");
+            let cuts = count(report.cuts.len() as u64, "kept cut");
+            return writeln!(out, "shard {shard}: {files} in {cuts}");
+        }
+        writeln!(out, "the directory gives no cut; without `--cut`, a decision is about these files:")?;
+    }
+    let end = match action {
+        DeletionsAction::List => "held back",
+        DeletionsAction::Confirm => "deleted on every node",
+        DeletionsAction::Discard => "back in the directory",
+    };
+    report.paths.iter().try_for_each(|path| writeln!(out, "{}", path.escape_debug()))?;
+    writeln!(out, "shard {shard}: {} {end}", count(report.files, "file"))
+}
+
+fn no_cut(shard: u32) -> Failure {
+    Failure::new(
+        Exit::Failed,
+        format!("shard {shard} keeps no such cut; `ringway deletions list` shows the kept ones"),
+    )
+}
+
+fn write_kept(out: &mut dyn Write, report: &DeletionsReport) -> io::Result<()> {
+    for kept in &report.cuts {
+        let files = count(kept.files, "file");
+        let seconds = kept.age_millis / 1000;
+        let end = if kept.is_held { "; it stays until you confirm or discard it" } else { "" };
+        writeln!(
+            out,
+            "cut {}, made {seconds} s ago, has {files} with {} bytes that the last cut lacks{end}",
+            kept.cut, kept.bytes
+        )?;
+        kept.paths.iter().try_for_each(|path| writeln!(out, "  {}", path.escape_debug()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,407 @@
+//! `ringway trash`: lists, restores and empties the trash, through a running node.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use ringway::engine::{
+    ClusterReport, TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashStatus,
+    TrashedFile, UnaskedNode,
+};
+use ringway::ids::{Digest, SegmentId, ShardId};
+use ringway::internal::buckets::bucket_of;
+use ringway::internal::with_folders;
+use serde::Serialize;
+
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::{Endpoint, again, cluster_client, write_client_within};
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
+use crate::cli::process::moment;
+use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
+use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
+use crate::s3::place_of;
+
+/// Time to wait for a node that restores or empties. It answers when it has done all.
+const WORK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// Commands about the trash.
+#[derive(Subcommand, Debug)]
+pub(crate) enum TrashCommand {
+    /// List the files in the trashes of all nodes.
+    List(Selected),
+    /// Bring deleted files back into their shard, or copy them to a directory.
+    ///
+    /// A key comes back with its bucket. To undo overwrites too, use `ringway bucket restore`.
+    ///
+    /// The content comes from any node that has it, and is verified. Files that are missing in a watched directory come
+    /// back too, if the command asks the node that watches it. The command goes on after a file that fails, and can be
+    /// repeated.
+    Restore(RestoreTrash),
+    /// Remove the files in the trash of one node for good.
+    Empty(EmptyTrash),
+}
+
+/// Files of the trash.
+#[derive(Args, Debug)]
+pub(crate) struct Selected {
+    #[command(flatten)]
+    node: WriteArgs,
+    /// Shard of the files. Without it, all shards; with paths or a segment, shard 0 or that of their bucket.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Only files removed since then: an age such as 15m or 1d, or a time such as 14:05, "2026-12-24 18:00" or
+    /// 2026-12-24T18:00:00Z. A time without a zone is local.
+    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    since: Option<u64>,
+    /// Only the version with this id, as `list` shows it.
+    #[arg(long, value_name = "ID")]
+    segment: Option<SegmentId>,
+    /// Only these files, folders or buckets, relative to the shard's directory.
+    paths: Vec<String>,
+}
+
+/// `ringway trash restore`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("files").args(["since", "segment", "paths"]).required(true).multiple(true))]
+pub(crate) struct RestoreTrash {
+    #[command(flatten)]
+    files: Selected,
+    /// Copy the files to this directory on this host, with a folder for each shard, and leave the shards as they are.
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Replace newer files that have the same paths. Without it, the command names them and leaves them.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+/// `ringway trash empty`.
+#[derive(Args, Debug)]
+pub(crate) struct EmptyTrash {
+    #[command(flatten)]
+    node: WriteArgs,
+    /// Shard whose files go; all shards without it.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Do not ask. On a terminal, the command asks otherwise.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    files: Vec<TrashedFile>,
+    unasked: Vec<UnaskedNode>,
+}
+
+#[derive(Serialize)]
+struct Restored {
+    restored: u64,
+    present: u64,
+    failed: u64,
+    shards: Vec<ShardRestored>,
+}
+
+#[derive(Serialize)]
+struct ShardRestored {
+    shard: u32,
+    #[serde(flatten)]
+    done: TrashRestored,
+    /// Reason why the restore of the shard has ended early.
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Emptied {
+    files: u64,
+    bytes: u64,
+}
+
+/// Trashes of a cluster, as a node's admin endpoint shows them.
+struct Remote {
+    endpoint: Endpoint,
+    /// Exit code of a failed request for a page, which the trait's errors lack.
+    exit: OnceLock<Exit>,
+}
+
+pub(crate) fn run(command: TrashCommand, output: Output) -> Result<(), Failure> {
+    match command {
+        TrashCommand::List(args) => list(&args, output),
+        TrashCommand::Restore(args) => restore(&args, output),
+        TrashCommand::Empty(args) => empty(&args, output),
+    }
+}
+
+impl Remote {
+    fn new(node: &WriteArgs) -> Result<Self, Failure> {
+        Ok(Self { endpoint: cluster_client(node)?, exit: OnceLock::new() })
+    }
+
+    fn failure(&self, error: &TrashError) -> Failure {
+        Failure::new(self.exit.get().copied().unwrap_or(Exit::Failed), error)
+    }
+
+    /// Returns the shards of a command, each with the selection of its files.
+    fn select(&self, args: &Selected) -> Result<BTreeMap<u32, TrashSelection>, Failure> {
+        let mut selection = TrashSelection::default();
+        // `find .` and shell completion write paths with this prefix, and folders with a last slash.
+        let plain = |path: &String| {
+            path.trim_start_matches("s3://").trim_start_matches("./").trim_end_matches('/').to_owned()
+        };
+        selection.paths = args.paths.iter().map(plain).collect();
+        if let Some(path) =
+            args.paths.iter().find(|path| path.starts_with('/') || matches!(&*plain(path), "" | "."))
+        {
+            let why = format!("{path:?} is no path below the shard's directory; `--since` selects all files");
+            return Err(Failure::new(Exit::Usage, why));
+        }
+        (selection.since, selection.segment) = (args.since, args.segment.map(|id| id.to_string()));
+        let body = TrashListBody { shard: args.shard.unwrap_or(0), after: None, skipped: Vec::new() };
+        let first: TrashListing = self.endpoint.post("/v1/trash/list", &body)?;
+        let shards = match args.shard {
+            Some(shard) => vec![shard],
+            None if args.paths.is_empty() && args.segment.is_none() => (0..first.shards).collect(),
+            None if first.shards > 1 => return self.among_buckets(selection),
+            None => vec![0],
+        };
+        Ok(shards.into_iter().map(|shard| (shard, selection.clone())).collect())
+    }
+
+    /// Finds the shards of paths or of a segment. A path is in shard 0, unless the trash of its bucket's shard has it.
+    fn among_buckets(&self, selection: TrashSelection) -> Result<BTreeMap<u32, TrashSelection>, Failure> {
+        let for_buckets = again(|| self.endpoint.get::<ClusterReport>("/v1/cluster"))?.bucket_shards;
+        let trashed =
+            |shard, selection| self.trashed(ShardId(shard), selection).map_err(|error| self.failure(&error));
+        let mut by_shard: BTreeMap<u32, TrashSelection> = BTreeMap::new();
+        let mut empty = selection.clone();
+        empty.paths.clear();
+        let mut known: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
+        for path in selection.paths.iter().filter(|_| !for_buckets.is_empty()) {
+            let shard = for_buckets[place_of(bucket_of(path).unwrap_or(path), for_buckets.len())];
+            if let Entry::Vacant(vacant) = known.entry(shard) {
+                let files = trashed(shard, &selection)?.files;
+                vacant.insert(
+                    files.iter().flat_map(|file| with_folders(&file.path)).map(str::to_owned).collect(),
+                );
+            }
+            let shard = if known[&shard].contains(path) { shard } else { 0 };
+            by_shard.entry(shard).or_insert_with(|| empty.clone()).paths.insert(path.clone());
+        }
+        // Each shard counts its own segments.
+        for shard in
+            for_buckets.iter().chain([&0]).filter(|_| selection.paths.is_empty() && !for_buckets.is_empty())
+        {
+            if !trashed(*shard, &selection)?.files.is_empty() {
+                by_shard.insert(*shard, selection.clone());
+            }
+        }
+        match by_shard.len() {
+            0 => Ok(BTreeMap::from([(0, selection)])),
+            2.. if selection.segment.is_some() => {
+                let shards = numbers(&Vec::from_iter(by_shard.into_keys().map(u64::from)));
+                Err(Failure::new(
+                    Exit::Usage,
+                    format!("the shards {shards} have such a segment; choose one with --shard"),
+                ))
+            }
+            _ => Ok(by_shard),
+        }
+    }
+
+    /// Returns whether a trash that was not read may have more files of a selection: one by time, or of a folder.
+    fn may_lack(&self, restored: &ShardRestored, selection: &TrashSelection) -> bool {
+        let names_files = || {
+            let is_named = |file: &TrashedFile| selection.paths.contains(&file.name());
+            self.trashed(ShardId(restored.shard), selection)
+                .is_ok_and(|listed| listed.files.iter().all(is_named))
+        };
+        !restored.done.unasked.is_empty()
+            && selection.segment.is_none()
+            && (selection.paths.is_empty() || !names_files())
+    }
+}
+
+impl TrashSource for Remote {
+    fn trash_page(
+        &self,
+        shard: ShardId,
+        after: Option<&str>,
+        skipped: &[u64],
+    ) -> Result<TrashListing, TrashError> {
+        let body =
+            TrashListBody { shard: shard.0, after: after.map(str::to_owned), skipped: skipped.to_vec() };
+        let page = again(|| self.endpoint.post("/v1/trash/list", &body));
+        page.map_err(|failure| {
+            let _first_counts = self.exit.set(failure.exit);
+            TrashError::failed(failure.message)
+        })
+    }
+
+    fn read_trashed(
+        &self,
+        node: u64,
+        version: (ShardId, SegmentId, Digest),
+        offset: u64,
+    ) -> Result<Vec<u8>, TrashError> {
+        let (shard, id, root) = version;
+        let body = TrashContentBody {
+            shard: shard.0,
+            segment: id.to_string(),
+            root: root.to_string(),
+            node,
+            offset,
+        };
+        let piece = again(|| self.endpoint.post_for_bytes("/v1/trash/content", &body));
+        piece.map_err(|failure| TrashError::failed(failure.message))
+    }
+}
+
+fn list(args: &Selected, output: Output) -> Result<(), Failure> {
+    let remote = Remote::new(&args.node)?;
+    let mut listed = Listed { files: Vec::new(), unasked: Vec::new() };
+    for (shard, selection) in remote.select(args)? {
+        let listing = remote.trashed(ShardId(shard), &selection).map_err(|error| remote.failure(&error))?;
+        listed.files.extend(listing.files);
+        listed.unasked.extend(listing.unasked);
+    }
+    listed.files.sort_by_key(|file| file.removed_at);
+    listed.unasked.sort_by_key(|unasked| unasked.node);
+    listed.unasked.dedup_by_key(|unasked| unasked.node);
+    print(output, &listed, |out| {
+        if !listed.files.is_empty() {
+            writeln!(
+                out,
+                "{:20}  {:8}  {:>5}  {:>12}  {:>10}  {:8}  path",
+                "removed", "cause", "shard", "segment", "size", "nodes"
+            )?;
+        }
+        for file in &listed.files {
+            let nodes: Vec<String> = file.nodes.iter().map(ToString::to_string).collect();
+            let none = if file.pending { "pending" } else { "dropped" };
+            let nodes = if nodes.is_empty() { none.to_owned() } else { nodes.join(",") };
+            let at = moment::text(file.removed_at);
+            let size = bytes(file.bytes);
+            let name = shown(&file.name());
+            writeln!(
+                out,
+                "{at}  {:8}  {:>5}  {:>12}  {size:>10}  {nodes:8}  {name}",
+                file.cause, file.shard, file.segment
+            )?;
+        }
+        let kept = || listed.files.iter().filter(|file| !file.nodes.is_empty());
+        let size = bytes(kept().map(|file| file.bytes).sum());
+        write!(out, "{} of {size} in the trash", count(kept().count() as u64, "file"))?;
+        let absent = || listed.files.iter().filter(|file| file.nodes.is_empty());
+        for (is_pending, what) in [(true, "on the way there"), (false, "dropped from every trash")] {
+            if let more @ 1.. = absent().filter(|file| file.pending == is_pending).count() {
+                write!(out, "; {more} more {what}")?;
+            }
+        }
+        writeln!(out)?;
+        write_unasked(out, listed.unasked.iter())
+    })
+}
+
+fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
+    let remote = Remote::new(&args.files.node)?;
+    let mut shards = remote.select(&args.files)?;
+    shards.values_mut().for_each(|selection| selection.overwrite = args.overwrite);
+    let patient = remote.endpoint.within(WORK_TIMEOUT);
+    let mut all = Restored { restored: 0, present: 0, failed: 0, shards: Vec::new() };
+    let mut exit = None;
+    for (&shard, selection) in &shards {
+        let done = match &args.to {
+            Some(dir) => {
+                let dir = dir.join(format!("shard-{shard:04}"));
+                remote
+                    .restore_trashed_to(ShardId(shard), selection, &dir)
+                    .map_err(|error| remote.failure(&error))
+            }
+            None => {
+                let body = TrashRestoreBody { shard, selection: selection.clone() };
+                patient.post("/v1/trash/restore", &body).map_err(Failure::from)
+            }
+        };
+        let error = done.as_ref().err().map(|failure| failure.message.clone());
+        exit = exit.or(done.as_ref().err().map(|failure| failure.exit));
+        let done: TrashRestored = done.unwrap_or_default();
+        (all.restored, all.present) = (all.restored + done.restored, all.present + done.present);
+        all.failed += done.failed;
+        all.shards.push(ShardRestored { shard, done, error });
+    }
+    print(output, &all, |out| write_restored(out, &all))?;
+    let mut reasons =
+        all.shards.iter().flat_map(|one| one.done.failures.iter().map(|file| &file.why).chain(&one.error));
+    if let Some(why) = reasons.find(|why| tells_of_full_disk(why)) {
+        return Err(Failure::new(Exit::DiskFull, shown(why)));
+    }
+    match (all.restored + all.present > 0, exit) {
+        (true, None)
+            if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &shards[&one.shard])) =>
+        {
+            Err(Failure::new(Exit::Incomplete, "the trashes that were not read may have more files"))
+        }
+        (true, None) if all.failed == 0 => Ok(()),
+        (true, _) => Err(Failure::new(Exit::Incomplete, "some files were not restored")),
+        (false, None) if all.failed == 0 => {
+            Err(Failure::failed("no such file is in the trash; see `ringway trash list`"))
+        }
+        (false, exit) => Err(Failure::new(exit.unwrap_or(Exit::Failed), "no file was restored")),
+    }
+}
+
+fn write_restored(out: &mut dyn Write, all: &Restored) -> io::Result<()> {
+    let present = if all.present > 0 { format!("; {} there already", all.present) } else { String::new() };
+    writeln!(out, "restored {}{present}", count(all.restored, "file"))?;
+    for ShardRestored { shard, done, error } in &all.shards {
+        error.iter().try_for_each(|error| writeln!(out, "shard {shard}: {}", shown(error)))?;
+        for failure in &done.failures {
+            writeln!(out, "not restored: shard {shard}, {}: {}", shown(&failure.path), shown(&failure.why))?;
+        }
+        if let more @ 1.. = done.failed.saturating_sub(done.failures.len() as u64) {
+            writeln!(out, "not restored: shard {shard}, {more} more")?;
+        }
+        for path in &done.quarantined {
+            writeln!(
+                out,
+                "not registered, and moved to .ringway/quarantine: shard {shard}, {}",
+                shown(path)
+            )?;
+        }
+        for node in &done.watched_by {
+            writeln!(
+                out,
+                "node {node} watches shard {shard}; for files that are missing only there, ask that node"
+            )?;
+        }
+    }
+    write_unasked(out, all.shards.iter().flat_map(|shard| &shard.done.unasked))
+}
+
+fn write_unasked<'a>(out: &mut dyn Write, unasked: impl Iterator<Item = &'a UnaskedNode>) -> io::Result<()> {
+    let nodes: BTreeMap<u64, &str> = unasked.map(|unasked| (unasked.node, &*unasked.why)).collect();
+    nodes
+        .iter()
+        .try_for_each(|(node, why)| writeln!(out, "the trash of node {node} was not read: {}", shown(why)))
+}
+
+fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
+    confirm("Remove the files in this node's trash for good?", args.yes)?;
+    let body = TrashEmptyBody { shard: args.shard };
+    let gone: TrashStatus = write_client_within(&args.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &body)?;
+    print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
+        writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
+    })
+}
+
+/// Writes the line of `ringway status` about the trash, if it has files.
+pub(crate) fn write_trash(out: &mut dyn Write, trash: &TrashStatus) -> io::Result<()> {
+    if trash.files == 0 {
+        return Ok(());
+    }
+    writeln!(out, "trash: {} of {}", count(trash.files, "file"), bytes(trash.bytes))
+}

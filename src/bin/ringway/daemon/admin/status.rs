@@ -1,0 +1,164 @@
+//! Routes that report the state of this node: status, readiness, members and metrics.
+
+use ringway::engine::{
+    AccessStatus, ClusterLevel, Engine, HeardStatus, MemberStatus, NodeStatus, Problem, ShardHealth,
+    ShardTails, TrashStatus, block_on,
+};
+use serde::{Deserialize, Serialize};
+
+use super::{health, tails};
+use crate::daemon::clock::since_epoch;
+use crate::daemon::cuts::requests::{self as cuts, ShardCuts};
+use crate::daemon::http::{Empty, Refusal, json, unavailable};
+use crate::daemon::metrics::{self, Disk, HostFacts, Sources};
+use crate::daemon::{buckets, serving};
+use crate::s3::figures::{self, S3Status, S3Work};
+
+/// Status of a node.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StatusReport {
+    #[serde(flatten)]
+    pub(crate) status: NodeStatus,
+    /// Id of the cluster's founding. `None` below level 9.
+    #[serde(default)]
+    pub(crate) founding: Option<String>,
+    /// Level of the cluster. `None` if an older node answers.
+    #[serde(default)]
+    pub(crate) level: Option<ClusterLevel>,
+    /// Whether each other member is heard. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) heard: Vec<HeardStatus>,
+    /// Health of the shards' segments on the node. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) health: Vec<ShardHealth>,
+    /// Warnings for the operator. A node with warnings can still be ready. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
+    /// Problems of the node. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) problems: Vec<Problem>,
+    /// Encryption of the connections. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) access: AccessStatus,
+    /// Growing files on the node, and their readers. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) growing: ShardTails,
+    /// Shards that are replicated as cuts. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) cuts: Vec<ShardCuts>,
+    /// Size of the trash. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) trash: TrashStatus,
+    /// Version of the program. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) build: String,
+    /// Disk of the data root. `None` if the system does not report it.
+    #[serde(default)]
+    pub(crate) disk: Option<Disk>,
+    /// Endpoint for S3. `None` without one.
+    #[serde(default)]
+    pub(crate) s3: Option<S3Status>,
+    /// Work of that endpoint which a stop would end. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) s3_work: S3Work,
+}
+
+/// Members of the cluster.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MembersReport {
+    pub(crate) members: Vec<MemberStatus>,
+    /// Level of the cluster. `None` if an older node answers.
+    #[serde(default)]
+    pub(crate) level: Option<ClusterLevel>,
+    /// Whether each other member is heard. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) heard: Vec<HeardStatus>,
+}
+
+fn node_status(engine: &Engine) -> Result<NodeStatus, Refusal> {
+    engine.status().wait().map(cuts::with_readiness).map_err(unavailable)
+}
+
+pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
+    let (level, heard) = peers(engine)?;
+    let warnings = block_on(engine.warnings()).map_err(unavailable)?;
+    let status = node_status(engine)?;
+    let build = env!("CARGO_PKG_VERSION").to_owned();
+    let disk = Disk::of(&engine.config().root);
+    let health = health::all(engine)?;
+    let level = Some(level);
+    let access = block_on(engine.access_status()).map_err(unavailable)?;
+    let growing = tails::all(engine)?;
+    let problems = engine.problems();
+    let s3 = figures::status(&health);
+    let founding = engine.founding().wait().map_err(unavailable)?.map(|id| id.to_string());
+    Ok(json(StatusReport {
+        status,
+        founding,
+        level,
+        heard,
+        health,
+        warnings,
+        problems,
+        access,
+        growing,
+        cuts: cuts::status(),
+        trash: engine.trash_status().wait().map_err(unavailable)?,
+        build,
+        disk,
+        s3,
+        s3_work: figures::work(),
+    }))
+}
+
+/// Returns the metrics of the node in the format of Prometheus.
+pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
+    let level = engine.level().wait().map_err(unavailable)?;
+    let told = block_on(engine.access_status()).map_err(unavailable)?;
+    let status = node_status(engine)?;
+    let health = health::all(engine)?;
+    let clock = since_epoch().as_secs();
+    let heard = engine.heard().wait().map_err(unavailable)?;
+    let trash = engine.trash_status().wait().map_err(unavailable)?;
+    let host = HostFacts {
+        disk: Disk::of(&engine.config().root),
+        clock,
+        heard,
+        trash,
+        s3: figures::status(&health),
+        buckets: buckets::of_this_node(engine)?,
+    };
+    Ok(metrics::text(&Sources {
+        status: &status,
+        level: &level,
+        health: &health,
+        access: &told,
+        host: &host,
+        problems: &engine.problems(),
+        tails: &tails::all(engine)?,
+        cuts: &cuts::status(),
+    }))
+}
+
+pub(super) fn members(engine: &Engine) -> Result<String, Refusal> {
+    let (level, heard) = peers(engine)?;
+    engine
+        .members()
+        .wait()
+        .map_err(unavailable)
+        .map(|members| json(MembersReport { members, level: Some(level), heard }))
+}
+
+/// Returns the level of the cluster, and which members are heard.
+fn peers(engine: &Engine) -> Result<(ClusterLevel, Vec<HeardStatus>), Refusal> {
+    Ok((engine.level().wait().map_err(unavailable)?, engine.heard().wait().map_err(unavailable)?))
+}
+
+pub(super) fn ready(engine: &Engine) -> Result<String, Refusal> {
+    let status = node_status(engine)?;
+    if status.ready { Ok(json(Empty {})) } else { Err((503, status.not_ready.join("; "))) }
+}
+
+pub(super) fn ready_for_clients(engine: &Engine) -> Result<String, Refusal> {
+    serving::probe(engine, None).map(|()| json(Empty {})).map_err(|why| (503, why))
+}

@@ -1,0 +1,189 @@
+//! Keys of the configuration file that a running node takes up again: certificates, tokens, time limits and the log.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use ringway::config::{ConnectionTimeouts, TlsMode};
+use ringway::engine::{Problem, ProblemKind};
+use ringway::ids::Nanos;
+
+use super::file::{FileError, NodeFile};
+
+/// Keys that a running node takes up when its configuration is read again.
+const TAKEN_UP: [&str; 29] = [
+    "admin_read_token",
+    "admin_tls",
+    "authority_file",
+    "certificate_file",
+    "connections.connect_millis",
+    "connections.handshake_millis",
+    "connections.idle_millis",
+    "key_file",
+    "log",
+    "previous_secret_file",
+    "s3.adopt_folders",
+    "s3.certificate_file",
+    "s3.certificate_key_file",
+    "s3.domain",
+    "s3.keys_file",
+    "s3.log_requests",
+    "s3.md5",
+    "s3.plain_beyond_loopback",
+    "s3.tls",
+    "s3.url",
+    "secret_file",
+    "tls",
+    "transfer.catch_up_share",
+    "transfer.live_share",
+    "transfer.receive_bytes_per_second",
+    "transfer.scrub_share",
+    "transfer.serve_bytes_per_second",
+    "transfer.shard_receive_bytes_per_second",
+    "transfer.shard_serve_bytes_per_second",
+];
+
+/// Files with certificates, and the rule for plain connections.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct TlsFiles {
+    pub(crate) mode: TlsMode,
+    pub(crate) authority: PathBuf,
+    pub(crate) certificate: PathBuf,
+    /// File with the private key. The file of the certificate often has both.
+    pub(crate) key: PathBuf,
+}
+
+/// Every key of a configuration file, with its value.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub(crate) struct Values(BTreeMap<String, String>);
+
+impl fmt::Debug for Values {
+    /// Leaves the values out, because the checked configuration has them.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Values")
+    }
+}
+
+/// Settings that a running node takes up again.
+#[derive(Debug)]
+pub(crate) struct Changeable {
+    /// Certificates. `None` if all connections are plain.
+    pub(crate) tls: Option<TlsFiles>,
+    /// Problem of a file that names certificates and has no `tls` line. Such a node runs, with plain connections.
+    pub(crate) tls_unused: Option<Problem>,
+    /// Whether the admin address speaks TLS.
+    pub(crate) admin_tls: bool,
+    /// Whether the admin endpoint asks for a token also where a request only reads.
+    pub(crate) admin_read_token: bool,
+    /// Time limits of connections.
+    pub(crate) timeouts: ConnectionTimeouts,
+    /// Levels of the log.
+    pub(crate) log: Option<String>,
+    /// Keys of the file.
+    pub(crate) values: Values,
+}
+
+impl Changeable {
+    /// Reads the settings of a file with this text.
+    pub(super) fn read(file: &NodeFile, text: &str, path: &Path, base: &Path) -> Result<Self, FileError> {
+        let wrong = |key, given: &str, wanted| FileError::value(path, key, given, wanted);
+        let tls = match (file.tls.as_deref(), &file.authority_file, &file.certificate_file) {
+            (None, ..) => None,
+            (Some(given), Some(authority), Some(certificate)) => Some(TlsFiles {
+                mode: match given {
+                    "accept" => TlsMode::Accept,
+                    "require" => TlsMode::Require,
+                    _ => return Err(wrong("tls", given, "accept or require")),
+                },
+                authority: base.join(authority),
+                certificate: base.join(certificate),
+                key: base.join(file.key_file.as_ref().unwrap_or(certificate)),
+            }),
+            (Some(given), ..) => {
+                return Err(wrong("tls", given, "possible without `authority_file` and `certificate_file`"));
+            }
+        };
+        if file.admin_tls && tls.is_none() {
+            return Err(wrong("admin_tls", "true", "possible without `tls` and its files"));
+        }
+        let given = &file.connections;
+        let default = ConnectionTimeouts::default();
+        let millis = |given: Option<u64>, default: Nanos| given.map_or(default, Nanos::from_millis);
+        let timeouts = ConnectionTimeouts {
+            connect: millis(given.connect_millis, default.connect),
+            handshake: millis(given.handshake_millis, default.handshake),
+            idle: millis(given.idle_millis, default.idle),
+        };
+        if let Some(name) = timeouts.out_of_range() {
+            let wanted = "from 100 to 60000 milliseconds, or from 1000 to 40000 for `idle_millis`";
+            return Err(wrong("connections", name, wanted));
+        }
+        let mut values = BTreeMap::new();
+        let table = toml::from_str(text.trim_start_matches('\u{feff}'));
+        let table =
+            table.map_err(|source| FileError::Parse { path: path.to_owned(), source: Box::new(source) })?;
+        let parsed = serde_json::to_value(file).unwrap_or_default();
+        flatten("", &toml::Value::Table(table), &parsed, &mut values);
+        // Such a section has an effect also without keys.
+        values.extend(file.register.keys().map(|shard| (format!("register.{shard}"), String::new())));
+        Ok(Self {
+            tls,
+            tls_unused: tls_unused(file),
+            admin_tls: file.admin_tls,
+            admin_read_token: file.admin_read_token,
+            timeouts,
+            log: file.log.clone(),
+            values: Values(values),
+        })
+    }
+
+    /// Returns the keys whose values differ from earlier ones: those that a running node takes up, and the others.
+    pub(crate) fn changed_since(&self, Values(earlier): &Values) -> (Vec<String>, Vec<String>) {
+        let Values(now) = &self.values;
+        let keys = now.keys().chain(earlier.keys().filter(|key| !now.contains_key(*key)));
+        let changed: Vec<_> = keys.filter(|key| now.get(*key) != earlier.get(*key)).collect();
+        let has_changed_key =
+            |section: &str| changed.iter().any(|key| key.starts_with(&format!("{section}.")));
+        changed
+            .iter()
+            .copied()
+            .filter(|key| !has_changed_key(key))
+            .cloned()
+            .partition(|key| TAKEN_UP.contains(&key.as_str()))
+    }
+}
+
+fn tls_unused(file: &NodeFile) -> Option<Problem> {
+    let keys = [
+        ("`authority_file`", &file.authority_file),
+        ("`certificate_file`", &file.certificate_file),
+        ("`key_file`", &file.key_file),
+    ];
+    let named: Vec<_> = keys.into_iter().filter(|(_, path)| path.is_some()).map(|(key, _)| key).collect();
+    (file.tls.is_none() && !named.is_empty()).then(|| {
+        Problem::new(
+            ProblemKind::TlsUnused,
+            format!("traffic is not encrypted: the configuration has {}, but no `tls`", named.join(" and ")),
+            "set `tls = \"accept\"` on every node and then `\"require\"`, each time with `ringway reload`, or remove \
+             these keys",
+        )
+    })
+}
+
+/// Collects the keys. Numbers come from the parsed file, so that another spelling of a value is no change.
+fn flatten(
+    key: &str,
+    value: &toml::Value,
+    parsed: &serde_json::Value,
+    values: &mut BTreeMap<String, String>,
+) {
+    let toml::Value::Table(table) = value else {
+        values
+            .insert(key.to_owned(), if parsed.is_number() { parsed.to_string() } else { value.to_string() });
+        return;
+    };
+    for (name, value) in table {
+        let key = if key.is_empty() { name.clone() } else { format!("{key}.{name}") };
+        flatten(&key, value, &parsed[name.as_str()], values);
+    }
+}

@@ -1,0 +1,315 @@
+//! Loop of a watched directory: scans it when it may have changed, and reports each file that is left out.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{io, mem, thread};
+
+use ringway::config::NodeConfig;
+use ringway::engine::{ChangeError, Engine, Facts, NoAnswer, Problem, ProblemReporter, Shard, ShardError};
+use ringway::ids::ShardId;
+use ringway::internal::cuts::{self, Rules};
+use ringway::internal::{Outline, known_bucket_shards, watch_files};
+
+use super::damage::Damage;
+use super::deletions::Directory;
+use super::foreign::ForeignFiles;
+use super::leaving;
+use super::outlines::{self, Outlines};
+use super::own_outline::Compared;
+use super::owners::Owners;
+use super::plan::Plan;
+use super::problems::{EXCLUDE, change_failed, not_registered, nothing_registered};
+use super::records::{HeldRecord, Memory, memory_file};
+use super::scan::{Modes, Scan, Scanner, changed_at};
+use crate::daemon::clock::since_epoch;
+
+/// Interval between two checks of a directory.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Distance in nanoseconds from which on a file's time counts as lying in the future.
+const FUTURE: i128 = 60 * 1_000_000_000;
+
+/// A directory to watch.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    pub(crate) shard: u32,
+    /// Time without a write after which a file is sealed.
+    pub(crate) quiet: Duration,
+    pub(crate) rules: Rules,
+    /// Whether a mass deletion waits for an operator.
+    pub(crate) holds_deletions: bool,
+}
+
+/// Watcher of one directory.
+pub(super) struct Watcher {
+    engine: Engine,
+    pub(super) shard: Shard,
+    pub(super) node: u64,
+    /// Quiet time of the section.
+    configured_quiet: Duration,
+    pub(super) directory: Arc<Directory>,
+    pub(super) plan: Plan,
+    pub(super) memory: Memory,
+    pub(super) held: HeldRecord,
+    pub(super) scanner: Scanner,
+    pub(super) foreign: ForeignFiles,
+    pub(super) owners: Owners,
+    /// Whether the manifest has to be read, because it may have files of a former watcher.
+    pub(super) has_new_owners: bool,
+    pub(super) damage: Damage,
+    /// Modes of the last scan.
+    pub(super) modes: Option<Modes>,
+    /// Files that this process has registered without attributes. A node that starts learns the level a little later.
+    pub(super) bare: BTreeSet<String>,
+    /// Whether a scan of this process has looked for the writes from before its start.
+    has_scanned: bool,
+    /// Known files that may have been written to before the start, until the manifest is up to date.
+    pub(super) unseen: Vec<String>,
+    /// Whether the last check has left nothing to wait for.
+    is_settled: bool,
+    /// Time at which the manifest was last read.
+    pub(super) looked_up: Option<Instant>,
+}
+
+/// Watches directories until the node stops, each on a thread of its own.
+pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
+    outlines::start(engine, &watched.iter().map(|one| one.shard).collect())?;
+    for one in watched {
+        let watcher = Watcher::new(engine, one)?;
+        let reporter = engine.problem_reporter();
+        thread::Builder::new().name("ringway-watch".to_owned()).spawn(move || watcher.run(&reporter))?;
+    }
+    Ok(())
+}
+
+/// Returns the shards whose directories this node has watched, and no longer watches.
+pub(crate) fn former_shards(node: &NodeConfig, watched: &[Watched]) -> Vec<ShardId> {
+    let is_former = |shard: &u32| {
+        watched.iter().all(|one| one.shard != *shard) && memory_file(&node.root, *shard).exists()
+    };
+    (0..node.shards).filter(is_former).map(ShardId).collect()
+}
+
+impl Watcher {
+    fn new(engine: &Engine, watched: Watched) -> io::Result<Self> {
+        let Watched { shard: id, quiet, rules, holds_deletions } = watched;
+        let root = &engine.config().root;
+        let (memory, known) = Memory::load(root, ShardId(id));
+        let shard = engine.shard(ShardId(id)).map_err(io::Error::other)?;
+        let file = root.join(format!("held-deletions-{id:04}.json"));
+        let directory = Directory::open(id, rules, &file, Outlines::new(engine, shard.clone(), true));
+        let stored = directory.hold().clone();
+        Ok(Self {
+            engine: engine.clone(),
+            scanner: Scanner::new(
+                shard.clone(),
+                Arc::clone(&directory),
+                memory.file.with_extension("mounts"),
+            ),
+            held: HeldRecord { shard: shard.id(), file, stored, problem: engine.problem_reporter() },
+            shard,
+            node: engine.config().node.0,
+            configured_quiet: quiet,
+            directory,
+            plan: Plan::new(known, quiet, holds_deletions, Instant::now()),
+            memory,
+            foreign: ForeignFiles::default(),
+            owners: Owners::default(),
+            has_new_owners: false,
+            damage: Damage::default(),
+            modes: None,
+            bare: BTreeSet::new(),
+            has_scanned: false,
+            unseen: Vec::new(),
+            is_settled: false,
+            looked_up: None,
+        })
+    }
+
+    fn run(mut self, reporter: &ProblemReporter) {
+        // A shard that is not open may come back, so only the node's answer counts.
+        while !matches!(self.engine.heard().wait(), Err(NoAnswer::Stopped)) {
+            self.follow_level();
+            if let Some(problems) = self.look() {
+                reporter.set(problems.into_iter().map(|problem| problem.in_shard(self.shard.id())));
+            }
+            thread::sleep(LOOK_INTERVAL);
+        }
+    }
+
+    pub(super) fn has_level_risen(&self) -> bool {
+        !self.scanner.has_outlines && self.engine.level().wait().is_ok_and(|now| now.level >= Outline::LEVEL)
+    }
+
+    fn follow_level(&mut self) {
+        if self.has_level_risen() {
+            (self.scanner.has_outlines, self.is_settled) = (true, false);
+            mem::take(&mut self.bare).iter().for_each(|path| self.plan.note_changed(path));
+        }
+    }
+
+    /// Follows the nodes that have watched the directory before.
+    fn follow_owners(&mut self) {
+        if self.owners.follow(&self.engine, self.shard.id()) {
+            (self.has_new_owners, self.is_settled) = (true, false);
+        }
+        // The check finds a shard that is not open.
+        let _told = watch_files(&self.shard, &self.owners.former, &self.owners.active).wait();
+        let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
+        let origins = outlines.listed.iter().flatten().map(|(_, origin)| origin.0);
+        self.owners.others.extend(origins.filter(|origin| *origin != self.node));
+        outlines.take_over(&self.owners.former);
+    }
+
+    /// Registers the changes since the last check. Returns what it has left out, or `None` if nothing has changed.
+    fn look(&mut self) -> Option<Vec<Problem>> {
+        let began = Instant::now();
+        let is_leaving = self.directory.leaving.is_asked();
+        self.plan.quiet =
+            if is_leaving { self.configured_quiet.min(leaving::QUIET) } else { self.configured_quiet };
+        self.is_settled &= !is_leaving && !self.damage.is_named();
+        self.follow_owners();
+        self.is_settled &= !self.directory.outlines.try_lock().is_ok_and(|mut outlines| outlines.follow());
+        let is_changed = self.scanner.is_due();
+        let open = self.shard.check_open().wait();
+        if self.is_settled
+            && !is_changed
+            && open.is_ok()
+            && self.shard.generation().0 == self.memory.generation
+        {
+            return None;
+        }
+        // The shard of a node that is being removed moves away after its files were registered.
+        let is_elsewhere = matches!(open, Err(ShardError::Elsewhere(_)));
+        let mut problems = Vec::new();
+        let mut unregistered = (!is_elsewhere).then(|| "the directory".to_owned());
+        let scanned_at = SystemTime::now();
+        let mut has_news = None;
+        self.is_settled = false;
+        self.held.publish(&self.directory.hold());
+        if let Err(ShardError::Elsewhere(holders)) = open {
+            // The node removes the files that it had fetched.
+            self.plan.missing.clear();
+            problems.push(nothing_registered(&ChangeError::Elsewhere(holders)));
+        } else if cuts::has_cuts(&self.shard) == Ok(true) {
+            let remedy =
+                "give the section `[register.N]` the `engine` or `markers` of the other nodes, or remove it";
+            problems.push(not_registered("the shard is replicated as cuts", remedy));
+        } else if known_bucket_shards(&self.engine).wait().is_ok_and(|all| all.contains(&self.shard.id())) {
+            problems.push(not_registered("the shard holds buckets", "give `[register.N]` another shard"));
+        } else if let Some(scan) = self.scanner.scan(&self.plan.known, &mut problems) {
+            self.note_scan(&scan);
+            problems.extend(self.future_times(&scan));
+            self.note_gone(&scan);
+            let compared = self.compare(&scan);
+            let is_closed =
+                |(path, found): &(&String, &Facts)| self.is_new(path, **found) && !self.scanner.is_open(path);
+            unregistered = is_leaving
+                .then(|| scan.files.iter().find(is_closed))
+                .flatten()
+                .map(|(path, _)| format!("the file {path:?}"));
+            let is_compared = compared.is_ok();
+            has_news = is_compared.then_some(!scan.written.is_empty() || !scan.arrived.is_empty());
+            self.is_settled = is_compared && !self.is_waiting(&scan);
+            problems.extend(compared.err().map(|error| change_failed(&error, &self.engine, self.shard.id())));
+            problems.extend(self.publish_outline(&scan, is_compared));
+            let removals = self.foreign.removals(&self.shard, &self.plan.known);
+            problems.extend(removals.unwrap_or_else(|error| vec![nothing_registered(&error)]));
+        }
+        self.held.publish(&self.directory.hold());
+        self.store(scanned_at, has_news);
+        self.is_settled &= !self.plan.is_unstored && !self.foreign.has_removals();
+        for (path, (_, why)) in &self.plan.refused {
+            let remedy = self.damage.remedy(path).or(self.foreign.remedy(path));
+            problems.push(not_registered(why, remedy.unwrap_or(EXCLUDE)).at_path(path));
+        }
+        problems.extend(self.damage.problems(&self.shard));
+        if is_leaving {
+            self.directory.leaving.answer(began, unregistered);
+        }
+        Some(problems)
+    }
+
+    fn note_scan(&mut self, scan: &Scan) {
+        self.plan.now = Instant::now();
+        self.plan.note_written(scan);
+        self.damage.follow(&scan.files);
+        self.foreign.note(scan, &self.plan.known);
+        let is_first = !mem::replace(&mut self.has_scanned, true);
+        let Some(to) = self.memory.complete_to.filter(|_| is_first) else { return };
+        // No call sets the time of a file's last change back. It shows a write under the old size and time.
+        let to = to.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed();
+        for path in scan.files.keys() {
+            if changed_at(&self.shard, path).is_some_and(|at| at >= to) {
+                self.unseen.extend(self.plan.known.contains_key(path).then(|| path.clone()));
+                self.foreign.doubt(path);
+            }
+        }
+    }
+
+    /// Stores the known files if they have changed. `has_news` is `None` after a check that has compared nothing.
+    fn store(&mut self, scanned_at: SystemTime, has_news: Option<bool>) {
+        let was_unstored = self.plan.is_unstored;
+        self.plan.is_unstored = was_unstored && !self.memory.store(&self.plan.known);
+        let is_complete = !self.plan.is_unstored && self.unseen.is_empty() && !self.foreign.has_doubts();
+        if let Some(has_news) = has_news.filter(|_| is_complete) {
+            self.memory.note_scan(scanned_at, has_news || was_unstored);
+        }
+    }
+
+    fn note_gone(&self, scan: &Scan) {
+        let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
+        if let Err(error) = outlines.note_gone(&self.engine, scan, &self.plan.known) {
+            tracing::warn!(shard = self.shard.id().0, %error, "the trash may lack deleted folders and links");
+        }
+    }
+
+    /// Registers the links and the empty folders. None is deleted unless the deletions of files were judged.
+    fn publish_outline(&mut self, scan: &Scan, is_compared: bool) -> Option<Problem> {
+        let holds =
+            !is_compared || !self.directory.hold().files.is_empty() || !self.shard.directory().is_dir();
+        let known = &self.plan.known;
+        let received = &self.foreign.received;
+        let now = self.plan.now;
+        let quiet = self.plan.quiet;
+        let published = match self.directory.outlines.try_lock() {
+            _ if !self.scanner.has_outlines => Ok(true),
+            Ok(mut outlines) => outlines.publish(&Compared { scan, known, received, now, quiet, holds }),
+            Err(_) => Ok(false),
+        };
+        self.is_settled &= matches!(published, Ok(true));
+        let why = format!("links and empty folders: {}", published.err().filter(|_| is_compared)?);
+        Some(not_registered(&why, "correct that; the node tries again every second"))
+    }
+
+    /// Returns whether a later check has work to do even if the directory stays as it is.
+    fn is_waiting(&self, scan: &Scan) -> bool {
+        !self.plan.missing.is_empty()
+            || self.has_new_owners
+            || !self.unseen.is_empty()
+            || (self.scanner.has_outlines && self.modes.is_none())
+            || !self.directory.hold().files.is_empty()
+            || !self.held.stored.files.is_empty()
+            || scan.files.iter().any(|(path, found)| self.is_new(path, *found))
+    }
+
+    /// Returns a problem for each new file that would have to wait for its time of modification.
+    fn future_times(&self, scan: &Scan) -> Vec<Problem> {
+        let why = "its time of modification lies in the future";
+        let soon = wall_clock() + FUTURE;
+        let future =
+            scan.files.iter().filter(|(path, found)| found.modified > soon && self.is_new(path, **found));
+        future
+            .map(|(path, _)| not_registered(why, "correct the clock, or touch the file").at_path(path))
+            .collect()
+    }
+
+    fn is_new(&self, path: &str, found: Facts) -> bool {
+        self.plan.is_new(path, found, &self.foreign.received)
+    }
+}
+
+/// Returns the nanoseconds since 1970.
+pub(super) fn wall_clock() -> i128 {
+    since_epoch().as_nanos().cast_signed()
+}

@@ -1,0 +1,128 @@
+//! Leases and pins of a cluster, as a backup records them. A restore changes none, and names those that differ.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::report::plain;
+use crate::shard::types::duties::{ClusterReport, LeaseStatus};
+use crate::shard::types::placement::PlacementReport;
+
+/// Settings that an operator has made. The pins that nodes request come back with their configurations.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+pub(super) struct Settings {
+    /// Rules of the leases that are on.
+    leases: Vec<Lease>,
+    pins: BTreeSet<FixedHolder>,
+    /// Shards among which the hash of a bucket's name has chosen.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) bucket_shards: Vec<u32>,
+    /// Number of the cluster's shards. Older versions do not note it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) shard_count: Option<u32>,
+    #[serde(skip)]
+    members: BTreeSet<u64>,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+struct Lease {
+    lease: String,
+    /// Shard that has this rule as its own. `None` for the cluster's rule.
+    shard: Option<u32>,
+    mode: String,
+    silence_millis: u32,
+    cool_down_millis: u32,
+    hand_over_millis: u32,
+}
+
+/// Node that holds a shard because of `ringway cluster pin`.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct FixedHolder {
+    shard: u32,
+    node: u64,
+}
+
+impl Settings {
+    pub(super) fn new(cluster: &ClusterReport, placement: &PlacementReport) -> Self {
+        let rules = cluster.leases.iter().chain(cluster.shard_leases.iter().filter(|one| one.has_own_rule));
+        let pins = placement.shards.iter().flat_map(|placed| {
+            let pins = placed.pins.iter().filter(|pin| pin.by == "operator");
+            pins.map(|pin| FixedHolder { shard: placed.shard, node: pin.node })
+        });
+        let members = cluster.members.iter().map(|member| member.node).collect();
+        Self {
+            members,
+            shard_count: placement.shards.last().map(|last| last.shard + 1),
+            bucket_shards: cluster.bucket_shards.clone(),
+            leases: rules.filter(|one| one.mode != "off").map(Lease::new).collect(),
+            pins: pins.collect(),
+        }
+    }
+
+    /// Returns a line for each setting in which the `present` cluster differs, with the command that restores it.
+    pub(super) fn differences(&self, present: &Self, has_shard: impl Fn(u32) -> bool) -> Vec<String> {
+        let is_chosen = |lease: &&Lease| lease.shard.is_none_or(&has_shard);
+        let mut lines = Vec::new();
+        for saved in self.leases.iter().filter(is_chosen) {
+            let now = match present.rule_like(saved) {
+                Some(now) if now == saved => continue,
+                Some(now) if now.mode == saved.mode => "has other times".to_owned(),
+                Some(now) => format!("is {}", now.mode),
+                None if saved.shard.is_some() => "has the cluster's rule".to_owned(),
+                None => "is off".to_owned(),
+            };
+            let Lease { mode, silence_millis, cool_down_millis, hand_over_millis, .. } = saved;
+            lines.push(format!(
+                "{} was {mode}, and now {now}; to restore it, run `{} {mode} --silence {silence_millis} --cool-down \
+                 {cool_down_millis} --hand-over {hand_over_millis}`",
+                saved.name(),
+                saved.command()
+            ));
+        }
+        for now in present.leases.iter().filter(is_chosen).filter(|now| self.rule_like(now).is_none()) {
+            let name = now.name();
+            let mode = &now.mode;
+            let command = now.command();
+            let was = if now.shard.is_some() { "had the cluster's rule" } else { "was off" };
+            lines.push(format!("{name} {was}, and now is {mode}; to restore that, run `{command} off`"));
+        }
+        for pin in self.pins.symmetric_difference(&present.pins).filter(|pin| has_shard(pin.shard)) {
+            let FixedHolder { shard, node } = pin;
+            if !present.members.contains(node) {
+                lines.push(format!("shard {shard} was pinned to node {node}, which is no member now"));
+                continue;
+            }
+            let (was, now, command) =
+                if self.pins.contains(pin) { ("was", "is not", "pin") } else { ("was not", "is", "unpin") };
+            lines.push(format!(
+                "shard {shard} {was} pinned to node {node}, and now {now}; to restore that, run `ringway cluster \
+                 {command} --shard {shard} --node {node}`"
+            ));
+        }
+        lines.iter().map(|line| plain(line)).collect()
+    }
+
+    /// Returns the rule of the same lease and shard.
+    fn rule_like(&self, other: &Lease) -> Option<&Lease> {
+        self.leases.iter().find(|own| (&own.lease, own.shard) == (&other.lease, other.shard))
+    }
+}
+
+impl Lease {
+    fn new(status: &LeaseStatus) -> Self {
+        let LeaseStatus { lease, shard, mode, silence_millis, cool_down_millis, hand_over_millis, .. } =
+            status.clone();
+        Self { lease, shard, mode, silence_millis, cool_down_millis, hand_over_millis }
+    }
+
+    fn name(&self) -> String {
+        let of = self.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+        format!("the {} lease{of}", self.lease)
+    }
+
+    /// Returns the command that sets this lease, up to the value of `--mode`.
+    fn command(&self) -> String {
+        let shard = self.shard.map(|shard| format!(" --shard {shard}")).unwrap_or_default();
+        format!("ringway cluster lease {}{shard} --mode", self.lease)
+    }
+}

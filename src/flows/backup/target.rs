@@ -1,0 +1,178 @@
+//! Node that a restore fills: an engine in this process, or another process on this host.
+
+use std::collections::BTreeMap;
+
+use super::error::NodeError;
+use super::source::{unavailable, unreachable};
+use crate::base::config::NodeConfig;
+use crate::base::ids::{Digest, Nanos, ShardId};
+use crate::handles::engine::Engine;
+use crate::handles::restore::RestoredFiles;
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::shard::types::duties::ClusterReport;
+use crate::shard::types::lookup::SegmentFilter;
+use crate::shard::types::placement::PlacementReport;
+
+/// Time-out of one registration.
+const REGISTER_TIME: Nanos = Nanos::from_secs(60);
+
+/// Running node whose shards' directories this process can write. [`Engine`] is one; the command line has another one
+/// for the admin endpoint.
+pub trait RestoreTarget {
+    /// Returns the configuration of the node.
+    fn node_config(&self) -> &NodeConfig;
+
+    /// Returns the placement of the shards.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError>;
+
+    /// Returns the paths of a shard, each with the root of its digest tree in hexadecimal.
+    ///
+    /// # Errors
+    /// The node cannot read the shard.
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError>;
+
+    /// Returns the paths of a shard's growing files. A restore puts no file at these paths.
+    ///
+    /// # Errors
+    /// The node cannot read the shard.
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError>;
+
+    /// Registers files of a shard's directory: all of them, or none.
+    ///
+    /// # Errors
+    /// The node refuses the files, or cannot commit them now. A message about one file names that file.
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError>;
+
+    /// Makes a file of a shard's directory a growing file that is durable on a majority, and has no writer. If the path
+    /// has a growing file already, returns whether that one begins with this content.
+    ///
+    /// # Errors
+    /// The node refuses the file, or no majority has it yet.
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        let _unused = (shard, path, bytes, root);
+        Err(NodeError::Refused("the target restores no growing files".to_owned()))
+    }
+
+    /// Returns the report with the cluster's leases. Without one, a restore compares no leases and pins.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
+        Ok(None)
+    }
+
+    /// Fixes the shards for buckets, as `EngineAdmin::fix_bucket_shards` does. Returns those of the cluster.
+    ///
+    /// # Errors
+    /// The node does not answer, or refuses these shards.
+    fn fix_bucket_shards(&self, _shards: &[u32]) -> Result<Vec<u32>, NodeError> {
+        Err(NodeError::Refused("the target restores no buckets".to_owned()))
+    }
+
+    /// Does the work of `Shard::finish_restore`. Returns false if the target cannot; objects become files then.
+    #[doc(hidden)]
+    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
+        let _unused = files;
+        Ok(false)
+    }
+
+    /// Returns the nodes that watch a shard's directory, as far as the target knows them.
+    #[doc(hidden)]
+    fn watchers(&self, shard: ShardId) -> Vec<u64> {
+        let _unused = shard;
+        Vec::new()
+    }
+}
+
+impl RestoreTarget for Engine {
+    fn node_config(&self) -> &NodeConfig {
+        self.config()
+    }
+
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
+        self.placement().wait().map_err(unreachable)
+    }
+
+    fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
+        self.cluster().wait().map(Some).map_err(unreachable)
+    }
+
+    fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
+        let fixed = self
+            .admin()
+            .fix_bucket_shards(Some(shards.iter().copied().map(ShardId).collect()), Nanos::from_secs(15));
+        let fixed = fixed.wait().map_err(|why| {
+            if why.is_retryable() { unavailable(why) } else { NodeError::Refused(why.to_string()) }
+        })?;
+        Ok(fixed.into_iter().map(|shard| shard.0).collect())
+    }
+
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {
+        let shard = self.shard(shard).map_err(unavailable)?;
+        let mut all = BTreeMap::new();
+        let mut after = None;
+        loop {
+            let page = shard.find(SegmentFilter::All, after).wait().map_err(unavailable)?;
+            all.extend(page.segments.into_iter().map(|found| (found.path, found.root.to_string())));
+            after = page.next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
+        let tails = self.shard(shard).map_err(unavailable)?.tails().wait().map_err(unavailable)?;
+        Ok(tails.tails.into_iter().map(|tail| tail.path).collect())
+    }
+
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
+        let shard = self.shard(shard).map_err(unavailable)?;
+        let options = ChangeOptions::default().within(REGISTER_TIME);
+        let applied = shard.apply(files.iter().cloned().map(Change::Register), options).wait();
+        applied.map(drop).map_err(|error| node_error(error, &|at| files.get(at).map(|file| &*file.path)))
+    }
+
+    #[doc(hidden)]
+    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
+        let finished = self.shard(ShardId(files.shard)).map_err(unavailable)?.finish_restore(files);
+        finished
+            .map(|()| true)
+            .map_err(|error| node_error(error, &|at| files.objects.get(at).map(|one| &*one.path)))
+    }
+
+    #[doc(hidden)]
+    fn watchers(&self, shard: ShardId) -> Vec<u64> {
+        let (pages, _unasked) = self.trash_pages(shard, None, &[]).unwrap_or_default();
+        pages.into_iter().filter(|(_, page)| page.is_watched).map(|(node, _)| node).collect()
+    }
+
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        self.shard(shard).map_err(unavailable)?.reopen_restored(path, bytes, root)
+    }
+}
+
+/// Returns the error of a change. `path` returns the path of the file at a position.
+fn node_error<'a>(error: ChangeError, path: &dyn Fn(usize) -> Option<&'a str>) -> NodeError {
+    if let ChangeError::Refused { ordinal: Some(at), why } = &error {
+        return NodeError::Refused(format!("{}: {why}", path(*at as usize).unwrap_or_default()));
+    }
+    let is_passing =
+        error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::DiskFull { .. });
+    if is_passing { unavailable(error) } else { NodeError::Refused(error.to_string()) }
+}

@@ -1,0 +1,14 @@
+//! Longer jobs that move whole directories. They run on threads of their own.
+//!
+//! | module | job |
+//! |---|---|
+//! | `pull` | copies a directory between two hosts, without a cluster |
+//! | `cuts` | replicates the directory of an engine that knows nothing of Ringway (D41) |
+//! | `backup` | makes backups as plain files, and restores them (D35) |
+//! | `undelete` | lists the trashes of the members, and restores from them (D34) |
+
+#[cfg(feature = "backup")]
+pub(crate) mod backup;
+pub(crate) mod cuts;
+pub(crate) mod pull;
+pub(crate) mod undelete;

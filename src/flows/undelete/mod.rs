@@ -1,0 +1,16 @@
+//! Lists the trashes of a cluster, and restores from them (decision D34). `store/segment/trash/` has the files.
+//!
+//! - `calls` has the calls of [`Engine`](crate::api::engine::Engine), and `source` what tools share with them.
+//! - `selection` chooses the version of each path, and `restore` brings it back into its shard.
+//! - `shapes` brings the folders and links back.
+
+mod calls;
+mod restore;
+mod selection;
+mod shapes;
+mod source;
+
+pub use calls::watchers;
+pub use selection::TrashSelection;
+pub use shapes::restore_folders;
+pub use source::TrashSource;

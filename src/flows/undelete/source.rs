@@ -1,0 +1,224 @@
+//! Lists the trashes of a cluster and copies their files to a directory, through a node or through a client of one.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::selection::TrashSelection;
+use super::shapes::{deleted_shapes, is_outline, place_shapes};
+use crate::base::ids::{Digest, SegmentId, ShardId};
+use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
+use crate::store::blocking::host_disk::HostDisk;
+use crate::store::blocking::landing::have_directory;
+use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed, Wanted};
+use crate::store::blocking::staging::Staged;
+use crate::store::segment::Attributes;
+
+/// Longest wait for files that nodes are still to move to their trash. That takes half a second by default.
+pub(super) const PENDING_TIME: Duration = Duration::from_secs(5);
+pub(super) const PENDING_PAUSE: Duration = Duration::from_millis(200);
+
+/// Reason why a path was not restored although it was asked for.
+pub(super) const UNMATCHED: &str = "no trash that answered has this path";
+
+/// Reason why the earlier version of an object was not restored.
+pub(super) const OVERWRITTEN: &str = "it was overwritten, and the earlier version is not brought back; name that with \
+     `--segment`, or give a bucket its time with `ringway bucket restore`";
+
+/// Access to the trashes of all members of a cluster. [`Engine`](crate::api::engine::Engine) has it. All calls block.
+pub trait TrashSource {
+    /// Returns a page of a shard's files, after the position `next` of the page before. The members in `skipped` are
+    /// not asked.
+    ///
+    /// # Errors
+    /// The node did not answer, or the shard or the position does not exist.
+    fn trash_page(
+        &self,
+        shard: ShardId,
+        after: Option<&str>,
+        skipped: &[u64],
+    ) -> Result<TrashListing, TrashError>;
+
+    /// Returns up to 1 MiB of a file in a member's trash, from an offset. The file is named by its shard, its
+    /// segment and its root. The bytes are not verified.
+    ///
+    /// # Errors
+    /// The member did not answer, or cannot read the file.
+    fn read_trashed(
+        &self,
+        node: u64,
+        version: (ShardId, SegmentId, Digest),
+        offset: u64,
+    ) -> Result<Vec<u8>, TrashError>;
+
+    /// Returns the selected files of a shard.
+    ///
+    /// # Errors
+    /// The errors of `trash_page`.
+    fn trashed(&self, shard: ShardId, selection: &TrashSelection) -> Result<TrashListing, TrashError> {
+        let mut all = TrashListing::default();
+        loop {
+            let skipped: Vec<u64> = all.unasked.iter().map(|unasked| unasked.node).collect();
+            let page = self.trash_page(shard, all.next.as_deref(), &skipped)?;
+            all.files
+                .extend(page.files.into_iter().filter(|file| selection.selects(file) && !is_outline(file)));
+            all.unasked.extend(page.unasked);
+            (all.next, all.watched_by, all.shards) = (page.next, page.watched_by, page.shards);
+            if all.next.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Copies the selected files of a shard to a directory, which is created if there are any. Each file is verified
+    /// before it gets its name. The call goes on after a file that fails, and may be repeated.
+    ///
+    /// # Errors
+    /// The errors of `trash_page`, or the directory cannot be used.
+    fn restore_trashed_to(
+        &self,
+        shard: ShardId,
+        selection: &TrashSelection,
+        directory: &Path,
+    ) -> Result<TrashRestored, TrashError> {
+        let (TrashListing { files, unasked, .. }, overwritten) = chosen(self, shard, selection)?;
+        let names = Vec::from_iter(files.iter().map(TrashedFile::name));
+        let silent = Vec::from_iter(unasked.iter().map(|one| one.node));
+        let (shapes, _) = deleted_shapes(self, shard, &silent, selection, &names)?;
+        let mut done = TrashRestored { unasked, ..TrashRestored::default() };
+        let matched = [names, Vec::from_iter(overwritten.iter().cloned())].concat();
+        selection.unmatched(&matched, &shapes).into_iter().for_each(|path| done.fail(path, UNMATCHED));
+        overwritten.into_iter().for_each(|path| done.fail(path, OVERWRITTEN));
+        if files.is_empty() && shapes.0.is_empty() {
+            return Ok(done);
+        }
+        let refused = |error: io::Error| TrashError::failed(format!("{}: {error}", directory.display()));
+        let opened =
+            have_directory(&mut HostDisk::default(), directory).and_then(|()| FilePlacer::open(directory));
+        let mut placer = opened.map_err(refused)?;
+        place_shapes(&mut placer, directory, &shapes, files.is_empty(), &mut done);
+        for file in &files {
+            match place(&mut placer, file, selection.overwrite, &|node| {
+                Box::new(Pieces::new(self, file, node))
+            }) {
+                Ok(Placed::Written) => done.restored += 1,
+                Ok(Placed::Present) => done.present += 1,
+                Err(why) => done.fail(file.name(), why),
+            }
+        }
+        placer.flush().map_err(refused)?;
+        Ok(done)
+    }
+}
+
+/// Returns the versions that a restore brings back, and the overwritten objects that it leaves out. Waits a moment for
+/// versions that are on their way to a trash.
+pub(super) fn chosen<S: TrashSource + ?Sized>(
+    source: &S,
+    shard: ShardId,
+    selection: &TrashSelection,
+) -> Result<(TrashListing, BTreeSet<String>), TrashError> {
+    let began = Instant::now();
+    loop {
+        let listing = source.trashed(shard, selection)?;
+        let files = selection.choose(listing.files.clone());
+        if began.elapsed() >= PENDING_TIME || !files.iter().any(|file| file.pending) {
+            let overwritten = selection.overwritten(&listing.files, &files);
+            return Ok((TrashListing { files, ..listing }, overwritten));
+        }
+        thread::sleep(PENDING_PAUSE);
+    }
+}
+
+/// Places a file, with the content of the first of its nodes that has it undamaged.
+pub(super) fn place<'a>(
+    placer: &mut FilePlacer,
+    file: &TrashedFile,
+    overwrite: bool,
+    open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
+) -> Result<Placed, String> {
+    let wanted = wanted(file)?;
+    let name = file.name();
+    let offers_overwrite = !overwrite && placer.has_file(&name);
+    let mut attempt = |content: &mut dyn Read| match overwrite {
+        true => placer.replace(&name, wanted, content),
+        false => placer.place_with(&name, wanted, content),
+    };
+    from_any_node(file, open, offers_overwrite, &mut attempt)
+}
+
+/// Stages the content of an object, as `place` would write it.
+pub(super) fn stage<'a>(
+    placer: &mut FilePlacer,
+    file: &TrashedFile,
+    open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
+) -> Result<Staged, String> {
+    let wanted = wanted(file)?;
+    from_any_node(file, open, false, &mut |content| placer.stage(wanted, content))
+}
+
+fn wanted(file: &TrashedFile) -> Result<Wanted, String> {
+    let root = file.version().ok_or("the listing is not valid")?.root;
+    Ok(Wanted { root, bytes: file.bytes, attributes: Attributes::among(&file.labels) })
+}
+
+fn from_any_node<'a, T>(
+    file: &TrashedFile,
+    open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
+    offers_overwrite: bool,
+    attempt: &mut dyn FnMut(&mut dyn Read) -> Result<T, PlaceError>,
+) -> Result<T, String> {
+    let mut refusals = Vec::new();
+    for node in &file.nodes {
+        match attempt(&mut open(*node)) {
+            Err(error @ (PlaceError::Damaged | PlaceError::Read(_))) => {
+                refusals.push(format!("node {node}: {error}"))
+            }
+            Err(PlaceError::Occupied) if offers_overwrite => return Err(OCCUPIED.to_owned()),
+            placed => return placed.map_err(|error| error.to_string()),
+        }
+    }
+    if !refusals.is_empty() {
+        return Err(refusals.join("; "));
+    }
+    // The path may have the content all the same.
+    attempt(&mut io::empty()).map_err(|_| match file.pending {
+        true => "readers still hold the file; repeat the restore later".to_owned(),
+        false => "every trash that answered has dropped the file; look in a backup".to_owned(),
+    })
+}
+
+/// Reason why a path with newer content was not restored.
+pub(super) const OCCUPIED: &str =
+    "a newer file has its place; restore it to an empty directory, or overwrite that file";
+
+/// Content of a file in a member's trash, read piece by piece.
+pub(super) struct Pieces<'a, S: ?Sized> {
+    source: &'a S,
+    file: &'a TrashedFile,
+    node: u64,
+    offset: u64,
+    piece: io::Cursor<Vec<u8>>,
+}
+
+impl<'a, S: ?Sized> Pieces<'a, S> {
+    pub(super) fn new(source: &'a S, file: &'a TrashedFile, node: u64) -> Self {
+        Self { source, file, node, offset: 0, piece: io::Cursor::default() }
+    }
+}
+
+impl<S: TrashSource + ?Sized> Read for Pieces<'_, S> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.piece.position() == self.piece.get_ref().len() as u64 && self.offset < self.file.bytes {
+            let version = self.file.version().ok_or(io::ErrorKind::InvalidData)?;
+            let version = (ShardId(self.file.shard), version.id, version.root);
+            let piece =
+                self.source.read_trashed(self.node, version, self.offset).map_err(io::Error::other)?;
+            self.offset += piece.len() as u64;
+            self.piece = io::Cursor::new(piece);
+        }
+        self.piece.read(out)
+    }
+}

@@ -1,0 +1,122 @@
+//! Look-ups for the quotas and the expiry of buckets. Each is as current as a `get` by its handle, and has its errors.
+
+#![expect(clippy::missing_errors_doc, reason = "the module names them")]
+
+use super::shard::Shard;
+use super::uploads::look;
+use crate::base::buckets::{BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_SETTINGS, QUOTA_LABEL};
+use crate::base::ids::{SegmentId, UnixNanos};
+use crate::shard::types::error::LocateError;
+use crate::shard::types::upload_record::UploadRecord;
+use crate::state::manifest::Entry;
+
+/// Entries that one page looks at. The shard's core does nothing else meanwhile.
+const LOOKS_MAX: usize = 4096;
+/// Most results of a page. With the longest paths, one batch can delete them.
+const FOUND_MAX: usize = 200;
+
+/// Room that a bucket takes, for a write to one path.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BucketUse {
+    /// Most bytes that the bucket may have.
+    pub quota: Option<u64>,
+    /// Bytes of its keys, and of the parts of its open uploads.
+    pub used: u64,
+    /// Bytes of the version that the write would replace.
+    pub replaced: u64,
+}
+
+/// Old versions or uploads among some of a bucket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OldPage<T, Position> {
+    /// Those that were found. A page may have none.
+    pub found: Vec<T>,
+    /// Position at which the next page begins.
+    pub next: Option<Position>,
+}
+
+impl BucketUse {
+    /// Returns whether the quota allows so many bytes at the path. A write that adds nothing is always allowed.
+    #[must_use]
+    pub fn allows(self, bytes: u64) -> bool {
+        let added = bytes.saturating_sub(self.replaced);
+        added == 0 || self.quota.is_none_or(|quota| self.used.saturating_add(added) <= quota)
+    }
+}
+
+/// Returns `None` if the bucket does not exist.
+pub async fn bucket_use(shard: &Shard, bucket: &str, path: &str) -> Result<Option<BucketUse>, LocateError> {
+    let bucket = bucket.to_owned();
+    let path = path.to_owned();
+    let found = look(shard, move |shard| {
+        let state = shard.replica.manifest();
+        let record = state.by_path(&format!("{BUCKET_RECORDS}{bucket}"))?;
+        let settings = state.by_path(&format!("{BUCKET_SETTINGS}{bucket}"));
+        Some(BucketUse {
+            quota: settings.and_then(|settings| settings.label(QUOTA_LABEL)?.parse().ok()),
+            used: shard.buckets.bytes_of(&bucket) + shard.uploads.bytes_of(record.id),
+            replaced: state.by_path(&path).map_or(0, |entry| entry.bytes),
+        })
+    });
+    found.await
+}
+
+/// Returns each bucket that has rules of expiry, with the ids of its record and of the rules.
+pub async fn ruled_buckets(shard: &Shard) -> Result<Vec<(String, SegmentId, SegmentId)>, LocateError> {
+    let found = look(shard, |shard| {
+        let state = shard.replica.manifest();
+        let later = state.after_path(Some(BUCKET_EXPIRY));
+        let rules =
+            later.map_while(|entry| Some((entry.path().as_str().strip_prefix(BUCKET_EXPIRY)?, entry.id)));
+        let with_record = |(bucket, rules): (&str, _)| {
+            Some((bucket.to_owned(), state.by_path(&format!("{BUCKET_RECORDS}{bucket}"))?.id, rules))
+        };
+        rules.filter_map(with_record).collect()
+    });
+    found.await
+}
+
+/// Returns the paths and ids of the versions below a prefix that were written up to a time, from a path on.
+pub async fn old_versions(
+    shard: &Shard,
+    prefix: String,
+    from: String,
+    until: UnixNanos,
+) -> Result<OldPage<(String, SegmentId), String>, LocateError> {
+    let page = look(shard, move |shard| {
+        let state = shard.replica.manifest();
+        let entries = state.by_path(&from).into_iter().chain(state.after_path(Some(&from)));
+        let mut entries = entries.take_while(|entry| entry.path().as_str().starts_with(&prefix));
+        let old = entries.by_ref().take(LOOKS_MAX).filter(|entry| written_at(entry) <= until);
+        let found = old.take(FOUND_MAX).map(|entry| (entry.path().as_str().to_owned(), entry.id)).collect();
+        OldPage { found, next: entries.next().map(|entry| entry.path().as_str().to_owned()) }
+    });
+    page.await
+}
+
+/// Returns the open uploads of an owner with a prefix that have begun up to a time, from a key and a name on.
+pub async fn old_uploads(
+    shard: &Shard,
+    owner: SegmentId,
+    prefix: String,
+    from: (String, String),
+    until: UnixNanos,
+) -> Result<OldPage<UploadRecord, (String, String)>, LocateError> {
+    let page = look(shard, move |shard| {
+        let state = shard.replica.manifest();
+        let mut found = shard.uploads.list(owner, from.0, from.1, FOUND_MAX + 1);
+        found.retain(|upload| upload.key.starts_with(&prefix));
+        let next = found.split_off(found.len().min(FOUND_MAX)).pop().map(|upload| (upload.key, upload.name));
+        found.retain(|upload| {
+            state.by_path(&upload.path(None)).is_some_and(|entry| written_at(entry) <= until)
+        });
+        OldPage { found, next }
+    });
+    page.await
+}
+
+/// Returns the latest time that the writer or the leader has given a version. So one clock that is behind ages no
+/// object, and a restored one counts from its restore.
+fn written_at(entry: &Entry) -> UnixNanos {
+    entry.sealed_at.max(entry.proposed_at).max(entry.dated_at)
+}

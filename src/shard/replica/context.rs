@@ -1,0 +1,129 @@
+//! Group, manifest, store and connections of one replica.
+
+use std::cell::{Cell, OnceCell, Ref, RefCell};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use super::barrier::Barriers;
+use super::reserves::Reserves;
+use super::tasks::Tasks;
+use crate::base::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
+use crate::base::limits::{FOUNDED_WITHIN, PAGE_ENTRIES_MAX};
+use crate::base::problems::Problems;
+use crate::net::transfer::ServeLimiter;
+use crate::net::transport::{Peer, Transport};
+use crate::raft::Group;
+use crate::state::cluster::Level;
+use crate::state::manifest::{Entry, State};
+use crate::store::segment::{RelativePath, Store, Want};
+use crate::uring::{Dir, Notify, timeout, yield_now};
+
+/// Addresses of the nodes. All shards of a core share them, and the cluster group keeps them up to date.
+pub type Addresses = Rc<RefCell<BTreeMap<NodeId, SocketAddr>>>;
+
+/// This node's replica of one shard.
+pub struct Replica {
+    pub(crate) id: ShardId,
+    pub(crate) node: NodeId,
+    pub(crate) incarnation: Incarnation,
+    /// State of the group, which exists before the group has opened.
+    pub(crate) manifest: Rc<RefCell<State>>,
+    pub(crate) store: Rc<Store>,
+    pub(crate) transport: Transport,
+    pub(crate) addresses: Addresses,
+    pub(crate) serve_limiter: Rc<ServeLimiter>,
+    /// Folder of the node's own records of this shard.
+    pub(crate) journal: Dir,
+    pub(crate) problems: Problems,
+    pub(crate) reserves: Reserves,
+    /// Notified after every change that a task may wait for: watermarks, announcements, roles.
+    pub(crate) changed: Notify,
+    pub(crate) running: Running,
+}
+
+/// State of a replica between its opening and its closing.
+#[derive(Default)]
+pub(crate) struct Running {
+    group: OnceCell<Group<State>>,
+    /// Level of the cluster, as far as this node knows.
+    level: Cell<Level>,
+    pub(super) tasks: Rc<Tasks>,
+    pub(super) barriers: Barriers,
+}
+
+impl Replica {
+    /// Gives the replica its group.
+    pub(crate) fn set_group(&self, group: Group<State>) {
+        assert!(self.running.group.set(group).is_ok(), "a shard is started once");
+    }
+
+    /// Notes the level of the cluster, and returns the one before.
+    pub(crate) fn set_level(&self, level: Level) -> Level {
+        self.changed.notify();
+        self.running.level.replace(level)
+    }
+
+    /// Returns the group. Tasks always have it. A reaction to an applied entry may not, and has to begin a task.
+    pub(crate) fn group(&self) -> &Group<State> {
+        self.opened_group().expect("no task runs before the start")
+    }
+
+    /// Returns `None` while the group applies its stored entries, and if it has failed to open.
+    pub(crate) fn opened_group(&self) -> Option<&Group<State>> {
+        self.running.group.get()
+    }
+
+    /// Borrows the manifest. No entry can be applied meanwhile, so the borrow must end before any wait.
+    pub(crate) fn manifest(&self) -> Ref<'_, State> {
+        self.manifest.borrow()
+    }
+
+    /// Returns the members of the group, learners included.
+    pub(crate) fn members(&self) -> Vec<NodeId> {
+        self.group().member_ids()
+    }
+
+    /// Returns the peer of a node whose address is known.
+    pub(crate) fn peer(&self, node: NodeId) -> Option<Peer> {
+        Some(Peer { node: Some(node), address: *self.addresses.borrow().get(&node)? })
+    }
+
+    pub(crate) fn level(&self) -> Level {
+        self.running.level.get()
+    }
+
+    /// Waits for this time. Returns whether the replica has stopped before its end.
+    pub(crate) async fn stops_within(&self, time: Nanos) -> bool {
+        timeout(time, self.changed.until(|| self.is_stopped().then_some(()))).await.is_ok()
+    }
+
+    /// Returns whether the cluster has this level. The level of a cluster that was just founded is raised within a
+    /// moment, which is waited for.
+    pub(crate) async fn reaches_level(&self, level: Level) -> bool {
+        let is_high = || (self.level() >= level).then_some(());
+        timeout(FOUNDED_WITHIN, self.changed.until(is_high)).await.is_ok()
+    }
+
+    /// Calls a function for each entry of the manifest up to an index. Other tasks run between two pages.
+    pub(crate) async fn each_entry(&self, index: LogIndex, visit: &mut dyn FnMut(&Entry)) {
+        let mut after = None;
+        loop {
+            let page: Vec<Rc<Entry>> = {
+                let state = self.manifest();
+                let due = state.entries(after).take_while(|entry| entry.id.index <= index);
+                due.take(PAGE_ENTRIES_MAX).cloned().collect()
+            };
+            let Some(last) = page.last() else { return };
+            after = Some(last.id);
+            page.iter().for_each(|entry| visit(entry));
+            yield_now().await;
+        }
+    }
+}
+
+/// Returns the store's request for an entry, or `None` if the path cannot exist on a disk.
+pub(crate) fn segment_want(entry: &Entry) -> Option<Want> {
+    let path = RelativePath::share(entry.shared_path()).ok()?;
+    Some(Want { id: entry.id, path, len: entry.bytes, root: entry.root })
+}

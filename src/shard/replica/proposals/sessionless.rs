@@ -1,0 +1,64 @@
+//! Commands of level 16 that do no harm if they are applied twice. They need neither a session nor a lease.
+
+use super::attempt::Encoded;
+use super::state::Proposals;
+use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::base::limits::ENTRY_BYTES_MAX;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::condition::Condition;
+use crate::state::cluster::Level;
+use crate::state::manifest::{CallAttempt, CommandV16, Outcome, Refusal};
+
+impl Proposals {
+    /// Raises the floor, and returns the index of the entry that did so. This node may not have applied it yet.
+    pub(crate) async fn sweep(&self, until: Nanos) -> Result<LogIndex, ChangeError> {
+        self.propose_sessionless(CommandV16::Sweep, until).await
+    }
+
+    /// Deletes those of these segments that lie below `PUTS_FOLDER`. Returns false if a condition fails. The command
+    /// may be sent twice, so the cause can be its own deletion.
+    pub(crate) async fn discard(
+        &self,
+        conditions: Vec<Condition>,
+        ids: Vec<SegmentId>,
+        until: Nanos,
+    ) -> Result<bool, ChangeError> {
+        let conditions = conditions.into_iter().map(Into::into).collect();
+        match self.propose_sessionless(CommandV16::Discard { conditions, ids }, until).await {
+            Err(ChangeError::ConditionFailed { .. }) => Ok(false),
+            done => done.map(|_| true),
+        }
+    }
+
+    /// Sees to it that no earlier attempt commits after this one has succeeded. That takes an entry only if a receipt
+    /// has answered this one.
+    pub(crate) async fn supersede(&self, attempt: CallAttempt, until: Nanos) -> Result<(), ChangeError> {
+        if !self.has_streams() || self.replica.manifest().refuses_before(attempt) {
+            return Ok(());
+        }
+        let recorded = Box::pin(self.propose_sessionless(CommandV16::Supersede(attempt), until)).await;
+        // The other errors would say that the call has changed nothing.
+        recorded.map(drop).map_err(|_| ChangeError::OutcomeUnknown)
+    }
+
+    /// Returns whether the cluster has level 16. After a start, the manifest may show that before the cluster group.
+    pub(crate) fn has_streams(&self) -> bool {
+        self.replica.level() >= Level::STREAMS || self.replica.manifest().floor().is_some()
+    }
+
+    async fn propose_sessionless(&self, command: CommandV16, until: Nanos) -> Result<LogIndex, ChangeError> {
+        if !self.has_streams() {
+            return Err(ChangeError::NeedsLevel { level: Level::STREAMS.0 });
+        }
+        let bytes = command.encode();
+        if bytes.len() > ENTRY_BYTES_MAX {
+            return Err(ChangeError::refused(Refusal::EntryTooLong { bytes: bytes.len() as u64 }));
+        }
+        match self.propose_until_answered(Encoded::v16(&bytes), until).await?.outcome {
+            Outcome::Applied { index, .. } => Ok(index),
+            Outcome::Refused(refusal) => Err(ChangeError::refused(refusal)),
+            // Only a faulty member answers this.
+            Outcome::SessionOpened | Outcome::SessionRetired => Err(ChangeError::OutcomeUnknown),
+        }
+    }
+}

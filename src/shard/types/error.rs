@@ -1,0 +1,411 @@
+//! Errors of opening a node, of its requests and of its control: one type for each operation.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use super::absence::Absence;
+use super::event::EventCursor;
+use super::reply::{NODE_STOPPED, NoAnswer};
+use super::sync::SyncError;
+use super::tail::{FollowError, TailError};
+use crate::base::config::ConfigError;
+use crate::base::ids::{LogIndex, NodeId, ShardId};
+use crate::raft;
+use crate::state::cluster::Holders;
+use crate::uring::Errno;
+
+/// Message for a change whose time-out passed after it was sent.
+pub(crate) const OUTCOME_UNKNOWN: &str = "the time ran out after the change was sent; asking again is safe";
+
+/// Writes the message for a change that reached no leader in time.
+pub(crate) fn no_leader(last: &Option<NodeId>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    f.write_str("no leader was reached in time")?;
+    last.map_or(Ok(()), |node| write!(f, " (the last one known is node {node})"))?;
+    f.write_str("; nothing was changed")
+}
+
+/// Error of opening a node.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// The configuration is invalid.
+    #[error("{0}")]
+    Config(#[source] ConfigError),
+    /// The secret cannot be used.
+    #[error("secret: {why}")]
+    Secret {
+        /// Reason. It never contains the secret.
+        why: String,
+    },
+    /// The certificate belongs to another node.
+    #[error("{}", match found {
+        Some(found) => format!("the certificate belongs to node {found}, and this is node {node}"),
+        None => format!("the certificate names no node; make one with `ringway certs DIR --node {node}`"),
+    })]
+    Certificate {
+        /// This node.
+        node: NodeId,
+        /// Node in the certificate.
+        found: Option<NodeId>,
+    },
+    /// The root belongs to another node, or is damaged.
+    #[error("{root}: {why}")]
+    Root {
+        /// Path of the root.
+        root: PathBuf,
+        /// Reason.
+        why: String,
+    },
+    /// A core did not start: its ring or its thread cannot be created.
+    #[error("{why}")]
+    Core {
+        /// Reason, with the remedy.
+        why: String,
+    },
+    /// The node cannot listen on the address.
+    #[error("cannot listen on {address}: {why}")]
+    Listen {
+        /// The address.
+        address: std::net::SocketAddr,
+        /// Reason.
+        why: String,
+    },
+    /// The files of a shard or of the cluster group cannot be opened.
+    #[error("{path}: {why}")]
+    Files {
+        /// Path of the directory.
+        path: PathBuf,
+        /// Reason.
+        why: String,
+    },
+    /// The files of a shard or of the cluster group are damaged. Nothing was changed.
+    #[error(
+        "{path}: {why}; `ringway rejoin --config FILE` sets it aside, and the node gets it from its peers"
+    )]
+    Damaged {
+        /// Path of the directory.
+        path: PathBuf,
+        /// Kind of damage, with the place.
+        why: String,
+    },
+    /// The disk has too little space to open the files.
+    #[error("{path}: {why}")]
+    DiskFull {
+        /// Path of the directory.
+        path: PathBuf,
+        /// Purpose of the space.
+        why: String,
+    },
+    /// The node was opened, but has not founded or found its cluster in time.
+    #[error("the node is not ready: {why}")]
+    NotReady {
+        /// Reason, with the remedy.
+        why: String,
+    },
+}
+
+impl OpenError {
+    /// Returns a function for `map_err`, for the files of a group below `path`.
+    pub(crate) fn group(path: &Path) -> impl FnOnce(raft::OpenError) -> Self {
+        let path = path.to_owned();
+        move |error| {
+            let why = error.to_string();
+            if error.is_damage() {
+                Self::Damaged { path, why }
+            } else {
+                Self::files(&path, error.is_disk_full(), &why)
+            }
+        }
+    }
+
+    /// Returns the error for a root that cannot be used, for lack of disk space or for another reason.
+    pub(crate) fn root(root: &Path, is_disk_full: bool, why: &dyn fmt::Display) -> Self {
+        let root = root.to_owned();
+        let why = why.to_string();
+        if is_disk_full { Self::DiskFull { path: root, why } } else { Self::Root { root, why } }
+    }
+
+    /// Returns the error for files below `path` that cannot be opened, for lack of disk space or for another reason.
+    pub(crate) fn files(path: &Path, is_disk_full: bool, why: &dyn fmt::Display) -> Self {
+        let path = path.to_owned();
+        let why = why.to_string();
+        if is_disk_full { Self::DiskFull { path, why } } else { Self::Files { path, why } }
+    }
+
+    /// Returns a function for `map_err`, for a disk operation below `path`.
+    pub(crate) fn disk(path: &Path) -> impl FnOnce(Errno) -> Self {
+        let path = path.to_owned();
+        move |errno| Self::files(&path, errno.is_disk_full(), &errno)
+    }
+}
+
+impl From<NoAnswer> for OpenError {
+    fn from(why: NoAnswer) -> Self {
+        Self::Core { why: why.to_string() }
+    }
+}
+
+/// Error of asking for a shard that the node does not have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("there is no shard {shard}; the cluster has {count}, from 0")]
+pub struct NoSuchShard {
+    /// Requested shard.
+    pub shard: ShardId,
+    /// Number of shards.
+    pub count: u32,
+}
+
+/// Error of a leadership transfer. Leadership was not handed over.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransferLeaderError {
+    /// The node does not have this group.
+    #[error("this node has no such group")]
+    NoSuchGroup,
+    /// The group's shard is not open on this node. Ask one of its holders.
+    #[error("{0}")]
+    Elsewhere(Holders),
+    /// Only the leader can hand over leadership. Ask the node `leader`.
+    #[error("{}", match leader {
+        Some(node) => format!("only the leader can hand over; it is node {node}"),
+        None => String::from("only the leader can hand over, and there is none now"),
+    })]
+    NotLeader {
+        /// Id of the leader, if known.
+        leader: Option<NodeId>,
+    },
+    /// The node is not a voter of the group.
+    #[error("node {node} is no voter of the group")]
+    NotAVoter {
+        /// Id of the node.
+        node: NodeId,
+    },
+    /// The other node did not take over in time.
+    #[error("the other node did not take over in time")]
+    TimedOut,
+    /// The group or the node has stopped.
+    #[error("the group has stopped")]
+    Stopped,
+    /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
+    Busy,
+}
+
+/// Error of changing the limits in bytes per second. The previous limits stay in force.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RatesError {
+    /// The limits are invalid.
+    #[error(transparent)]
+    Config(ConfigError),
+    /// The node did not answer.
+    #[error(transparent)]
+    NoAnswer(#[from] NoAnswer),
+}
+
+/// Error of waiting for segments. Not all of them are installed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum WaitError {
+    /// The time-out passed.
+    #[error("the time ran out at log entry {installed}")]
+    TimedOut {
+        /// Index up to which all entries are installed.
+        installed: LogIndex,
+    },
+    /// The shard is not open on this node.
+    #[error("{0}")]
+    Elsewhere(Holders),
+    /// The shard or the node has stopped.
+    #[error("the shard has stopped")]
+    Stopped,
+    /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
+    Busy,
+}
+
+/// Error of finding, reading, opening or pinning a segment on this node.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LocateError {
+    /// The manifest does not have the segment.
+    #[error("the manifest has no such segment")]
+    NotFound,
+    /// The manifest has the segment, but its file is not on this node yet.
+    #[error("the segment is not here yet; retry after {retry_after_millis} ms")]
+    NotHere {
+        /// Time after which to retry here, in milliseconds. Another node may have the file already.
+        retry_after_millis: u64,
+    },
+    /// The file is one of those that a partial view lacks.
+    #[error("{path:?} is absent from the view: {why}")]
+    Absent {
+        /// Path of the file.
+        path: String,
+        /// Reason.
+        why: Absence,
+    },
+    /// The manifest does not have the segment, and this node cannot find out in time whether it has the latest one.
+    #[error("this node is behind and does not know the segment; retry after {retry_after_millis} ms")]
+    Behind {
+        /// Time after which to retry, in milliseconds.
+        retry_after_millis: u64,
+    },
+    /// The shard is not open on this node.
+    #[error("{0}")]
+    Elsewhere(Holders),
+    /// The file cannot be opened, or is not the one that was verified.
+    #[error("{why}")]
+    File {
+        /// Reason.
+        why: String,
+    },
+    /// The shard or the node has stopped.
+    #[error("the shard has stopped")]
+    Stopped,
+    /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
+    Busy,
+    /// No leader has confirmed in time what is committed, or this node has not caught up with the leader.
+    #[error("this node cannot find out what is current; start the nodes that are down, or use a stale read")]
+    NoLeader,
+    /// The version of an object, a listing or a view is an old one, and can no longer be read on this node.
+    #[error("the version was overwritten or deleted, and can no longer be read; get the current one")]
+    Gone,
+}
+
+impl LocateError {
+    /// Returns whether the same call may succeed later without any action by a person. After [`Gone`](Self::Gone), only
+    /// a new look-up can.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::NotHere { .. } | Self::Behind { .. } | Self::Busy | Self::NoLeader)
+            || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
+    }
+}
+
+/// Error of founding the cluster.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BootstrapError {
+    /// The cluster exists already, and this node is a member.
+    #[error("the cluster is founded already; start without bootstrap")]
+    AlreadyFounded,
+    /// A member did not answer. All of the first members have to be up.
+    #[error("node {node} does not answer ({why}); all first members have to be up")]
+    Unreachable {
+        /// Id of the member.
+        node: NodeId,
+        /// Reason.
+        why: String,
+    },
+    /// The cluster group refused.
+    #[error("the cluster group refuses: {why}")]
+    Refused {
+        /// Reason.
+        why: String,
+    },
+    /// The node has stopped.
+    #[error("{NODE_STOPPED}")]
+    Stopped,
+    /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
+    Busy,
+}
+
+/// Error of reading the events after a cursor.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EventsError {
+    /// Events after the cursor are lost. The node has installed a snapshot, it lost power before they were durable, or
+    /// the cursor is too far behind. Walk the manifest (`Shard::list`) to see the current state, then continue from
+    /// `now`.
+    #[error("events after the cursor are gone; walk the manifest, then go on from {now}")]
+    Gap {
+        /// Cursor to continue from. It was taken before the walk, so that no event is missed.
+        now: EventCursor,
+    },
+    /// The shard is not open on this node.
+    #[error("{0}")]
+    Elsewhere(Holders),
+    /// The shard or the node has stopped.
+    #[error("the shard has stopped")]
+    Stopped,
+    /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
+    Busy,
+}
+
+macro_rules! from_no_answer {
+    ($($error:ty)*) => {$(
+        impl From<NoAnswer> for $error {
+            fn from(why: NoAnswer) -> Self {
+                match why {
+                    NoAnswer::Stopped => Self::Stopped,
+                    NoAnswer::Busy => Self::Busy,
+                }
+            }
+        }
+    )*};
+}
+
+from_no_answer!(TransferLeaderError WaitError LocateError BootstrapError EventsError SyncError);
+
+const ON_THEIR_WAY: &str = "the missing files are on their way, unless the node's problems name them";
+
+/// Error of a view.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ViewError {
+    /// No version that is new enough is complete on this node yet.
+    #[error("{}", match readable {
+        Some(index) => format!("this node has every file of version {index} only; {ON_THEIR_WAY}"),
+        None => format!("no version is complete on this node yet; {ON_THEIR_WAY}"),
+    })]
+    NotReadable {
+        /// Log index of the version that is readable, if there is one.
+        readable: Option<LogIndex>,
+    },
+    /// Some files of the view had to go: they took too much space, or the view was older than an hour. Take a new view.
+    #[error("files of the view had to go; take a new view")]
+    Ended,
+    /// No leader has confirmed in time what is committed.
+    #[error("no leader says what is committed; start the nodes that are down")]
+    NoLeader,
+    /// The shard is not open on this node.
+    #[error("{0}")]
+    Elsewhere(Holders),
+    /// The shard or the node has stopped.
+    #[error("{NODE_STOPPED}")]
+    Stopped,
+    /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
+    Busy,
+}
+
+impl From<NoAnswer> for ViewError {
+    fn from(why: NoAnswer) -> Self {
+        match why {
+            NoAnswer::Stopped => Self::Stopped,
+            NoAnswer::Busy => Self::Busy,
+        }
+    }
+}
+
+impl From<NoAnswer> for TailError {
+    fn from(none: NoAnswer) -> Self {
+        match none {
+            NoAnswer::Stopped => Self::Stopped,
+            NoAnswer::Busy => Self::Busy,
+        }
+    }
+}
+
+impl From<NoAnswer> for FollowError {
+    fn from(none: NoAnswer) -> Self {
+        match none {
+            NoAnswer::Stopped => Self::Stopped,
+            NoAnswer::Busy => Self::Busy,
+        }
+    }
+}

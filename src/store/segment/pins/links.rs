@@ -1,0 +1,145 @@
+//! Makes, renames and removes the pin of a version. The stored digests of the version go with it.
+
+use crate::base::ids::SegmentId;
+use crate::store::segment::disk_error::{DiskError, Doing, failed};
+use crate::store::segment::inventory::record::{Change, Record};
+use crate::store::segment::path::RelativePath;
+use crate::store::segment::private_names::SegmentVersion;
+use crate::uring::Errno;
+
+use super::state::Pins;
+
+impl Pins {
+    /// Removes the private files of a version that is no longer held.
+    pub(in crate::store::segment) async fn drop_private(
+        &self,
+        version: SegmentVersion,
+    ) -> Result<(), DiskError> {
+        self.drop_pins(version.id).await?;
+        self.digests.unlink_list(version).await
+    }
+
+    /// Removes the private files of a version that has lost its name to a newer one. Its pin stays if such versions are
+    /// kept.
+    pub(in crate::store::segment) async fn drop_replaced(
+        &self,
+        version: SegmentVersion,
+    ) -> Result<(), DiskError> {
+        if self.disk.options.keeps_replaced {
+            self.digests.unlink_list(version).await
+        } else {
+            self.drop_private(version).await
+        }
+    }
+
+    /// Removes all pins of a segment.
+    pub(in crate::store::segment) async fn drop_pins(&self, id: SegmentId) -> Result<(), DiskError> {
+        self.held_open.borrow_mut().remove(&id);
+        self.list_pins().await?;
+        let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
+        for version in pinned {
+            self.folder.remove(&version.to_string()).await.map_err(failed(Doing::Unlink, version))?;
+            self.inventory.set_pin(version, false);
+        }
+        Ok(())
+    }
+
+    /// Renames a draft to the segment's pin, durably.
+    pub(in crate::store::segment) async fn name_pin(
+        &self,
+        version: SegmentVersion,
+        name: &str,
+    ) -> Result<(), DiskError> {
+        self.rename_pin(version, name).await?;
+        self.sync_pins().await
+    }
+
+    /// Renames a draft to the segment's pin. After a power cut, the file may have either name.
+    pub(in crate::store::segment) async fn rename_pin(
+        &self,
+        version: SegmentVersion,
+        name: &str,
+    ) -> Result<(), DiskError> {
+        let pins = &self.folder;
+        let to = version.to_string();
+        if *name != to {
+            // The name is free, unless an earlier start has left a file there.
+            let renamed = match pins.rename_new(name, pins, &to).await {
+                Err(Errno::EXISTS | Errno::INVALID) => pins.rename(name, pins, &to).await,
+                done => done,
+            };
+            renamed.map_err(failed(Doing::Rename, name))?;
+            self.draft_names.borrow_mut().remove(name);
+        }
+        self.inventory.set_pin(version, true);
+        Ok(())
+    }
+
+    /// Moves the pins of a segment to the trash, if there is one.
+    pub(in crate::store::segment) async fn move_pins_to_trash(&self, id: SegmentId) -> Result<(), DiskError> {
+        if !self.trash.has_trash() {
+            return Ok(());
+        }
+        self.list_pins().await?;
+        let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
+        for version in pinned {
+            self.trash.move_to_trash(version, &self.folder, &version.to_string()).await;
+        }
+        Ok(())
+    }
+
+    /// Pins an engine's file if a link can be made.
+    pub(in crate::store::segment) async fn link_pin(
+        &self,
+        version: SegmentVersion,
+        path: &RelativePath,
+    ) -> Result<(), DiskError> {
+        let folder = self.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+        let pins = &self.folder;
+        match folder.link(path.name(), pins, &version.to_string()).await {
+            Ok(()) | Err(Errno::EXISTS) => {
+                self.inventory.set_pin(version, true);
+                self.sync_pins().await
+            }
+            Err(_) => {
+                self.disk.note_links_refused();
+                Ok(())
+            }
+        }
+    }
+
+    /// Drops a record and the private files of its version.
+    pub(in crate::store::segment) async fn forget_record(&self, record: &Record) -> Result<(), DiskError> {
+        self.inventory.forget(record.id);
+        self.inventory.append(vec![Change::Drop(record.id)]).await?;
+        self.drop_private(record.version()).await
+    }
+
+    /// Gives the private files of a version to another id of the same content.
+    pub(in crate::store::segment) async fn rename_private(
+        &self,
+        old: SegmentVersion,
+        new: SegmentVersion,
+    ) -> Result<(), DiskError> {
+        self.list_pins().await?;
+        let from = old.to_string();
+        let to = new.to_string();
+        let file = self.held_open.borrow_mut().remove(&old.id);
+        if let Some(file) = file {
+            self.held_open.borrow_mut().insert(new.id, file);
+        }
+        if self.inventory.is_pinned(&old) {
+            let pins = &self.folder;
+            pins.rename(&from, pins, &to).await.map_err(failed(Doing::Rename, &from))?;
+            self.inventory.set_pin(old, false);
+            self.inventory.set_pin(new, true);
+            self.sync_pins().await?;
+        }
+        let digests = &self.digests.folder;
+        let _reads_write_them_again = digests.rename(&old.leaves(), digests, &new.leaves()).await;
+        match digests.rename(&from, digests, &to).await {
+            Ok(()) | Err(Errno::NOT_FOUND) => Ok(()),
+            Err(errno) => Err(failed(Doing::Rename, from)(errno)),
+        }
+    }
+}

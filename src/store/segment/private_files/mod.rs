@@ -1,0 +1,5 @@
+//! Files in `checkpoints/`, which have the content of puts and checkpoints before any segment has it.
+
+mod state;
+
+pub use state::PrivateFiles;

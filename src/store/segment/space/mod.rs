@@ -1,0 +1,5 @@
+//! Room for new data, which the reserve of the file system limits and the trash gives back.
+
+mod state;
+
+pub use state::Space;

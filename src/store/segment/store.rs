@@ -1,0 +1,159 @@
+//! The store, which is the sum of its parts, and the few calls that concern several of them or that most callers need.
+//!
+//! The modules above hold clones of one `Store`, and all clones live on one core. The store guarantees:
+//! - Every file under a segment's final name was verified.
+//! - Every held segment has a durable record.
+//! - Only one process uses the store at a time.
+
+use std::fmt;
+use std::ops::Deref;
+use std::rc::Rc;
+
+use crate::base::digest::Kernel;
+use crate::base::ids::{Digest, SegmentId};
+
+use super::custody::Custody;
+use super::digests::Digests;
+use super::directory::Directory;
+use super::disk::Disk;
+use super::disk_error::DiskError;
+use super::drafts::Drafts;
+use super::files::Files;
+use super::growing::Growing;
+use super::healing::Healing;
+use super::inventory::Inventory;
+use super::inventory::record::Record;
+use super::landing::Lander;
+use super::permissions::Permissions;
+use super::pins::Pins;
+use super::private_files::PrivateFiles;
+use super::quarantine::Quarantine;
+use super::recovery::Reconciler;
+use super::registration::Registration;
+use super::removal::Removal;
+use super::reuse::Reuse;
+use super::space::Space;
+use super::staging::StagingArea;
+use super::trash::ShardTrash;
+
+/// One shard's segments on this disk. Clones are the same store.
+#[derive(Clone)]
+pub struct Store(pub(super) Rc<Parts>);
+
+/// Parts of a store, from the lowest to the highest. Each one holds and calls only parts that stand before it.
+pub struct Parts {
+    /// Options, lock and private folder, and the calls that the file system may refuse.
+    pub disk: Rc<Disk>,
+    /// Records of the held segments.
+    pub inventory: Inventory,
+    /// Modes, times and owners of files.
+    pub permissions: Rc<Permissions>,
+    /// Folders of the segments, and the locks of their names.
+    pub directory: Rc<Directory>,
+    /// Hashing of files, and the stored digests.
+    pub digests: Rc<Digests>,
+    /// Way of removed files into the node's trash.
+    pub trash: Rc<ShardTrash>,
+    /// Room for new data.
+    pub space: Rc<Space>,
+    /// Files that are damaged or unknown.
+    pub quarantine: Rc<Quarantine>,
+    /// Second names and descriptors that keep the content of files.
+    pub pins: Rc<Pins>,
+    /// Reads of held segments, and the damage that they find.
+    pub files: Rc<Files>,
+    /// Knowledge of which free names are an engine's deletions.
+    pub custody: Rc<Custody>,
+    /// Files of puts and checkpoints that no segment has yet.
+    pub private_files: Rc<PrivateFiles>,
+    /// Files of the segments that are on their way to a landing.
+    pub staging: Rc<StagingArea>,
+    /// Drafts of streamed puts.
+    pub drafts: Rc<Drafts>,
+    /// Steps that give a file its final name.
+    pub lander: Rc<Lander>,
+    /// Digests of an engine's files, and their way to a pin.
+    pub registration: Rc<Registration>,
+    /// Removal of segments.
+    pub removal: Rc<Removal>,
+    /// Staging from content that the node has already.
+    pub reuse: Rc<Reuse>,
+    /// Files that grow until they are sealed.
+    pub growing: Rc<Growing>,
+    /// Scrubs, and the preparation of repairs.
+    pub healing: Rc<Healing>,
+    /// Comparison of the files with the records and the manifest.
+    pub reconciler: Rc<Reconciler>,
+}
+
+impl Store {
+    /// Removes every segment, the files of unfinished landings, the versions that have only a pin, and the drafts.
+    ///
+    /// # Errors
+    /// A disk operation fails. If only the inventory lacks space, the files are removed all the same.
+    pub async fn remove_all(&self) -> Result<(), DiskError> {
+        let mut recorded = Ok(());
+        // A landing that has no record may have given its file the name all the same.
+        for id in self.inventory.unfinished() {
+            match self.removal.remove(id).await {
+                Err(error) if error.is_disk_full() => recorded = Err(error),
+                removed => drop(removed?),
+            }
+        }
+        while let Some(id) = self.inventory.next_held(None) {
+            match self.removal.remove(id).await {
+                // The file is gone. A full disk may get room for the records only by the next removals.
+                Err(error) if error.is_disk_full() && self.inventory.next_held(None) != Some(id) => {
+                    recorded = Err(error);
+                }
+                removed => drop(removed?),
+            }
+        }
+        self.remove_kept().await?;
+        recorded
+    }
+
+    /// Removes the versions that have a pin and no record, and the drafts.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn remove_kept(&self) -> Result<(), DiskError> {
+        self.pins.list_pins().await?;
+        for id in self.inventory.kept() {
+            self.removal.remove(id).await?;
+        }
+        self.drafts.remove_all_drafts().await
+    }
+
+    /// Returns whether this version of the segment is held and verified.
+    #[must_use]
+    pub fn is_held(&self, id: SegmentId, root: Digest) -> bool {
+        self.inventory.is_held(id, root)
+    }
+
+    /// Returns the record of a segment that is held.
+    #[must_use]
+    pub fn record(&self, id: SegmentId) -> Option<Record> {
+        self.inventory.record(id)
+    }
+
+    /// Returns the digest kernel in use.
+    #[must_use]
+    pub fn kernel(&self) -> Kernel {
+        self.disk.kernel()
+    }
+}
+
+impl Deref for Store {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Store({}, {} records)", self.disk.options.segments_root, self.inventory.table().len())
+    }
+}

@@ -1,0 +1,39 @@
+//! Trash of a node: the files that its stores have removed, for a limited time and space (decision D34).
+//!
+//! Each shard has the folder `.ringway/trash` beside its segments. A file there has the name of its version, so its
+//! name tells its digest. The file `notes` in that folder has the path, the labels and the time of each version.
+//!
+//! 1. The manifest drops a segment. The shard calls `ShardTrash::expect_in_trash`, which
+//!    makes a note in memory.
+//! 2. After the grace time the store removes the segment. It makes all notes durable that it has by then, with one
+//!    flush, and renames the file into the trash.
+//! 3. [`Trash::shrink`] unlinks files that are too old, or whose space is needed. The `clock` tells the ages.
+//!
+//! A version that leaves a bucket gets a note on every holder, also without a file. `history` knows for which parts of
+//! the log these notes are complete, so that a restore can rely on them (decision D46).
+//!
+//! All cores share one [`TrashIndex`], because several shards share a file system. Any core may unlink a file. Only the
+//! core of a shard writes its notes.
+
+mod buckets;
+mod clock;
+mod fields;
+mod folder;
+mod frames;
+mod history;
+#[cfg(test)]
+mod history_tests;
+mod index;
+#[cfg(test)]
+mod index_tests;
+mod note;
+mod removal;
+mod rules;
+mod shrink;
+mod surplus;
+
+pub use folder::{TRASH_FOLDER, Trash};
+pub use index::{TrashIndex, TrashState};
+pub use note::{Past, TrashCause, TrashNote};
+pub use removal::ShardTrash;
+pub use rules::{TrashRules, TrashStatus};
