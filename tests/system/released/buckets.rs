@@ -1,4 +1,4 @@
-//! Opens the buckets that levels 15 to 18, commits 5f2e76a0, 871a7be5, 24cb590d and cc2c74b7, have stored.
+//! Opens the buckets that levels 15 to 18 have stored. levels.rs names their builds.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
-//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, 14 is 473b00ed, 15 is 5f2e76a0, 16 is 871a7be5, 17 is
-//! 24cb590d, and 18 is cc2c74b7. Every root opens with all of its content, and its nodes continue from their last
-//! state.
+//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, 14 is 473b00ed, 15 is 5f2e76a0, 16 is 871a7be5, and 17 is
+//! 24cb590d. Level 18 is from version 0.1.18, which has no commit on the main branch. Every root opens with all of its
+//! content, and its nodes continue from their last state.
 
 use std::fs;
 use std::io::{Read, Write};
