@@ -15,6 +15,8 @@
 #   freeze-*  the longest pause of gets or puts at two nodes, while the third is frozen for --seconds; without nginx
 #   bucket    rates, memory, a full list and a restart with --keys objects in one bucket; only Ringway and the baseline
 #
+# SeaweedFS keeps a core busy for minutes after a freeze, which disturbs the others. So give it freeze-* alone.
+#
 # The script needs Python 3.11, and takes minio, weed, garage and nginx from PATH. conda-forge has them as minio-server,
 # seaweedfs, garage and nginx.
 # RINGWAY and S3_LOAD name binaries of Ringway and of benches/s3-load, instead of release builds.

@@ -49,6 +49,8 @@ def check(s3: Any, key: str, size: int) -> None:
 def main() -> None:
     action, endpoint, key, size = sys.argv[1:]
     url = "http://" + endpoint.removeprefix("http://")
+    # `check` compares the bytes itself. boto3 would take Garage's checksum of the parts for one of the object.
+    os.environ["AWS_RESPONSE_CHECKSUM_VALIDATION"] = "when_required"
     # boto3 has no types, and is missing where the scripts are only checked.
     s3 = import_module("boto3").client("s3", endpoint_url=url, region_name=os.environ["AWS_REGION"])
     {"send": send, "check": check}[action](s3, key, int(size))
