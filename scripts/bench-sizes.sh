@@ -5,7 +5,7 @@
 #                          KIB COUNT | DIRECTORY
 #
 # The files are COUNT random ones of KIB each, or the regular files of a directory.
-# - cp: three copies by `cp -r`, and one syncfs
+# - cp: three copies by `cp -r --reflink=never`, and one syncfs
 # - import: `up --import` onto three nodes with two shards, with their start and stop
 # - cut: `up --watch` onto three nodes, in the same way
 # - pull: one copy by `pull`
@@ -65,7 +65,9 @@ measure() {
     echo "$1 $name $before $(counters)" >>"$work/rows"
 }
 
-three_copies() { cp -r ../files 1 && cp -r ../files 2 && cp -r ../files 3 && sync -f .; }
+# On XFS a plain `cp` shares the extents, and writes no content.
+copy() { cp -r --reflink=never ../files "$1"; }
+three_copies() { copy 1 && copy 2 && copy 3 && sync -f .; }
 
 run() {
     local one_node=("$ringway" up --nodes 1 --shards 2)
