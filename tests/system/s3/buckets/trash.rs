@@ -52,11 +52,13 @@ fn slow_the_churn_of_one_bucket_leaves_the_versions_of_another_and_most_inodes()
     store.done(1, "PUT /busy", b"");
     let early = moment();
     (0..400).for_each(|seed| store.put(1, "busy/key", seed, 50));
-    store.fleet.wait("the trash has a tenth of the inodes", |_| {
-        store.row(1, "busy")["trash_files"].as_u64().is_some_and(|files| (100..=150).contains(&files))
+    // The trash follows the puts, and has this size on its way up too. So one row must show both.
+    store.fleet.wait("the trash has a tenth of the inodes, and has given up the first versions", |_| {
+        let row = store.row(1, "busy");
+        let since = row["restorable_since"].as_u64().expect("it has a trash");
+        let since = super::calls::text_of(std::time::UNIX_EPOCH + std::time::Duration::from_secs(since));
+        since > early && row["trash_files"].as_u64().is_some_and(|files| (100..=150).contains(&files))
     });
-    let since = store.row(1, "busy")["restorable_since"].as_u64().expect("it has a trash");
-    assert!(super::calls::text_of(std::time::UNIX_EPOCH + std::time::Duration::from_secs(since)) > early);
     store.told(1, &format!("bucket restore lake --at {at}"));
     assert!(store.keys(1, "lake") == Some(before));
     store.fleet.kill(1);
