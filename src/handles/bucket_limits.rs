@@ -6,6 +6,7 @@ use super::shard::Shard;
 use super::uploads::look;
 use crate::base::buckets::{BUCKET_EXPIRY, BUCKET_RECORDS, BUCKET_SETTINGS, QUOTA_LABEL};
 use crate::base::ids::{SegmentId, UnixNanos};
+use crate::node::calls::read::Scope;
 use crate::shard::types::error::LocateError;
 use crate::shard::types::upload_record::UploadRecord;
 use crate::state::manifest::Entry;
@@ -44,16 +45,22 @@ impl BucketUse {
     }
 }
 
-/// Returns `None` if the bucket does not exist.
+/// Returns `None` if the bucket does not exist. A stale handle also gets `None` for a bucket with a quota while this
+/// node catches up with the log, because its manifest may then lack writes that were acknowledged long ago.
 pub async fn bucket_use(shard: &Shard, bucket: &str, path: &str) -> Result<Option<BucketUse>, LocateError> {
     let bucket = bucket.to_owned();
     let path = path.to_owned();
+    let is_stale = matches!(shard.scope(), Scope::Stale);
     let found = look(shard, move |shard| {
         let state = shard.replica.manifest();
         let record = state.by_path(&format!("{BUCKET_RECORDS}{bucket}"))?;
         let settings = state.by_path(&format!("{BUCKET_SETTINGS}{bucket}"));
+        let quota = settings.and_then(|settings| settings.label(QUOTA_LABEL)?.parse().ok());
+        if quota.is_some() && is_stale && !shard.replication.applies_log() {
+            return None;
+        }
         Some(BucketUse {
-            quota: settings.and_then(|settings| settings.label(QUOTA_LABEL)?.parse().ok()),
+            quota,
             used: shard.buckets.bytes_of(&bucket) + shard.uploads.bytes_of(record.id),
             replaced: state.by_path(&path).map_or(0, |entry| entry.bytes),
         })

@@ -91,6 +91,36 @@ fn slow_a_quota_holds_on_a_node_without_the_shard_and_counts_parts_after_a_resta
     store.put(1, "data/b", 2, 1 << 20);
 }
 
+/// A node that had just started judged by its old manifest, and took a put into the full bucket.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_catches_up_takes_no_put_beyond_a_quota() {
+    let mut store = Store::found(3, "1");
+    for bucket in ["one", "two", "three"] {
+        store.insist(1, &format!("PUT /{bucket}"), &[], b"").succeeded();
+        store.fleet.retry_line(1, &format!("bucket set {bucket} --quota 1kB"));
+        // Node 3 stores with a later entry that the quota is committed.
+        for _ in 0..2 {
+            store.put(3, &format!("{bucket}/first"), 1, 100);
+            store.insist(3, &format!("GET /{bucket}/first"), &[], b"").succeeded();
+        }
+        store.fleet.stop(3);
+        store.put(1, &format!("{bucket}/last"), 2, 900);
+
+        // The put arrives before node 3 hears of the others.
+        (1..=2).for_each(|node| store.fleet.signal(node, libc::SIGSTOP));
+        store.fleet.start(3);
+        let reply = std::thread::scope(|scope| {
+            let put = scope.spawn(|| store.insist(3, &format!("PUT /{bucket}/beyond"), &[], b"x"));
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            (1..=2).for_each(|node| store.fleet.signal(node, libc::SIGCONT));
+            put.join().expect("no panic")
+        });
+        assert_eq!(reply.error(), FULL);
+    }
+}
+
 /// The parts of an upload that began together all had room, and took the bucket far beyond its quota.
 #[test]
 fn a_put_is_refused_if_others_take_its_room_while_it_arrives() {
