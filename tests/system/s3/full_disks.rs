@@ -37,7 +37,9 @@ fn with_full_log(place: &Place, disk: &Disk, leader: u64) -> Store {
 
 fn fill_log(store: Store, disk: &Disk, leader: u64) -> Store {
     (0..12).for_each(|key| store.put(1, &format!("data/big{key}"), key, KEY_BYTES));
-    store.fleet.wait("node 3 has the keys", |fleet| fleet.segments(3).join("data/big11").exists());
+    store.fleet.wait("node 3 has the keys", |fleet| {
+        (0..12).all(|key| fleet.segments(3).join(format!("data/big{key}")).exists())
+    });
     store.fleet.retry_line(1, &format!("transfer-leader --group 1 --to {leader}"));
     disk.while_full(|| {
         // The deletion of these absent paths is an entry of a MiB.
@@ -205,7 +207,9 @@ fn kept(store: &Store, node: u64) -> usize {
 fn keep_versions(store: &Store, node: u64) {
     store.told(1, "bucket set data --keep 1d");
     (0..20).for_each(|key| store.put(1, &format!("data/{key}"), key, MIB));
-    store.fleet.wait("the node has the keys", |fleet| fleet.segments(node).join("data/19").exists());
+    store.fleet.wait("the node has the keys", |fleet| {
+        (0..20).all(|key| fleet.segments(node).join(format!("data/{key}")).exists())
+    });
     (0..20).for_each(|key| drop(store.done(1, &format!("DELETE /data/{key}"), b"")));
     store.fleet.wait("the node keeps the versions", |_| kept(store, node) == 20);
 }

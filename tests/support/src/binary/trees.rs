@@ -85,12 +85,23 @@ pub fn awkward_tree(dir: &Path, small_files: usize) {
     }
 }
 
+/// Returns `None` if a running node has removed a listed entry, or has put one of another kind in its place.
+fn unless_gone<T>(read: std::io::Result<T>) -> Option<T> {
+    use std::io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
+    match read {
+        Err(error) if matches!(error.kind(), NotFound | IsADirectory | NotADirectory) => None,
+        read => Some(read.expect("readable")),
+    }
+}
+
 /// Returns all regular files below `dir` except `.ringway`, by relative path.
 pub fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut found = BTreeMap::new();
     let mut open = vec![dir.to_owned()];
+    assert!(dir.is_dir(), "{} is no folder", dir.display());
     while let Some(next) = open.pop() {
-        for entry in fs::read_dir(&next).expect("readable").map(|entry| entry.expect("readable")) {
+        let Some(entries) = unless_gone(fs::read_dir(&next)) else { continue };
+        for entry in entries.map(|entry| entry.expect("readable")) {
             let path = entry.path();
             if path == dir.join(".ringway") {
                 continue;
@@ -100,7 +111,7 @@ pub fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
                 open.push(path);
             } else if kind.is_file() {
                 let relative = path.strip_prefix(dir).expect("below").to_str().expect("utf-8").to_owned();
-                found.insert(relative, fs::read(&path).expect("readable"));
+                found.extend(unless_gone(fs::read(&path)).map(|bytes| (relative, bytes)));
             }
         }
     }

@@ -52,9 +52,12 @@ fn slow_three_full_nodes_take_further_puts_after_two_have_joined() {
         store.fleet.retry_line(1, &format!("members add --node {node} --address {address} --within 0"));
     }
     let have_room = || disks.iter().all(|disk| disk.free_mib() > DISK_MIB / 5);
-    let holders = store.fleet.wait_some("all have room", |_| holders_at_rest(&store).filter(|_| have_room()));
-    sleep(Duration::from_secs(15));
-    assert_eq!(holders_at_rest(&store), Some(holders), "placement rests");
+    // Placement knows the disks from its last survey, so it may also rest briefly between two moves.
+    store.fleet.wait("all have room, and placement rests", |_| {
+        let Some(holders) = holders_at_rest(&store).filter(|_| have_room()) else { return false };
+        sleep(Duration::from_secs(15));
+        holders_at_rest(&store) == Some(holders)
+    });
     assert!((full_at..full_at + 2).all(|round| put_round(&store, round)));
     for (bucket, mib) in BUCKETS {
         assert!(store.insist(5, &format!("GET /{bucket}/3"), &[], b"").body == content(3, mib * MIB));
