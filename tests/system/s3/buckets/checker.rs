@@ -115,8 +115,10 @@ impl Checker {
         println!("{fault:?}");
         self.work(6);
         let shard = self.store.row(1, BUCKETS[0])["shard"].as_u64().expect("a number");
-        let holding =
-            self.store.fleet.wait_some("the holders", |fleet| holders(&placement(fleet, 1)?).remove(&shard));
+        // The copies of a new cluster serve before they are reported as complete.
+        let holding = self.store.fleet.wait_some("the three holders", |fleet| {
+            holders(&placement(fleet, 1)?).remove(&shard).filter(|nodes| nodes.len() == 3)
+        });
         let node = self.chance.one_of(&Vec::from_iter(holding.iter().copied()));
         let logged = self.store.fleet.log(node).len();
         match fault {
