@@ -10,9 +10,9 @@ impl Level {
     /// Level of every new cluster, and of the first release.
     pub const FIRST: Self = Self(1);
     /// Highest level of this build.
-    pub const BUILD: Self = Self(19);
+    pub const BUILD: Self = Self(20);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(19);
+    pub const READ: Self = Self(20);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -57,6 +57,8 @@ impl Level {
     pub const STREAMS_ON_ANY_CORE: Self = Self(18);
     /// Level from which on the cluster has access keys, buckets have quotas and expiry, and placement minds the disks.
     pub const TEAMS: Self = Self(19);
+    /// Level from which on no link beyond loopback is plain without a permission.
+    pub const SAFE_DEFAULTS: Self = Self(20);
 }
 
 impl Default for Level {
