@@ -41,9 +41,3 @@ install_python() {
     python3 -m pip install -q --disable-pip-version-check --target "$folder" --upgrade "$@" || return
     export PYTHONPATH=$folder${PYTHONPATH:+:$PYTHONPATH} PATH=$folder/bin:$PATH
 }
-
-# describe_api: lets rustdoc write the API of the sources in this directory to doc/ringway.json in the target folder.
-describe_api() {
-    RUSTDOC=$PWD/tests/tidy/public_api/rustdoc.sh cargo rustdoc --quiet --locked --package ringway --lib \
-        --features testing,tokio-uring,glommio -- -Z unstable-options --output-format json --document-hidden-items
-}

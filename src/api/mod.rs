@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `internal` | names that only the program and the tests need, without a promise |
-//! | `engine` | the builder, guests, logs and checkpoints, and the released list of names |
+//! | `engine` | the builder, guests, logs and checkpoints |
 //! | `admin`, `status` | the documented paths of operations and reports |
 //! | `capi` | the interface for C |
 //! | `testing` | clusters for the tests of an embedder |

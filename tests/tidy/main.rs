@@ -16,7 +16,6 @@ mod layers;
 mod links;
 mod owners;
 mod public_api;
-mod released_api;
 mod results;
 mod source;
 mod tasks;

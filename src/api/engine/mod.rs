@@ -1,9 +1,8 @@
 //! Embedding API: the builder, guests, logs, checkpoints, and the operations of the command line. `legacy` has the
 //! released calls that the program does not use.
 //!
-//! The names that this module exports are fixed: programs import them with a glob, and a new one could collide with
-//! theirs. The documentation shows each at the crate root, in `admin` or in `status`, and new names go only there. A
-//! name with `doc(hidden)` here has no page: it is a second way to do a task.
+//! The documentation shows each name of this module at the crate root, in `admin` or in `status`. A name with
+//! `doc(hidden)` here has no page: it is a second way to do a task.
 
 mod builder;
 mod checkpoint;

@@ -18,21 +18,21 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn path(root: &Path, page: &str) -> PathBuf {
-    root.join(format!("docs/reference/{page}.md"))
+fn path(page: &str) -> PathBuf {
+    root().join(format!("docs/reference/{page}.md"))
 }
 
-fn read(root: &Path, page: &str) -> String {
-    fs::read_to_string(path(root, page)).expect("the page is there")
+fn read(page: &str) -> String {
+    fs::read_to_string(path(page)).expect("the page is there")
 }
 
 /// Fails unless the generated part of a page is this text. With `UPDATE_PAGES` set, writes the text instead.
 #[track_caller]
 pub fn generated(page: &str, text: &str) {
-    let whole = read(&root(), page);
+    let whole = read(page);
     let (head, present) = whole.split_once(MARK).expect("the page has a generated part");
     if env::var_os("UPDATE_PAGES").is_some() {
-        return fs::write(path(&root(), page), [head, MARK, text].concat()).expect("written");
+        return fs::write(path(page), [head, MARK, text].concat()).expect("written");
     }
     let first = present.lines().zip(text.lines()).find(|(present, wanted)| present != wanted);
     assert!(present == text, "{page}.md is outdated; run this test with UPDATE_PAGES=1: {first:#?}");
@@ -56,14 +56,8 @@ pub fn paragraphs(text: &str) -> String {
 /// several names gives one row for each. `Arguments` joins the tables of all commands, with the command as first cell.
 #[track_caller]
 pub fn table(heading: &str) -> Vec<Vec<String>> {
-    table_in(&root(), heading)
-}
-
-/// Returns a table as `table` does, from the sources in `root`.
-#[track_caller]
-pub fn table_in(root: &Path, heading: &str) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
-    for section in PAGES.map(|page| read(root, page)).join("\n").split("\n#") {
+    for section in PAGES.map(read).join("\n").split("\n#") {
         let title = section.lines().next().unwrap_or_default().trim_start_matches('#').trim();
         for line in section.lines().filter(|line| line.starts_with('|')).skip(2) {
             let cells = line.trim_matches('|').split('|').map(|cell| cell.trim().replace('`', ""));

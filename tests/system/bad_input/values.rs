@@ -105,9 +105,9 @@ fn a_key_without_effect_is_a_warning_and_one_with_effect_is_none() {
 #[test]
 fn every_module_can_have_a_level_and_other_words_are_named() {
     let check = checker();
-    let released = include_str!("../../tidy/public_api/released_names.txt").lines();
-    let all =
-        released.filter_map(|line| line.strip_prefix("Log target: ")).map(|name| format!("{name}=debug"));
+    let targets = ringway::internal::FIXED_LOG_TARGETS.map(str::to_owned);
+    let modules = ["cli", "daemon", "node", "raft", "shard", "uring"].map(|name| format!("ringway::{name}"));
+    let all = targets.iter().chain(&modules).map(|target| format!("{target}=debug"));
     assert_eq!(
         errors(&check(&format!("log = 'INFO, openraft=warn, {}'", all.collect::<Vec<_>>().join(",")))),
         ""

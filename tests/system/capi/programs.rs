@@ -70,7 +70,7 @@ fn the_header_keeps_the_released_functions_values_and_offsets() {
         return;
     }
     agrees_with(RELEASED);
-    // tests/tidy compares this header with the later releases. Here the library has to export all of its functions.
+    // The library has to export the newer functions too.
     agrees_with("include");
 }
 

@@ -1,8 +1,9 @@
-//! Lists the C interface as lines, each with one fact on which a compiled program relies. `tests/system/capi` compares
-//! the header with the library.
+//! Checks that a program which was compiled with the header of the last release fits the present header.
+//! `tests/system/capi` compares the header with the library.
 
-/// Returns the functions, the values of enums and the other types of a header that cbindgen has written.
-pub fn facts(header: &str) -> Vec<String> {
+/// Returns the functions, the values of enums and the other types of a header that cbindgen has written. Each
+/// line is one fact on which a compiled program relies.
+fn facts(header: &str) -> Vec<String> {
     let is_code = |line: &&str| !line.starts_with(['#', '*', '/']) && !line.contains("extern \"C\"");
     let code = header.lines().map(str::trim).filter(is_code).collect::<Vec<_>>().join(" ");
     let (mut facts, mut depth) = (Vec::new(), 0);
@@ -30,6 +31,14 @@ pub fn facts(header: &str) -> Vec<String> {
 /// Returns the type of a parameter.
 fn without_name(parameter: &str) -> &str {
     parameter.rfind([' ', '*']).map_or(parameter, |end| parameter[..=end].trim_end())
+}
+
+#[test]
+fn the_header_keeps_the_values_layouts_and_signatures_of_the_last_release() {
+    let present = facts(&crate::read("include/ringway.h"));
+    let released = facts(&crate::read("tests/system/capi/released/ringway.h"));
+    assert!(released.len() > 50, "the declarations were found");
+    crate::none(released.into_iter().filter(|fact| !present.contains(fact)));
 }
 
 #[test]

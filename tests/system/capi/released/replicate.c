@@ -1,4 +1,4 @@
-/* Writes a file, registers it, and reads it back by its path:
+/* Registers a file and reads it back. Then puts an object on a condition, and reads a range of it:
  *
  *   cargo cbuild --release --features capi
  *   cc examples/c/replicate.c -lringway && ./a.out DIRECTORY
@@ -19,10 +19,36 @@ static void tell(const RingwayEvent *event, void *count) {
     *(int *)count += 1;
 }
 
+static int put_and_get(RingwayEngine *engine) {
+    /* Each answer means that a majority has the bytes on disk. */
+    RingwayObjectId id;
+    RingwayResult result = ringway_put(engine, 0, "HEAD", "table 1", 7, RINGWAY_CONDITION_ABSENT, NULL, 10000, &id);
+    if (result != RINGWAY_RESULT_OK) return failed("create");
+    result = ringway_put(engine, 0, "HEAD", "table 2", 7, RINGWAY_CONDITION_UNCHANGED, &id, 10000, NULL);
+    if (result != RINGWAY_RESULT_OK) return failed("replace");
+    /* A writer that has missed the second put loses. */
+    result = ringway_put(engine, 0, "HEAD", "table 3", 7, RINGWAY_CONDITION_UNCHANGED, &id, 10000, NULL);
+    if (result != RINGWAY_RESULT_CONDITION_FAILED) return failed("a late put");
+
+    RingwayObject *object = NULL;
+    uint64_t length = 0;
+    if (ringway_get(engine, 0, "HEAD", 10000, &object, &id, &length) != RINGWAY_RESULT_OK) return failed("get");
+    char end[16];
+    size_t count = 0;
+    if (ringway_object_read(object, length - 3, end, sizeof end, &count) != RINGWAY_RESULT_OK) return failed("read");
+    printf("HEAD ends with: %.*s\n", (int)count, end);
+    ringway_object_free(object);
+    return 0;
+}
+
 int main(int count, char **arguments) {
     if (count != 2) {
         fprintf(stderr, "usage: %s DIRECTORY\n", arguments[0]);
         return 2;
+    }
+    if (ringway_interface() < RINGWAY_INTERFACE) {
+        fprintf(stderr, "the library of Ringway %s is older than this program\n", ringway_version());
+        return 1;
     }
     RingwayConfig *config = NULL;
     RingwayEngine *engine = NULL;
@@ -45,14 +71,17 @@ int main(int count, char **arguments) {
     FILE *file = fopen(path, "w");
     if (!file || fputs("content of the segment", file) < 0 || fclose(file)) return 1;
     uint64_t index = 0;
-    if (ringway_register(engine, 0, "000017.seg", RINGWAY_DURABILITY_QUORUM, 10000, &index) != RINGWAY_RESULT_OK) {
-        return failed("register");
-    }
+    RingwayResult result = ringway_register(engine, 0, "000017.seg", RINGWAY_DURABILITY_QUORUM, 10000, &index);
+    /* The file is registered, but it may be on this node only: the engine has to keep its own log of this data. */
+    if (result == RINGWAY_RESULT_NOT_REACHED) return failed("wait for the copies");
+    if (result != RINGWAY_RESULT_OK) return failed("register");
 
     RingwayView *view = NULL;
     if (ringway_view(engine, 0, index, 10000, &view) != RINGWAY_RESULT_OK) return failed("view");
     RingwaySegment segment;
-    while (ringway_view_next(view, &segment) == RINGWAY_RESULT_OK) {
+    while ((result = ringway_view_next(view, &segment)) != RINGWAY_RESULT_END) {
+        if (result == RINGWAY_RESULT_RETRY) continue;
+        if (result != RINGWAY_RESULT_OK) return failed("list");
         printf("segment: %s, %" PRIu64 " bytes\n", segment.path, segment.bytes);
     }
     int descriptor = -1;
@@ -68,6 +97,8 @@ int main(int count, char **arguments) {
     if (ringway_events(engine, 0, cursor, 10000, tell, &events) != RINGWAY_RESULT_OK) return failed("events");
     ringway_text_free(cursor);
     if (events == 0) return 1;
+
+    if (put_and_get(engine)) return 1;
 
     char *status = NULL;
     if (ringway_status(engine, &status) != RINGWAY_RESULT_OK) return failed("status");

@@ -2,49 +2,80 @@
  *
  * Every function may be called from any thread. Callbacks run on the thread of the call that gets them. Texts are UTF-8
  * and end with a zero byte. Free every handle with its own function. After a failure, ringway_last_error() has the
- * reason. */
+ * reason.
+ *
+ * Threads may share a handle until one of them frees it. A null callback, and a null place for a handle, a text or a
+ * descriptor, give RINGWAY_RESULT_INVALID. Later versions add results: take an unknown one for a failure. */
 
 #ifndef RINGWAY_H
 #define RINGWAY_H
 
 #include <stdarg.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
+
+// Number of the interface that this header describes. Each interface has everything of the earlier ones.
+#define RINGWAY_INTERFACE 3
 
 // Result of a call.
 typedef enum RingwayResult {
   // The call has done what it is for.
-  RINGWAY_RESULT_OK,
+  RINGWAY_RESULT_OK = 0,
   // There is nothing more: no further segment, or no event within the time.
-  RINGWAY_RESULT_END,
+  RINGWAY_RESULT_END = 1,
   // An argument is not valid.
-  RINGWAY_RESULT_INVALID,
+  RINGWAY_RESULT_INVALID = 2,
   // The request was refused, and would be refused again.
-  RINGWAY_RESULT_REFUSED,
+  RINGWAY_RESULT_REFUSED = 3,
   // The request failed for a passing reason. It is safe to repeat it.
-  RINGWAY_RESULT_RETRY,
+  RINGWAY_RESULT_RETRY = 4,
   // There is no such segment.
-  RINGWAY_RESULT_NOT_FOUND,
+  RINGWAY_RESULT_NOT_FOUND = 5,
   // The node has stopped.
-  RINGWAY_RESULT_STOPPED,
+  RINGWAY_RESULT_STOPPED = 6,
   // The call failed for another reason.
-  RINGWAY_RESULT_FAILED,
+  RINGWAY_RESULT_FAILED = 7,
   // Ringway has a fault. The call may have done a part of its work.
-  RINGWAY_RESULT_PANICKED,
-  // Other nodes hold the shard. The reason names them.
-  RINGWAY_RESULT_ELSEWHERE,
+  RINGWAY_RESULT_PANICKED = 8,
+  // The shard is not open on this node. The reason says why, and names its holders.
+  RINGWAY_RESULT_ELSEWHERE = 9,
+  // The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
+  RINGWAY_RESULT_NOT_REACHED = 10,
+  // The condition of a put does not hold, and nothing was changed. Since interface 3.
+  RINGWAY_RESULT_CONDITION_FAILED = 11,
+  // The put may or may not have happened. A get tells. Since interface 3.
+  RINGWAY_RESULT_UNKNOWN = 12,
 } RingwayResult;
+
+// Condition of a put. Since interface 3.
+typedef enum RingwayCondition {
+  // The path gets the content, whether it exists or not.
+  RINGWAY_CONDITION_NONE = 0,
+  // The path does not exist.
+  RINGWAY_CONDITION_ABSENT = 1,
+  // The path has the version with the expected id.
+  RINGWAY_CONDITION_UNCHANGED = 2,
+} RingwayCondition;
 
 // Copies of a file's content that a registration waits for.
 typedef enum RingwayDurability {
   // A majority has the entry in its log. The content may still be on this node only.
-  RINGWAY_DURABILITY_COMMITTED,
+  RINGWAY_DURABILITY_COMMITTED = 0,
   // A majority also stores the content.
-  RINGWAY_DURABILITY_QUORUM,
+  RINGWAY_DURABILITY_QUORUM = 1,
   // Every node stores the content.
-  RINGWAY_DURABILITY_ALL,
+  RINGWAY_DURABILITY_ALL = 2,
 } RingwayDurability;
+
+// Rule for connections without TLS.
+typedef enum RingwayTls {
+  // The node also works with peers that have no certificate yet.
+  RINGWAY_TLS_ACCEPT = 1,
+  // The node has no connection without TLS.
+  RINGWAY_TLS_REQUIRE = 2,
+} RingwayTls;
 
 // Changes that happen together or not at all.
 typedef struct RingwayBatch RingwayBatch;
@@ -55,12 +86,15 @@ typedef struct RingwayConfig RingwayConfig;
 // Running node.
 typedef struct RingwayEngine RingwayEngine;
 
+// One version of a path. No read returns the bytes of another version. Since interface 3.
+typedef struct RingwayObject RingwayObject;
+
 // Complete version of a shard, whose files stay while the view exists.
 typedef struct RingwayView RingwayView;
 
-// Segment of a view.
+// Segment of a view. The caller allocates this structure, so it never gets more fields.
 typedef struct RingwaySegment {
-  // Path in the shard's directory. The text is valid until the next call with the same view.
+  // Path in the shard's directory. The text is valid until any thread asks the view for its next segment.
   const char *path;
   // Size in bytes.
   uint64_t bytes;
@@ -68,7 +102,26 @@ typedef struct RingwaySegment {
   uint8_t root[32];
 } RingwaySegment;
 
-// Event of a shard. Its texts are valid until the callback returns.
+// Segment of a view with further facts. The library allocates it, and later versions add fields at the end.
+typedef struct RingwaySegmentInfo {
+  // Path, size and digest.
+  struct RingwaySegment segment;
+  // Node that registered the segment.
+  uint64_t origin;
+  // Number of contents that the path has had, this one included.
+  uint64_t version;
+} RingwaySegmentInfo;
+
+// Id of one version of an object. Each put gives a new one. The caller allocates this structure, so it never gets
+// more fields. Since interface 3.
+typedef struct RingwayObjectId {
+  // Log index of the put, for `ringway_view`.
+  uint64_t index;
+  // Position of the put in its log entry.
+  uint32_t ordinal;
+} RingwayObjectId;
+
+// Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 typedef struct RingwayEvent {
   // Position after this event. Store it, and pass it to `ringway_events` to go on here.
   const char *cursor;
@@ -79,6 +132,8 @@ typedef struct RingwayEvent {
   const char *path;
   // Log index that the node had applied.
   uint64_t index;
+  // Reason of an event of the kind `deleted` or `unavailable`, and otherwise null. Since interface 2.
+  const char *reason;
 } RingwayEvent;
 
 // Function that gets events, with the pointer that was passed to `ringway_events`.
@@ -88,12 +143,20 @@ typedef void (*RingwayEventFunction)(const struct RingwayEvent *event, void *con
 extern "C" {
 #endif // __cplusplus
 
-// Returns the reason of the last failure on this thread. The text is valid until the next failure there.
+// Returns the reason of the last result on this thread that was not `RINGWAY_RESULT_OK`. The text is valid until the
+// next such result there.
 const char *ringway_last_error(void);
+
+// Returns the number of the library's interface. A program needs at least the `RINGWAY_INTERFACE` of its header.
+// A library of interface 1 lacks this function.
+uint32_t ringway_interface(void);
+
+// Returns the version of the library, such as `1.2.3`. The text stays valid, and is not freed. Since interface 2.
+const char *ringway_version(void);
 
 // Begins the description of a node, and stores it in `*config`. `cluster` has 32 hexadecimal digits, which are the
 // same on all nodes. `secret` has at least 32 random bytes as text, the same on all nodes. `root` is the directory of
-// the node's own files. Free an unused description with `ringway_config_free`.
+// the node's own files, as an absolute path. Free an unused description with `ringway_config_free`.
 enum RingwayResult ringway_config_new(const char *cluster,
                                       const char *secret,
                                       const char *root,
@@ -131,11 +194,40 @@ enum RingwayResult ringway_bootstrap(const struct RingwayEngine *engine);
 // Stores the status of the node in `*status`, as a JSON document. Free it with `ringway_text_free`.
 enum RingwayResult ringway_status(const struct RingwayEngine *engine, char **status);
 
+// Stores the problems of the node in `*problems`, as a JSON list. A certificate that ends soon is one of them. Free
+// the text with `ringway_text_free`. Since interface 2.
+enum RingwayResult ringway_problems(const struct RingwayEngine *engine,
+                                    char **problems);
+
 // Frees a text.
 void ringway_text_free(char *text);
 
-// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first.
+// Stops the node, waits until it has stopped, and keeps its handle valid. Calls that wait in other threads return.
+// A change that ends with `RINGWAY_RESULT_STOPPED` then may still be committed. Later requests get that result too.
+// This call may be repeated, and may come from a callback, but not from a signal handler. Since interface 2.
+enum RingwayResult ringway_stop(const struct RingwayEngine *engine);
+
+// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first. No
+// other thread may be in a call with this node: end such calls with `ringway_stop`, and join their threads.
 void ringway_shut_down(struct RingwayEngine *engine);
+
+// Encrypts the connections with other nodes. `mode` is a `RingwayTls`. The other arguments are the contents of PEM
+// files, and are copied. `key` is null if `certificate` has the key too, as the files of `ringway certs` do.
+// `ringway_open` refuses the certificate of another node, and `ringway_problems` names other flaws. Since interface 2.
+enum RingwayResult ringway_config_tls(struct RingwayConfig *config,
+                                      int32_t mode,
+                                      const char *authority,
+                                      const char *certificate,
+                                      const char *key);
+
+// Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
+// `ringway_config_tls`. A certificate that peers would refuse gives `RINGWAY_RESULT_INVALID`, and the node keeps its
+// settings. Since interface 2.
+enum RingwayResult ringway_set_tls(const struct RingwayEngine *engine,
+                                   int32_t mode,
+                                   const char *authority,
+                                   const char *certificate,
+                                   const char *key);
 
 // Stores a new batch without changes in `*batch`.
 enum RingwayResult ringway_batch_new(struct RingwayBatch **batch);
@@ -155,8 +247,12 @@ enum RingwayResult ringway_batch_delete(struct RingwayBatch *batch,
 void ringway_batch_free(struct RingwayBatch *batch);
 
 // Commits a batch. `durability` is a `RingwayDurability`. `*index` gets the log index of the change, for
-// `ringway_view`; null if it is not needed. After
-// `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The batch is not freed.
+// `ringway_view`; null if it is not needed. After `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The
+// batch is not freed.
+//
+// If the time ends after the commit and before the durability is reached, the call sets `*index` and returns
+// `RINGWAY_RESULT_NOT_REACHED`. The content may then be on this node only. Do not apply the batch again. To wait
+// once more for a file, call `ringway_register` with its path.
 enum RingwayResult ringway_apply(const struct RingwayEngine *engine,
                                  uint32_t shard,
                                  const struct RingwayBatch *batch,
@@ -189,9 +285,15 @@ enum RingwayResult ringway_view(const struct RingwayEngine *engine,
                                 struct RingwayView **view);
 
 // Stores the next segment of a view in `*segment`, in the order of paths. Returns `RINGWAY_RESULT_END` after the last
-// one, and then begins anew.
+// one, and then begins anew. Only that result ends a listing. After a failure, the next call continues at the same
+// segment.
 enum RingwayResult ringway_view_next(struct RingwayView *view,
                                      struct RingwaySegment *segment);
+
+// Continues the same listing as `ringway_view_next`, and stores the address of the segment's facts in `*info`. They
+// belong to the view, and are valid until any thread asks it for its next segment. Since interface 2.
+enum RingwayResult ringway_view_next_info(struct RingwayView *view,
+                                          const struct RingwaySegmentInfo **info);
 
 // Opens the verified file of a segment for reading, and stores its descriptor in `*descriptor`. The caller closes it.
 enum RingwayResult ringway_view_open(const struct RingwayView *view,
@@ -201,6 +303,46 @@ enum RingwayResult ringway_view_open(const struct RingwayView *view,
 // Frees a view. Its files may be removed from then on.
 void ringway_view_free(struct RingwayView *view);
 
+// Gives a path the `length` bytes at `content`, and returns when a majority has them on disk. `condition` is a
+// `RingwayCondition`, and `expected` is read for `RINGWAY_CONDITION_UNCHANGED` only. `*id` gets the id of the new
+// version; null if it is not needed. Since interface 3.
+//
+// The call makes up to three attempts, each of which waits `timeout_millis` without progress. The put happens at most
+// once. After `RINGWAY_RESULT_UNKNOWN` and `RINGWAY_RESULT_STOPPED` it may have happened, and after any other failure
+// it has not.
+enum RingwayResult ringway_put(const struct RingwayEngine *engine,
+                               uint32_t shard,
+                               const char *path,
+                               const void *content,
+                               size_t length,
+                               int32_t condition,
+                               const struct RingwayObjectId *expected,
+                               uint64_t timeout_millis,
+                               struct RingwayObjectId *id);
+
+// Stores the current version of a path in `*object`, its id in `*id` and its size in `*length`. `id` and `length` may
+// be null. The answer covers every change that any node acknowledged before the call. `timeout_millis` also holds for
+// the object's reads. Since interface 3.
+enum RingwayResult ringway_get(const struct RingwayEngine *engine,
+                               uint32_t shard,
+                               const char *path,
+                               uint64_t timeout_millis,
+                               struct RingwayObject **object,
+                               struct RingwayObjectId *id,
+                               uint64_t *length);
+
+// Copies up to `length` verified bytes from `offset` on to `buffer`, and stores their number in `*count`. It is less
+// than `length` only at the object's end. After `RINGWAY_RESULT_FAILED`, get the path again: the version may have been
+// replaced before its first read. Since interface 3.
+enum RingwayResult ringway_object_read(const struct RingwayObject *object,
+                                       uint64_t offset,
+                                       void *buffer,
+                                       size_t length,
+                                       size_t *count);
+
+// Frees an object. The file of a deleted or replaced version may be removed from then on. Since interface 3.
+void ringway_object_free(struct RingwayObject *object);
+
 // Stores the position after the last event of a shard in `*cursor`. Free it with `ringway_text_free`. A new reader
 // calls this first, then reads a view, and then asks for the events after the cursor.
 enum RingwayResult ringway_events_now(const struct RingwayEngine *engine,
@@ -208,8 +350,8 @@ enum RingwayResult ringway_events_now(const struct RingwayEngine *engine,
                                       char **cursor);
 
 // Calls `function` for each event after `cursor`, in order, on the calling thread. Waits up to `timeout_millis` for
-// the first one, and returns `RINGWAY_RESULT_END` if there is none. A reader that is too far behind gets
-// `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
+// the first one, and returns `RINGWAY_RESULT_END` if there is none. With 0, the call delivers the events that exist
+// already. A reader that is too far behind gets `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
 enum RingwayResult ringway_events(const struct RingwayEngine *engine,
                                   uint32_t shard,
                                   const char *cursor,
