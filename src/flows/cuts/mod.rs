@@ -13,6 +13,7 @@
 //!   and `evict` removes the others. `plan` outlasts a crash meanwhile, and `recovery` the loss of a majority.
 //!   `spares` serves the readers that hold a marker open. `naming` leads the flushes and renames of these steps
 //!   through the blocking landing of the store.
+//! - `mass_deletion` judges the losses of watched directories and of a `DirectoryAdapter`, which have no cuts.
 //!
 //! The keeper is one future with blocking calls of the file system (`host`), so the daemon gives it a thread. A pass
 //! over many files keeps `open_folders`, and new `folders` of data land by one rename.
@@ -37,6 +38,7 @@ mod listing;
 mod local;
 mod logs;
 mod loss;
+mod mass_deletion;
 mod memory;
 mod naming;
 mod open_folders;
@@ -67,5 +69,6 @@ pub use keeper::{Section, keep};
 pub use listing::Listing;
 pub use local::LocalDisk;
 pub use loss::Loss;
+pub use mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 pub use rules::{Patterns, Rules};
 pub use saved::{StoredContent, StoredCut, has_cuts, tell_followed};

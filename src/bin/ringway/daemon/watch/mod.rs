@@ -12,7 +12,7 @@
 //!   one takes over.
 //! - `damage` keeps rot out of the manifest, and `leaving` hurries the watcher before the node goes.
 //! - `own_outline` registers links and empty folders, and `outlines` lands them on every node.
-//! - `mass_deletion` decides which deletions wait for an operator (decision D33). It is pure.
+//! - The library's `mass_deletion` decides which deletions wait for an operator (decision D33).
 //! - `deletions` lists, confirms and discards these deletions for the admin endpoint.
 //!
 //! The library's `DirectoryAdapter` was rejected for two reasons. It commits a complete state of the directory or
@@ -24,7 +24,6 @@ mod damage;
 mod deletions;
 mod foreign;
 mod leaving;
-mod mass_deletion;
 mod mount_table;
 mod mounts;
 mod notifications;

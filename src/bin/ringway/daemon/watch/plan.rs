@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use ringway::engine::{Change, Facts, PathFilter};
 use ringway::ids::Digest;
+use ringway::internal::cuts::{EarlierSizes, Observed, RecentDeletions, Weight};
 use ringway::internal::{Attributes, entries_below, folders};
 
 use super::deletions::Hold;
-use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 use super::scan::{Known, Modes, Scan, facts};
 
 /// Pause before a refused file is tried again, and between two look-ups of the held paths.
@@ -167,20 +167,20 @@ impl Plan {
             }
         }
         let mut observed = Observed { gone: gone.values().copied().collect(), ..Observed::default() };
-        let mut emptied: BTreeSet<&str> =
-            gone.keys().map(|path| folders(path).last().unwrap_or("")).collect();
         for (path, found) in &scan.files {
             let weight = Weight { bytes: found.bytes, modified: found.modified };
             if manifest.contains_key(path) {
                 observed.registered.push(weight);
-                folders(path).chain([""]).for_each(|folder| _ = emptied.remove(folder));
             } else if !self.refused.contains_key(path) {
                 let is_quiet = found.modified <= quiet_since;
                 let bytes = if is_quiet { found.bytes } else { self.earlier.gained(path, found.bytes) };
                 observed.new.push(Weight { bytes, ..weight });
             }
         }
-        observed.has_emptied_folder = !emptied.is_empty();
+        observed.note_folders(
+            gone.keys().copied(),
+            scan.files.keys().filter(|path| manifest.contains_key(*path)),
+        );
         if self.recent.is_mass_deletion(&observed, wall) && (self.holds_deletions || scan.files.is_empty()) {
             hold.since = wall;
             hold.files.extend(gone.into_iter().map(|(path, file)| (path.clone(), file.bytes)));

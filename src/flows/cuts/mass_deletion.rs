@@ -3,19 +3,21 @@
 //! Files are a mass deletion if they had more bytes than the registered files that remain, and files of less than half
 //! their size have come. Files that were deleted a short while ago count too, until as many new bytes are registered.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ringway::internal::cuts::Loss;
+use super::loss::Loss;
+use crate::store::blocking::paths::folders;
 
 /// Time in nanoseconds for which a deletion counts, and a registered file can be the result of a compaction.
 const WINDOW: i128 = Loss::WINDOW;
 
 /// Size and modification time of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Weight {
-    pub(super) bytes: u64,
+pub struct Weight {
+    /// Size in bytes.
+    pub bytes: u64,
     /// Nanoseconds since 1970.
-    pub(super) modified: i128,
+    pub modified: i128,
 }
 
 impl Weight {
@@ -27,18 +29,34 @@ impl Weight {
 
 /// State of a directory in which registered files are missing.
 #[derive(Debug, Default)]
-pub(super) struct Observed {
+pub struct Observed {
     /// Registered files that are gone.
-    pub(super) gone: Vec<Weight>,
+    pub gone: Vec<Weight>,
     /// Registered files that are there.
-    pub(super) registered: Vec<Weight>,
+    pub registered: Vec<Weight>,
     /// Files that are not registered yet. One that is still written has only the bytes that it has gained lately.
-    pub(super) new: Vec<Weight>,
+    pub new: Vec<Weight>,
     /// Whether a folder that has lost a file has no registered file left.
-    pub(super) has_emptied_folder: bool,
+    pub has_emptied_folder: bool,
 }
 
 impl Observed {
+    /// Notes whether a folder has lost its last file, by the paths of `gone` and of `registered`.
+    pub fn note_folders<'a>(
+        &mut self,
+        gone: impl Iterator<Item = &'a String>,
+        registered: impl Iterator<Item = &'a String>,
+    ) {
+        let mut emptied: BTreeSet<&str> = gone.map(|path| folders(path).last().unwrap_or("")).collect();
+        for path in registered {
+            if emptied.is_empty() {
+                break;
+            }
+            folders(path).chain([""]).for_each(|folder| _ = emptied.remove(folder));
+        }
+        self.has_emptied_folder = !emptied.is_empty();
+    }
+
     /// Returns whether files with at least half of the bytes of `gone` have come. The result of a compaction may be
     /// registered before its sources go. It is newer than most of their bytes.
     fn replaces(&self, mut gone: Vec<Weight>, now: i128) -> bool {
@@ -62,11 +80,11 @@ fn sum(files: &[Weight]) -> u128 {
 /// Earlier sizes of the files that are not registered, each with its time. A log that is never quiet is no result of
 /// a compaction, however large it is.
 #[derive(Debug, Default)]
-pub(super) struct EarlierSizes(Option<BTreeMap<String, (i128, u64)>>);
+pub struct EarlierSizes(Option<BTreeMap<String, (i128, u64)>>);
 
 impl EarlierSizes {
     /// Notes the present sizes. A file that has come since the last call has grown from nothing.
-    pub(super) fn note<'a>(&mut self, files: impl Iterator<Item = (&'a String, u64)>, now: i128) {
+    pub fn note<'a>(&mut self, files: impl Iterator<Item = (&'a String, u64)>, now: i128) {
         let before = self.0.take();
         let earlier = |path: &String, bytes: u64| match before.as_ref().map(|before| before.get(path)) {
             Some(None) => (now, 0),
@@ -77,14 +95,14 @@ impl EarlierSizes {
     }
 
     /// Returns the bytes that a file of this size has gained lately.
-    pub(super) fn gained(&self, path: &str, bytes: u64) -> u64 {
+    pub fn gained(&self, path: &str, bytes: u64) -> u64 {
         self.0.as_ref().and_then(|all| all.get(path)).map_or(0, |(_, earlier)| bytes.saturating_sub(*earlier))
     }
 }
 
 /// Recent deletions that no later registration has made up for, each with its time.
 #[derive(Debug, Default)]
-pub(super) struct RecentDeletions {
+pub struct RecentDeletions {
     files: VecDeque<(i128, Weight)>,
     /// Bytes of the next deletions that were judged to be a compaction.
     replaced: u128,
@@ -92,7 +110,7 @@ pub(super) struct RecentDeletions {
 
 impl RecentDeletions {
     /// Notes a committed deletion.
-    pub(super) fn deleted(&mut self, file: Weight, now: i128) {
+    pub fn deleted(&mut self, file: Weight, now: i128) {
         self.forget_old(now);
         match self.replaced.checked_sub(file.counted()) {
             Some(left) => self.replaced = left,
@@ -101,7 +119,7 @@ impl RecentDeletions {
     }
 
     /// Notes that the registered files have grown by this many bytes.
-    pub(super) fn grown(&mut self, mut bytes: u64) {
+    pub fn grown(&mut self, mut bytes: u64) {
         while let Some((_, first)) = self.files.front_mut().filter(|_| bytes > 0) {
             let paid = bytes.min(first.bytes);
             (first.bytes, bytes) = (first.bytes - paid, bytes - paid);
@@ -112,7 +130,7 @@ impl RecentDeletions {
     }
 
     /// Returns whether the files that are gone are a mass deletion.
-    pub(super) fn is_mass_deletion(&mut self, observed: &Observed, now: i128) -> bool {
+    pub fn is_mass_deletion(&mut self, observed: &Observed, now: i128) -> bool {
         self.forget_old(now);
         let remaining = sum(&observed.registered);
         if sum(&observed.gone) >= remaining && observed.replaces(observed.gone.clone(), now) {
