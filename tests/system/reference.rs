@@ -103,10 +103,10 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
     as_told("Answers", "GET /v1/segments", page_of(ask(&["segments"], &[])));
     write(&node.join("shard-0000/segments"), "b", b"new");
     as_told("Answers", "POST /v1/change", ask(&["register", "b"], &change));
-    as_told("Answers", "POST /v1/change", ask(&["delete", "b"], &change));
+    as_told("Answers", "POST /v1/change", ask(&["delete", "--yes", "b"], &change));
     as_told("Command output", "trash restore", ask(&["trash", "restore", "b"], &change));
     as_told("Command output", "trash list", ask(&["trash", "list"], &change));
-    as_told("Command output", "trash empty", ask(&["trash", "empty"], &change));
+    as_told("Command output", "trash empty", ask(&["trash", "empty", "--yes"], &change));
     as_told("Command output", "sync", ask(&["sync"], &change));
     as_told("Command output", "scrub", ask(&["scrub"], &change));
     let backups = dir.path().join("backups");

@@ -41,7 +41,7 @@ impl<'a> Restores<'a> {
     pub fn restore(&mut self, nodes: &mut Nodes<'_>, node: usize, past: &Past) -> Done {
         let at = humantime::format_rfc3339_seconds(past.at);
         // The nodes may still be starting.
-        nodes.insist(node, &format!("bucket restore {BUCKET} --at {at}"))?;
+        nodes.insist(node, &format!("bucket restore --yes {BUCKET} --at {at}"))?;
         if self.0.read_all(BUCKET).ok_or(FAILED)? != past.contents {
             return Err(format!("the restore to {at} has given other contents"));
         }

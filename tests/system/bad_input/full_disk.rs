@@ -144,7 +144,7 @@ fn large_entry(root: &Path, number: usize) -> std::process::Output {
     let path = |place: usize| format!("{}{number}-{place}", format!("{deep}/").repeat(19));
     let paths: Vec<String> = (0..270).map(path).collect();
     let mut command = ringway();
-    command.args(["delete", "--endpoint", &endpoint, "--secret-file"]).arg(secret).args(&paths);
+    command.args(["delete", "--yes", "--endpoint", &endpoint, "--secret-file"]).arg(secret).args(&paths);
     finish(&mut command)
 }
 

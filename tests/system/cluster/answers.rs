@@ -52,7 +52,7 @@ fn a_list_leads_to_a_node_that_answers_unless_the_command_is_about_the_node_itse
     }
     refused(&ask(&fleet, &format!("run {list} -- true")), 2, "give one address");
     told(&fleet, "register a");
-    for line in ["status", "cluster", "members", "fetch a", "trash list", "delete a", "backup create b"] {
+    for line in ["status", "cluster", "members", "fetch a", "trash list", "delete -y a", "backup create b"] {
         warned(&ask(&fleet, &format!("{line} {list}")), &format!("asking {live} instead of {dead}"));
     }
     told(&fleet, &format!("status --endpoint {} --endpoint {live}", frozen.local_addr().expect("bound")));
@@ -93,7 +93,7 @@ fn a_failure_has_the_exit_code_of_the_manual_and_names_its_path() {
     write(&fleet.segments(1), "a", b"content");
     told(&fleet, "register a");
     let reader = told(&fleet, "token --read-only");
-    let change = piped(command(&fleet, "delete a --secret-file /dev/stdin"), reader.as_bytes());
+    let change = piped(command(&fleet, "delete --yes a --secret-file /dev/stdin"), reader.as_bytes());
     refused(&change, 4, "permits only to read");
     let (dead, listen) = (ports::address(), ports::address());
     for (line, code, words) in [

@@ -61,7 +61,7 @@ fn slow_backups_are_incremental_and_restore_a_new_cluster() {
     for name in ["again", "new"] {
         fleet.register(3, name, PATIENCE).expect("registered");
     }
-    assert!(fleet.run(1, &["delete", "empty"]).status.success());
+    assert!(fleet.run(1, &["delete", "--yes", "empty"]).status.success());
     // Regression test: the view of a backup that had ended kept deleted files for a minute.
     let stays = |_: &u32| fleet.segments(2).join("empty").exists();
     let looks = (0..300).take_while(stays).map(|_| thread::sleep(Duration::from_millis(100))).count();

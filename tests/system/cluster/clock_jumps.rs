@@ -76,7 +76,7 @@ fn trashed(fleet: &Fleet) -> u64 {
 fn put_and_delete(fleet: &Fleet) {
     write(&fleet.segments(1), "file", &content(1, 40_000));
     told(fleet, &["register", "file"]);
-    told(fleet, &["delete", "file"]);
+    told(fleet, &["delete", "--yes", "file"]);
     fs::remove_file(fleet.segments(1).join("file")).expect("removed");
     fleet.wait("the trash has the file", |_| trashed(fleet) == 1);
 }

@@ -75,7 +75,7 @@ fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
         .expect("renamed");
     nodes.change(&["register", "--update"], 2, &["--durability", "all", "by/hand"]);
     assert_eq!(fs::read(root.join("node-1/shard-0000/segments/by/hand")).expect("there"), content(6, 10));
-    nodes.change(&["delete"], 3, &["by/hand"]);
+    nodes.change(&["delete", "--yes"], 3, &["by/hand"]);
     until("the deleted path is gone everywhere", || {
         (1..=3).all(|node| paths(&nodes.segments(node)).len() == before)
             && !root.join("node-1/shard-0000/segments/by/hand").exists()
@@ -113,15 +113,19 @@ fn says_what_was_removed(root: &Path, nodes: &Endpoints) {
     let done = nodes.change(&["register"], 1, &["./short"]);
     assert!(done["landed"].as_u64() >= Some(1), "the origin has it: {done}");
     let to = ["--endpoint", &nodes.admin[0], "--secret-file", &nodes.secret];
-    for (command, word) in
-        [(vec!["delete", "./short", "none"], "none"), (vec!["members", "remove", "--node", "9"], "node 9")]
-    {
+    for (command, word) in [
+        (vec!["delete", "--yes", "./short", "none"], "none"),
+        (vec!["members", "remove", "--yes", "--node", "9"], "node 9"),
+    ] {
         let strict = run(&[&command[..], &to, &["--strict"]].concat());
         exited(&strict, 1);
         assert!(errors(&strict).contains(word), "{}", errors(&strict));
     }
     assert!(paths(&nodes.segments(1)).contains(&"short".to_owned()), "nothing was deleted");
-    assert_eq!(nodes.change(&["delete"], 1, &["./short", "none"])["absent"], serde_json::json!(["none"]));
+    assert_eq!(
+        nodes.change(&["delete", "--yes"], 1, &["./short", "none"])["absent"],
+        serde_json::json!(["none"])
+    );
     assert_eq!(nodes.change(&["members", "remove", "--node", "9"], 1, &[])["removed"], false);
 }
 

@@ -78,7 +78,7 @@ fn slow_an_answer_ends_no_later_kept_cut_and_deletes_no_later_loss_of_a_director
     let body = json!({"shard": 0, "action": "confirm", "timeout_millis": 30_000}).to_string();
     assert_eq!(fleet.ask(1, "POST /v1/deletions", &body, PATIENCE).expect("an answer").0, 200);
     assert!(kept(&fleet, 1).is_empty());
-    steer(&fleet, 1, &["deletions", "confirm"]);
+    steer(&fleet, 1, &["deletions", "confirm", "--yes"]);
 }
 
 /// The list lacked the file for which a landing waited, so the command gave that up without a question.

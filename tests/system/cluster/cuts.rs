@@ -231,7 +231,7 @@ fn slow_a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
     let pieces = hidden(&fleet, "1.wal+");
     let sent: u64 = pieces.iter().map(|(_, bytes)| bytes).sum();
     assert!((200_000..=400_000).contains(&sent), "{pieces:?}");
-    steer(&fleet, 1, &["delete", &pieces.last().expect("there").0]);
+    steer(&fleet, 1, &["delete", "--yes", &pieces.last().expect("there").0]);
     fleet.start(3);
     until_same(&fleet, 1);
     log.set_len(0).and_then(|()| log.write_all_at(&content(99, 300_000), 0)).expect("written");

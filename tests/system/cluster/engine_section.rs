@@ -82,7 +82,10 @@ fn slow_kept_cuts_of_a_single_node_are_listed_discarded_and_confirmed() {
     let Place { root, dir, .. } = &Place::new();
     let fleet = with_markers(root, 1);
     let ours = fleet.segments(1);
-    let files = |action| json(&fleet.run(1, &["deletions", action, "-o", "json"]))["files"].clone();
+    let files = |action| {
+        let answer: &[&str] = if action == "confirm" { &["--yes"] } else { &[] };
+        json(&fleet.run(1, &[&["deletions", action, "-o", "json"], answer].concat()))["files"].clone()
+    };
     (0..4).for_each(|number| write(&ours, &format!("data/{number}"), &content(number, 400_000)));
     replace(&ours, "HEAD", b"1");
     assert!(fleet.run(1, &["cuts", "wait"]).status.success());

@@ -253,7 +253,7 @@ fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() 
             && table.contains("writer lease (automatic): node ")
     };
     until_or_tell("the new node has the whole table", || is_whole(table()), table);
-    let leave = ["cluster", "leave", "--endpoint", &admin_at.to_string(), "--secret-file", secret];
+    let leave = ["cluster", "leave", "--yes", "--endpoint", &admin_at.to_string(), "--secret-file", secret];
     assert!(run(&leave).status.success());
     fleet.wait("the node has left", |fleet| {
         cluster(fleet, 1)["members"].as_array().is_some_and(|members| members.len() == 3)

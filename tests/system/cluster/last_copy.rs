@@ -72,7 +72,7 @@ fn slow_drain_waits_until_every_file_has_a_copy_elsewhere() {
 #[ignore = "CI tier"]
 fn slow_members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancelled() {
     let fleet = with_only_copy();
-    let remove = ["members", "remove", "--node", "3"];
+    let remove = ["members", "remove", "--yes", "--node", "3"];
     waiting(&fleet, 1, &remove).kill();
     write(&fleet.segments(3), "late", b"late");
     assert_eq!(fleet.register(3, "late", PATIENCE).map_err(|refused| refused.status), Err(409));
@@ -92,7 +92,7 @@ fn slow_members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_ca
 #[test]
 fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
     let fleet = with_only_copy();
-    let left = fleet.run(3, &["cluster", "leave", "--accept-loss", "-o", "json"]);
+    let left = fleet.run(3, &["cluster", "leave", "--yes", "--accept-loss", "-o", "json"]);
     succeeded(&left);
     let file = &json(&left)["copies"][0]["at_risk"][0];
     assert_eq!((&file["path"], &file["good_copies"]), (&PATH.into(), &0.into()));
@@ -105,12 +105,12 @@ fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
 fn slow_remove_dead_names_the_files_that_only_the_dead_node_had() {
     let mut fleet = with_only_copy();
     // A removal that has waited for the file does not take the node for dead.
-    let mut removal = waiting(&fleet, 1, &["members", "remove", "--node", "3"]);
+    let mut removal = waiting(&fleet, 1, &["members", "remove", "--yes", "--node", "3"]);
     fleet.kill(3);
     fleet.wait("the removal still waits", |fleet| has_said(fleet, "does not say which files"));
     removal.kill();
     let said = fleet.wait_some("node 3 is dead and removed", |fleet| {
-        let done = fleet.run(1, &["cluster", "remove-dead"]);
+        let done = fleet.run(1, &["cluster", "remove-dead", "--yes"]);
         succeeded(&done);
         Some(printed(&done)).filter(|said| said.contains("node 3 was removed"))
     });

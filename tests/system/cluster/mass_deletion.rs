@@ -105,7 +105,7 @@ fn slow_a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
     until("the hold ends by itself", || problems(root, "deletions_held").is_empty() && held(root) == 0);
     fs::remove_dir_all(ours.join("level-0")).expect("removed");
     until("a folder is held", || held(root) == 2);
-    assert_eq!(steer(root, &["deletions", "confirm"])["files"], 2);
+    assert_eq!(steer(root, &["deletions", "confirm", "--yes"])["files"], 2);
     assert_eq!(listed(root), [old(1)]);
 }
 
@@ -200,6 +200,6 @@ fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards(
     steer(root, &["cluster", "replicas", "2", "--yes"]);
     until("the shard is named", || says("holds the shard") && !ours.join(old(0)).exists());
     write(&ours, "without-shard", b"x");
-    steer(root, &["cluster", "replicas", "3"]);
+    steer(root, &["cluster", "replicas", "3", "--yes"]);
     until("the file is registered", || is_through("without-shard") && has_old_files(root, 3));
 }

@@ -53,12 +53,12 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
         member["role"] == "voter" && member["seats"].as_array().map(Vec::len) == Some(3)
     });
 
-    succeeded(&run_at(root, 4, &["members", "remove", "--node", "4"]));
+    succeeded(&run_at(root, 4, &["members", "remove", "--yes", "--node", "4"]));
     until("three are left", || {
         let members = ask(&["members", "--endpoint", &admin(root, 1)]);
         members["members"].as_array().map(Vec::len) == Some(3)
     });
-    let again = run_at(root, 3, &["members", "remove", "--node", "4"]);
+    let again = run_at(root, 3, &["members", "remove", "--yes", "--node", "4"]);
     assert!(again.status.success(), "it is gone already: {}", errors(&again));
     refused(&run_at(root, 3, &["members", "promote", "--node", "4"]), 1, "node 4 is no member");
     exited(&run(&["members"]), 2);

@@ -108,7 +108,7 @@ fn slow_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
     let avoided = Arc::<Mutex<Option<u64>>>::default();
     let load = Load::start(&fleet.asked(), Arc::clone(&avoided));
     // A busy machine may elect another leader meanwhile.
-    fleet.retry("the rules are committed", 2, &["cluster", "replicas", "3", "--replace-after", "5"]);
+    fleet.retry("the rules are committed", 2, &["cluster", "replicas", "3", "--yes", "--replace-after", "5"]);
     for node in 4..=5_u64 {
         fleet.start(node);
         let at = fleet.listen[node as usize - 1].to_string();
@@ -212,7 +212,7 @@ fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
     let named = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let refused: [&[&str]; 6] = [
         &["register", "--shard", &text, "new"],
-        &["delete", "--shard", &text, &file],
+        &["delete", "--yes", "--shard", &text, &file],
         &["compact", "--shard", &text, "--job", "1", "--source", &file, "new"],
         &["sync", "--shard", &text],
         &["scrub", "--shard", &text],

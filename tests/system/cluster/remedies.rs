@@ -29,7 +29,10 @@ fn follow(fleet: &Asked, beginning: &str) -> String {
     let (line, program) = (line.expect("the wait ends with one"), ringway());
     let folder = Path::new(program.get_program()).parent().expect("a folder");
     let mut shell = Command::new("bash");
-    shell.args(["-c", &format!("PATH=$0; {line}")]).arg(folder);
+    // A remedy is for a terminal, where a command that destroys data asks.
+    let asks = ["ringway members remove", "ringway cluster replicas"].contains(&beginning);
+    let answer = if asks { " --yes" } else { "" };
+    shell.args(["-c", &format!("PATH=$0; {line}{answer}")]).arg(folder);
     shell
         .env("RINGWAY_ENDPOINT", admin(&fleet.root, 1))
         .env("RINGWAY_SECRET_FILE", fleet.root.join("secret"));

@@ -59,7 +59,7 @@ fn comes_back(disk: Disk) {
     write_segments(&fleet, 1, 61..=100);
     fleet.wait("node 3 has them", |fleet| fleet.segments(3).join(name(100)).exists());
     fleet.kill(3);
-    succeeded(&fleet.run(1, &["members", "remove", "--node", "3"]));
+    succeeded(&fleet.run(1, &["members", "remove", "--yes", "--node", "3"]));
     write_segments(&fleet, 1, 101..=125);
     // Another node leads from the middle on.
     let leader = fleet.wait_leader();

@@ -166,7 +166,11 @@ fn found(shards: u64) -> Fleet {
     fleet.set_shards(&format!("{shards}\ncopies = {COPIES}"));
     fleet.found_three();
     settled(&fleet, &BTreeSet::new());
-    fleet.retry("a lost node is replaced soon", 1, &["cluster", "replicas", "3", "--replace-after", "10"]);
+    fleet.retry(
+        "a lost node is replaced soon",
+        1,
+        &["cluster", "replicas", "3", "--yes", "--replace-after", "10"],
+    );
     (1..=3).for_each(|node| zone(&fleet, node));
     fleet
 }

@@ -85,7 +85,7 @@ fn put(fleet: &Asked, path: &str, bytes: &[u8]) {
 /// Deletes files as an engine on node 1 does.
 #[track_caller]
 fn delete(fleet: &Asked, paths: &[&str]) {
-    fleet.told(1, &[&["delete"], paths].concat());
+    fleet.told(1, &[&["delete", "--yes"], paths].concat());
     paths.iter().for_each(|path| fs::remove_file(fleet.segments(1).join(path)).expect("there"));
 }
 
@@ -123,7 +123,7 @@ fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_that_eve
     let mut fleet = founded(&[WATCHED, "", ""]);
     let mut tree = removed_and_written(&fleet);
     fleet.wait("the deletions are held", |fleet| problem(fleet, 1, "deletions_held").is_some());
-    fleet.told(1, &["deletions", "confirm"]);
+    fleet.told(1, &["deletions", "confirm", "--yes"]);
     fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 6));
     assert!(fleet.numbers().all(|node| !fleet.segments(node).join("db/0/2 ü.sst").exists()));
     fleet.kill(1);
@@ -187,7 +187,7 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
     delete(&fleet, &["far", "rotten", "newer"]);
     fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 3));
     put(&fleet, "newer", b"new");
-    assert_eq!(fleet.told(1, &["trash", "empty"])["files"], 3);
+    assert_eq!(fleet.told(1, &["trash", "empty", "--yes"])["files"], 3);
     for (node, seeds) in [(2, 0..2), (3, 1..2)] {
         for (name, mut found) in files(&folder(&fleet, node)) {
             if seeds.clone().any(|seed| found == bytes(seed)) {
@@ -212,7 +212,7 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
         .expect("written");
     let (admin, to) = (crate::processes::admin(&fleet.root, 1), fleet.root.join("to"));
     let of = ["--endpoint", &admin, "--secret-file", token.to_str().expect("utf-8")];
-    for change in [&["trash", "empty"][..], &["trash", "restore", "newer", "--overwrite"]] {
+    for change in [&["trash", "empty", "--yes"][..], &["trash", "restore", "newer", "--overwrite"]] {
         assert!(both_outputs(&run(&[change, &of].concat())).contains("permits only to read"), "{change:?}");
     }
     let copied =
@@ -237,7 +237,8 @@ fn slow_the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder
     delete(&fleet, &["a/kept"]);
     fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 1));
     put(&fleet, "a/kept", &content(1, 200_000));
-    fleet.told(1, &["cluster", "replicas", "1"]);
+    ends(&fleet, 1, &["cluster", "replicas", "1"], 2, &["deletes the other copies", "--yes"]);
+    fleet.told(1, &["cluster", "replicas", "1", "--yes"]);
     let mut holder = 0;
     fleet.wait("one node holds the shard, and the others have it in their trash", |fleet| {
         let nodes = placement(fleet, 1).and_then(|placed| holders(&placed).remove(&0)).unwrap_or_default();

@@ -38,7 +38,7 @@ fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard
 
     let refused: [&[&str]; 7] = [
         &["register", "meanwhile"],
-        &["delete", "before"],
+        &["delete", "--yes", "before"],
         &["sync"],
         &["scrub"],
         &["repair", "--restore", "before"],

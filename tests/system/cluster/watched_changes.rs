@@ -153,7 +153,7 @@ fn slow_each_change_of_a_file_of_another_node_is_a_problem_until_it_is_undone() 
     overwrite(&ours.join("overwritten"), 0, b"first");
     steer(root, &["repair", "replaced", "--restore"]);
     steer(root, &["repair", "updated", "--update"]);
-    steer(root, &["delete", "removed"]);
+    steer(root, &["delete", "--yes", "removed"]);
     steer(root, &["deletions", "discard"]);
     until("the problems end", || named(root).is_empty());
     assert!(["replaced", "restored"].iter().all(|name| has_segment(root, 1, name, b"first")));

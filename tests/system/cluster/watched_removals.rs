@@ -133,7 +133,7 @@ fn slow_a_file_of_another_watcher_is_named_if_it_was_removed_or_overwritten_whil
         named == ["overwritten", "removed"]
     });
     assert!((1..=2).all(|node| has_segment(root, node, "removed", b"first")));
-    steer(root, &["delete", "removed"]);
+    steer(root, &["delete", "--yes", "removed"]);
     until("the problem ends", || named(root) == ["overwritten"]);
 }
 
@@ -145,7 +145,7 @@ fn slow_a_write_under_the_old_size_and_time_is_found_at_the_start_and_kept_in_th
     let Place { root, .. } = &Place::new();
     let mut nodes = watched(root, 2, "");
     until("node 2 has the file", || has_segment(root, 2, &old(0), &content(0, 30_000)));
-    steer(root, &["delete", &old(1)]);
+    steer(root, &["delete", "--yes", &old(1)]);
     let other = content(9, 30_000);
     while_stopped(root, &mut nodes, |ours| overwrite(&ours.join(old(0)), 0, &other));
     until("a problem names the file", || {
@@ -167,7 +167,7 @@ fn slow_a_restore_moves_a_file_that_is_not_registered_to_the_quarantine() {
     let ours = segments(root, 1);
     write(&ours, "table", b"registered");
     steer(root, &["register", "table"]);
-    steer(root, &["delete", "table"]);
+    steer(root, &["delete", "--yes", "table"]);
     remove(&ours, &["table"]);
     write(&ours, "table", b"the only copy");
     let done = steer(root, &["trash", "restore", "table", "--overwrite"]);

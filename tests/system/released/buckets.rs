@@ -79,12 +79,12 @@ fn slow_those_of_level_16_open_whole_and_have_a_past_once_the_level_is_raised() 
     // The trash of a bucket with its own time needs no free share of the machine's disk.
     succeeds(scene.path(), &["bucket", "set", "data", "--keep", "1h"]);
     // This changes nothing, and succeeds once the log has a time.
-    succeeds(scene.path(), &["bucket", "restore", "data", "--at", "0s"]);
+    succeeds(scene.path(), &["bucket", "restore", "--yes", "data", "--at", "0s"]);
     let at = crate::s3::moment();
     for (key, ..) in KEYS.iter().filter(|(key, ..)| key.starts_with("data/")) {
         done(&format!("PUT /{key}"), b"spoiled");
     }
-    succeeds(scene.path(), &["bucket", "restore", "data", "--at", &at]);
+    succeeds(scene.path(), &["bucket", "restore", "--yes", "data", "--at", &at]);
     for (key, name, bytes) in KEYS {
         assert!(
             request(2, &format!("GET /{key}")).send(b"").succeeded().body == content(name, bytes),

@@ -44,8 +44,10 @@ fn fill_log(store: Store, disk: &Disk, leader: u64) -> Store {
     disk.while_full(|| {
         // The deletion of these absent paths is an entry of a MiB.
         let folder = format!("{}/", "d".repeat(200)).repeat(19);
-        let line =
-            format!("delete {}", Vec::from_iter((0..270).map(|name| format!("{folder}{name}"))).join(" "));
+        let line = format!(
+            "delete --yes {}",
+            Vec::from_iter((0..270).map(|name| format!("{folder}{name}"))).join(" ")
+        );
         for round in 0.. {
             assert!(round < 200, "the log of node 3 never fills");
             store.fleet.retry_line(1, &line);
@@ -279,7 +281,7 @@ fn slow_a_node_whose_log_is_full_keeps_the_versions_whose_space_it_does_not_need
     // One entry deletes them all, so that the log does not go on after the first few.
     store.fleet.retry_line(
         1,
-        &format!("delete {}", Vec::from_iter((0..40).map(|key| format!("data/{key}"))).join(" ")),
+        &format!("delete --yes {}", Vec::from_iter((0..40).map(|key| format!("data/{key}"))).join(" ")),
     );
     until_applied(&store);
     sleep(Duration::from_secs(2));

@@ -78,17 +78,20 @@ fn an_operator_sees_an_abandoned_file_and_removes_it() {
     }
     let listed = &json(&ask(&["segments", "-o", "json"]))["growing"][0];
     assert!(listed["path"] == PATH && listed["writer"] == 1 && listed["durable"] == 4, "{listed}");
-    refused(&ask(&["delete", PATH]), 1, "seal or remove");
+    refused(&ask(&["delete", "--yes", PATH]), 1, "seal or remove");
     refused(&ask(&["follow", "../up"]), 2, "the path is refused");
 
     let mut following = Running::start(follow(&fleet, 2));
     until("the command has the bytes", || {
         fs::metadata(fleet.root.join("copy")).is_ok_and(|copy| copy.len() == 4)
     });
-    succeeded(&ask(&["cluster", "remove-growing", PATH]));
+    for command in ["remove-growing", "accept-loss"] {
+        refused(&ask(&["cluster", command, PATH]), 2, "appends of the growing file");
+    }
+    succeeded(&ask(&["cluster", "remove-growing", "--yes", PATH]));
     assert_eq!(following.wait().code(), Some(1));
     assert_eq!(shard.growing_files(PATIENCE).wait(), Ok(Vec::new()));
-    refused(&ask(&["cluster", "remove-growing", PATH]), 1, "has no growing file");
+    refused(&ask(&["cluster", "remove-growing", "--yes", PATH]), 1, "has no growing file");
 }
 
 #[cfg(feature = "all-tests")]
@@ -134,7 +137,7 @@ fn slow_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {
     fleet.kill(3);
     let refused_opening = shard.open_tail(PATH, options.within(Duration::from_secs(1))).wait();
     assert!(matches!(refused_opening, Err(TailError::NoQuorum { .. })), "{refused_opening:?}");
-    let accept = |path: &str| fleet.run(2, &["cluster", "accept-loss", path]);
+    let accept = |path: &str| fleet.run(2, &["cluster", "accept-loss", "--yes", path]);
     refused(&accept("other"), 1, "\"other\"");
     succeeded(&accept(PATH));
     shard.open_tail(PATH, options.within(PATIENCE)).wait().expect("the loss is accepted");

@@ -17,22 +17,22 @@ fn a_bucket_returns_as_it_was_and_a_second_restore_undoes_that() {
     let spoiled = store.keys(1, "lake");
     let later = moment();
 
-    let done = store.told(1, &format!("bucket restore lake --at {at}"));
+    let done = store.told(1, &format!("bucket restore --yes lake --at {at}"));
     assert_eq!(
         json!(["added", "replaced", "deleted", "unchanged"].map(|name| &done[name])),
         json!([2, 2, 1, 1])
     );
     as_told("Command output", "bucket restore", done);
     assert!(store.keys(1, "lake") == Some(before));
-    store.told(1, &format!("bucket restore s3://lake/ --at {later}"));
+    store.told(1, &format!("bucket restore --yes s3://lake/ --at {later}"));
     assert!(store.keys(1, "lake") == spoiled);
 
     let row = store.row(1, "lake");
     assert_eq!(json!([row["objects"], row["bytes"], row["keep_seconds"]]), json!([4, 60_009, 7 * 86_400]));
     as_told("Command output", "bucket list", store.told(1, "bucket list"));
     assert!(printed(&store.run(1, "bucket list")).contains("58.60 KiB"));
-    refused(&store.run(1, "bucket restore lake --at 2h"), 9, "no key was changed");
-    refused(&store.run(1, "bucket restore lake --at 2999-01-01"), 1, "has not come yet");
+    refused(&store.run(1, "bucket restore --yes lake --at 2h"), 9, "no key was changed");
+    refused(&store.run(1, "bucket restore --yes lake --at 2999-01-01"), 1, "has not come yet");
     refused(&store.run(1, "bucket list other"), 1, "there is no bucket other");
 }
 
@@ -51,13 +51,13 @@ fn slow_a_prefix_a_new_name_and_a_deleted_bucket_are_restored() {
     }
     refused(&store.run(1, &format!("bucket restore lake --at {at} --as one")), 1, "has such keys already");
 
-    store.told(1, &format!("bucket restore lake --at {at} --prefix t/"));
+    store.told(1, &format!("bucket restore --yes lake --at {at} --prefix t/"));
     expected.retain(|key, _| !key.starts_with("t/"));
     expected.extend(before.clone().into_iter().filter(|(key, _)| key.starts_with("t/")));
     assert!(store.keys(1, "lake") == Some(expected));
 
     refused(
-        &store.run(1, &format!("bucket restore lake --at {at} --prefix u/")),
+        &store.run(1, &format!("bucket restore --yes lake --at {at} --prefix u/")),
         1,
         "no key has that prefix",
     );
@@ -66,8 +66,12 @@ fn slow_a_prefix_a_new_name_and_a_deleted_bucket_are_restored() {
     store.remove(1, "lake");
     store.fleet.wait("the list has the deleted bucket", |_| store.row(2, "lake")["is_deleted"] == true);
     assert_eq!(store.row(2, "lake")["keep_seconds"], 3600);
-    refused(&store.run(2, &format!("bucket restore lake --at {}", moment())), 1, "there was no bucket lake");
-    assert_eq!(store.told(2, &format!("bucket restore lake --at {at}"))["creates_bucket"], true);
+    refused(
+        &store.run(2, &format!("bucket restore --yes lake --at {}", moment())),
+        1,
+        "there was no bucket lake",
+    );
+    assert_eq!(store.told(2, &format!("bucket restore --yes lake --at {at}"))["creates_bucket"], true);
     assert!(store.keys(3, "lake") == Some(before));
 }
 
@@ -80,14 +84,15 @@ fn slow_a_bucket_without_a_trash_is_refused_and_comes_from_a_backup() {
     let backups = store.fleet.root.join("backups").display().to_string();
     store.told(1, &format!("backup create {backups}"));
     refused(&store.run(1, "backup create s3://other/backups"), 2, "URL");
-    store.told(1, "bucket set lake --keep off");
+    store.told(1, "bucket set lake --keep off --yes");
     store.spoil(1, "lake");
     let spoiled = store.keys(1, "lake");
-    refused(&store.run(1, &format!("bucket restore lake --at {at}")), 9, "no key was changed");
-    let partial = printed(&store.run(1, &format!("bucket restore lake --at {at} --partial --prefix t/l")));
+    refused(&store.run(1, &format!("bucket restore --yes lake --at {at}")), 9, "no key was changed");
+    let partial =
+        printed(&store.run(1, &format!("bucket restore --yes lake --at {at} --partial --prefix t/l")));
     assert!(partial.contains("not restored: t/large: "), "{partial}");
     assert!(store.keys(1, "lake") == spoiled);
-    store.told(1, &format!("bucket restore lake --from {backups}"));
+    store.told(1, &format!("bucket restore --yes lake --from {backups}"));
     assert!(store.keys(1, "lake").as_ref() == Some(&before));
 
     let other = Store::found(1, "3");

@@ -7,6 +7,7 @@ pub mod calls;
 #[cfg(feature = "all-tests")]
 mod checker;
 mod commands;
+mod consent;
 #[cfg(feature = "all-tests")]
 mod together;
 #[cfg(feature = "all-tests")]

@@ -75,7 +75,7 @@ fn slow_the_past_outlasts_a_stop_and_a_kill_of_the_only_node() {
     }
     store.fleet.start(1);
     store.fleet.all_ready();
-    store.told(1, &format!("bucket restore lake --at {at}"));
+    store.told(1, &format!("bucket restore --yes lake --at {at}"));
     assert!(store.keys(1, "lake") == Some(before));
 }
 
@@ -97,7 +97,7 @@ fn slow_a_restore_follows_the_lease_and_passes_over_rot_and_a_frozen_node() {
     flip_bit(&trash.join(large.0), 1_100_000);
     store.fleet.while_frozen(3, || {
         store.put(2, "lake/probe", 1, 1);
-        assert_eq!(store.told(2, &format!("bucket restore lake --at {at}"))["node"], 1);
+        assert_eq!(store.told(2, &format!("bucket restore --yes lake --at {at}"))["node"], 1);
     });
     assert!(store.keys(3, "lake") == Some(before));
 }
@@ -109,7 +109,7 @@ fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
     let mut store = Store::found_at(16, 3, "1");
     let (_, old) = store.fill(1, "lake");
     store.put(1, "lake/same", 21, 30);
-    refused(&store.run(1, &format!("bucket restore lake --at {old}")), 1, "needs level 17");
+    refused(&store.run(1, &format!("bucket restore --yes lake --at {old}")), 1, "needs level 17");
     assert_eq!(store.row(2, "lake")["restorable_since"], Value::Null);
     store.fleet.level = None;
     for node in 1..=3 {
@@ -122,10 +122,18 @@ fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
     let upgraded = store.keys(1, "lake");
     let at = moment();
     store.spoil(1, "lake");
-    refused(&store.run(1, &format!("bucket restore lake --at {old}")), 9, "the log has times only since");
+    refused(
+        &store.run(1, &format!("bucket restore --yes lake --at {old}")),
+        9,
+        "the log has times only since",
+    );
     // Versions from below the level have no time, and may be newer than the one that is asked for.
-    refused(&store.run(1, &format!("bucket restore lake --at {old} --partial")), 9, "no key was changed");
-    store.told(3, &format!("bucket restore lake --at {at}"));
+    refused(
+        &store.run(1, &format!("bucket restore --yes lake --at {old} --partial")),
+        9,
+        "no key was changed",
+    );
+    store.told(3, &format!("bucket restore --yes lake --at {at}"));
     assert!(store.keys(2, "lake") == upgraded);
 
     store.fleet.at_rest();
@@ -136,8 +144,8 @@ fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
     store.fleet.wait("the log has a time again", |_| store.row(1, "lake")["restorable_since"].is_u64());
     let recovered = moment();
     store.spoil(1, "lake");
-    refused(&store.run(1, &format!("bucket restore lake --at {at}")), 9, "no key was changed");
-    store.told(1, &format!("bucket restore lake --at {recovered}"));
+    refused(&store.run(1, &format!("bucket restore --yes lake --at {at}")), 9, "no key was changed");
+    store.told(1, &format!("bucket restore --yes lake --at {recovered}"));
     assert!(store.keys(1, "lake") == upgraded);
 }
 
@@ -157,11 +165,11 @@ fn slow_a_restore_without_room_changes_nothing_and_full_disks_name_the_largest_b
     let at = moment();
     (0..4).for_each(|key| store.put(1, &format!("lake/{key}"), key + 4, 100));
     disk.fill_but(24);
-    let output = store.run(1, &format!("bucket restore lake --at {at} -o json"));
+    let output = store.run(1, &format!("bucket restore --yes lake --at {at} -o json"));
     exited(&output, 5);
     assert_eq!(json(&output)["done"], 0);
     disk.make_room();
-    store.told(1, &format!("bucket restore lake --at {at}"));
+    store.told(1, &format!("bucket restore --yes lake --at {at}"));
     assert!(store.keys(1, "lake") == before);
 
     disk.fill_but(1);

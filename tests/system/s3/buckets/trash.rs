@@ -59,7 +59,7 @@ fn slow_the_churn_of_one_bucket_leaves_the_versions_of_another_and_most_inodes()
         let since = super::calls::text_of(std::time::UNIX_EPOCH + std::time::Duration::from_secs(since));
         since > early && row["trash_files"].as_u64().is_some_and(|files| (100..=150).contains(&files))
     });
-    store.told(1, &format!("bucket restore lake --at {at}"));
+    store.told(1, &format!("bucket restore --yes lake --at {at}"));
     assert!(store.keys(1, "lake") == Some(before));
     store.fleet.kill(1);
     drop(disk);

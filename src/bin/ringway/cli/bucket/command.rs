@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::keep::{in_largest_unit, in_words, loss_by_keeping};
 use super::restore::{self, RestoreBucket, bucket_name};
 use crate::cli::client::args::{ReadArgs, WriteArgs};
 use crate::cli::client::endpoint::{again, cluster_client, read_client};
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::moment::local_text;
@@ -33,8 +35,8 @@ pub(crate) enum BucketCommand {
     /// `QuotaExceeded`.
     ///
     /// Within the time of `--keep`, the bucket's deleted and replaced versions give way only to a full disk and to
-    /// `trash.max_files`. A shorter time drops the older versions. They stay while a restore from the bucket runs, and
-    /// for a day after one was interrupted.
+    /// `trash.max_files`. A shorter time drops the older versions, and asks first. They stay while a restore from the
+    /// bucket runs, and for a day after one was interrupted.
     Set(SetBucket),
     /// Give a bucket the keys that it had at a time, or in a backup.
     ///
@@ -79,6 +81,8 @@ pub(crate) struct SetBucket {
     /// Most bytes, such as 500GiB or 2TiB, or `off`.
     #[arg(long, value_name = "SIZE", value_parser = quota)]
     quota: Option<u64>,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// Seconds for which a bucket keeps its versions, if it has a time of its own.
@@ -124,14 +128,12 @@ fn quota_text(row: &BucketRow) -> String {
 }
 
 fn keep_text(seconds: Option<u64>) -> String {
-    let units = [(86_400, 'd'), (3600, 'h'), (60, 'm')];
     match seconds {
         None => "default".to_owned(),
         Some(0) => "off".to_owned(),
         Some(seconds) => {
-            let (unit, letter) =
-                units.into_iter().find(|(unit, _)| seconds.is_multiple_of(*unit)).unwrap_or((1, 's'));
-            format!("{}{letter}", seconds / unit)
+            let (number, unit) = in_largest_unit(seconds);
+            format!("{number}{}", &unit[..1])
         }
     }
 }
@@ -148,6 +150,9 @@ fn create(args: CreateBucket, output: Output) -> Result<(), Failure> {
 
 fn set(args: SetBucket, output: Output) -> Result<(), Failure> {
     let endpoint = cluster_client(&args.node)?;
+    if let Some(Keep(seconds)) = args.keep {
+        args.consent.ask(|| loss_by_keeping(&endpoint, &args.name, seconds))?;
+    }
     let send = |keep_seconds, quota_bytes| {
         let change = BucketChange { bucket: args.name.clone(), create: false, keep_seconds, quota_bytes };
         again(|| endpoint.post_patiently::<BucketChanged>("/v1/buckets", &change))
@@ -185,7 +190,9 @@ fn write_settings(out: &mut dyn Write, args: &SetBucket) -> io::Result<()> {
         None => Ok(()),
         Some(Keep(None)) => writeln!(out, "bucket {name} keeps its versions as each node's [trash] says"),
         Some(Keep(Some(0))) => writeln!(out, "bucket {name} keeps no trash"),
-        Some(Keep(seconds)) => writeln!(out, "bucket {name} keeps its versions for {}", keep_text(seconds)),
+        Some(Keep(Some(seconds))) => {
+            writeln!(out, "bucket {name} keeps its versions for {}", in_words(seconds))
+        }
     }
 }
 

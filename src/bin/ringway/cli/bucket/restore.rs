@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, again, cluster_client};
-use crate::cli::process::confirm::confirm;
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print, shown, write};
 use crate::cli::process::progress_bar::bar;
@@ -53,9 +53,8 @@ pub(crate) struct RestoreBucket {
     /// Restore what is there, also if the nodes or the backup lack some versions. The exit code is then 9.
     #[arg(long)]
     partial: bool,
-    /// Do not ask. On a terminal, the command asks otherwise.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// Time as it was typed, and in seconds since 1970.
@@ -154,8 +153,7 @@ impl Run<'_> {
             Output::Json => log::say(String::from_utf8_lossy(&plan).trim_end()),
             _ => write(|out| out.write_all(&plan))?,
         }
-        let confirmed =
-            confirm("Restore?", args.yes || (progress.changes() == 0 && !progress.creates_bucket));
+        let confirmed = args.consent.ask(|| Ok(loss(self.order, &progress)));
         let answer = self.send(RestoreStep { confirmed: Some(confirmed.is_ok()), ..self.step.clone() });
         confirmed?;
         let interrupted = |failure: Failure| failure.at(unfinished(self.order));
@@ -255,6 +253,19 @@ fn subject(order: &Order, progress: &RestoreProgress) -> String {
         Some(backup) => format!("{keys} as in backup {}{into}", shown(backup)),
         None => format!("{keys} as at {}{into}", moment::local_text(progress.at)),
     }
+}
+
+/// Says which keys of the target a plan takes away, if any.
+fn loss(order: &Order, progress: &RestoreProgress) -> Option<String> {
+    let RestoreProgress { replaced, deleted, can_be_undone, .. } = *progress;
+    let end = if can_be_undone { "" } else { " for good" };
+    (replaced + deleted > 0).then(|| {
+        format!(
+            "this replaces {} and deletes {deleted} in bucket {}{end}",
+            count(replaced, "key"),
+            order.target()
+        )
+    })
 }
 
 fn write_plan(out: &mut dyn Write, order: &Order, progress: &RestoreProgress) -> io::Result<()> {

@@ -8,12 +8,11 @@ use super::duties::{HandOver, Lease, Plan, hand_over, lease, plan};
 use super::growing::{self, AcceptLoss, RemoveGrowing};
 use super::placement::{self, Pin, Replicas};
 use super::recover_shard;
-use super::removal::{Removal, remove};
+use super::removal::{Removal, loss_by_removal, remove};
 use super::show;
 use crate::cli::access::token::{ClusterToken, new_token};
 use crate::cli::client::args::ReadArgs;
 use crate::cli::client::endpoint::{cluster_client, write_client};
-use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::Output;
 
@@ -99,19 +98,17 @@ pub(crate) fn run(args: Cluster, output: Output) -> Result<(), Failure> {
         Some(ClusterCommand::AcceptLoss(args)) => growing::accept_loss(args, output),
         Some(ClusterCommand::RemoveGrowing(args)) => growing::remove_growing(args, output),
         Some(ClusterCommand::Token(args)) => new_token(&args, output),
-        Some(ClusterCommand::Leave(Removal { admin, accept_loss, yes })) => {
+        Some(ClusterCommand::Leave(Removal { admin, accept_loss, consent })) => {
             let endpoint = write_client(&admin)?;
             let own = endpoint.status()?.node;
-            confirm(&format!("Remove node {own} from the cluster?"), yes)?;
+            consent.ask(|| Ok(loss_by_removal(&[own], accept_loss)))?;
             remove(&endpoint, &[own], accept_loss, output)
         }
-        Some(ClusterCommand::RemoveDead(Removal { admin, accept_loss, yes })) => {
+        Some(ClusterCommand::RemoveDead(Removal { admin, accept_loss, consent })) => {
             let endpoint = cluster_client(&admin)?;
             let report: ClusterReport = endpoint.get("/v1/cluster")?;
             let dead: Vec<u64> = report.in_state("dead").map(|member| member.node).collect();
-            if !dead.is_empty() {
-                confirm(&format!("Remove the dead nodes {dead:?} from the cluster?"), yes)?;
-            }
+            consent.ask(|| Ok(loss_by_removal(&dead, accept_loss)))?;
             remove(&endpoint, &dead, accept_loss, output)
         }
     }

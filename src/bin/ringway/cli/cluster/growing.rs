@@ -3,8 +3,8 @@
 use clap::Args;
 
 use crate::cli::client::args::{OfShard, WriteArgs};
-use crate::cli::client::endpoint::{Done, cluster_client, write_client};
-use crate::cli::process::confirm::confirm;
+use crate::cli::client::endpoint::{Done, Endpoint, cluster_client, write_client};
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::TailPathBody;
@@ -16,6 +16,8 @@ pub(crate) struct AcceptLoss {
     node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
+    #[command(flatten)]
+    consent: Consent,
     /// Path of the growing file, as the problem names it.
     path: String,
 }
@@ -27,9 +29,8 @@ pub(crate) struct RemoveGrowing {
     node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
-    /// Do not ask. On a terminal, the command asks otherwise.
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Path of the growing file.
     path: String,
 }
@@ -37,6 +38,7 @@ pub(crate) struct RemoveGrowing {
 pub(super) fn accept_loss(args: AcceptLoss, output: Output) -> Result<(), Failure> {
     let endpoint = write_client(&args.node)?;
     let body = TailPathBody { shard: args.shard.id, path: args.path };
+    ask(args.consent, &endpoint, &body, "this may lose acknowledged appends of")?;
     let _: Done = endpoint.post("/v1/tail-loss", &body)?;
     print(output, &body, |out| {
         writeln!(
@@ -50,8 +52,22 @@ pub(super) fn accept_loss(args: AcceptLoss, output: Output) -> Result<(), Failur
 pub(super) fn remove_growing(args: RemoveGrowing, output: Output) -> Result<(), Failure> {
     let endpoint = cluster_client(&args.node)?;
     let body = TailPathBody { shard: args.shard.id, path: args.path };
-    let file = format!("the growing file {:?} of shard {}", body.path, body.shard);
-    confirm(&format!("Remove {file} on every node, with all of its appends?"), args.yes)?;
+    ask(args.consent, &endpoint, &body, "this removes all appends of")?;
     let _: Done = endpoint.post("/v1/tail-remove", &body)?;
-    print(output, &body, |out| writeln!(out, "removed {file}"))
+    print(output, &body, |out| writeln!(out, "removed {}", name(&body)))
+}
+
+/// Asks for consent, unless the shard has no such growing file.
+fn ask(consent: Consent, endpoint: &Endpoint, file: &TailPathBody, effect: &str) -> Result<(), Failure> {
+    consent.ask(|| {
+        // A shard without a leader may list nothing, and still have the file.
+        let is_absent = endpoint.segments(file.shard, None, 1).is_ok_and(|listed| {
+            listed.growing.iter().all(|one| one.path != file.path.trim_start_matches("./"))
+        });
+        Ok((!is_absent).then(|| format!("{effect} {}", name(file))))
+    })
+}
+
+fn name(file: &TailPathBody) -> String {
+    format!("the growing file {:?} of shard {}", file.path, file.shard)
 }

@@ -8,10 +8,10 @@ use clap::{Args, Subcommand};
 use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
 use serde::Serialize;
 
-use super::removal::{remove_member, write_losses};
+use super::removal::{loss_by_removal, remove_member, write_losses};
 use crate::cli::client::args::{ReadArgs, WriteArgs};
 use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, cluster_client, read_client};
-use crate::cli::process::confirm::confirm;
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
 use crate::cli::process::output::{Output, count, print};
@@ -98,9 +98,8 @@ pub(crate) struct MemberRemoval {
     /// Fail if the node is not a member.
     #[arg(long)]
     strict: bool,
-    /// Do not ask. On a terminal, the command asks otherwise.
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// Requested state of a member in every group.
@@ -145,15 +144,15 @@ struct Removed {
 }
 
 fn remove(args: &MemberRemoval, output: Output) -> Result<(), Failure> {
-    let MemberRemoval { change, accept_loss, strict, yes } = args;
+    let MemberRemoval { change, accept_loss, strict, consent } = args;
     let node = change.node;
-    confirm(&format!("Remove node {node} from the cluster?"), *yes)?;
     let endpoint = cluster_client(&change.admin)?;
     let before: MembersReport = endpoint.get("/v1/members")?;
     let removed = before.members.iter().any(|member| member.node == node);
     if !removed && *strict {
         return Err(Failure::failed(format!("node {node} is not a member")));
     }
+    consent.ask(|| Ok(loss_by_removal(&[node], *accept_loss).filter(|_| removed)))?;
     // The answering node may not know the member yet, so the removal is requested in any case.
     let copies = Vec::from_iter(remove_member(&endpoint, node, *accept_loss)?);
     if let Err(failure) = wait_for_groups(&endpoint, change, Target::Gone) {

@@ -8,9 +8,9 @@ use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
 
 use crate::cli::client::args::{ReadArgs, WriteArgs};
 use crate::cli::client::endpoint::{COMMIT_MILLIS, cluster_client, read_client};
-use crate::cli::process::confirm::confirm;
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
-use crate::cli::process::output::{Output, list, print};
+use crate::cli::process::output::{Output, count, list, print};
 use crate::daemon::units::Unit;
 use crate::daemon::{PinBody, PlacementBody};
 
@@ -36,9 +36,8 @@ pub(crate) struct Replicas {
     /// Change nothing, and show which shards would move.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before the number of copies is lowered.
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 /// `ringway cluster pin` and `ringway cluster unpin`.
@@ -82,13 +81,7 @@ pub(super) fn replicas(args: &Replicas, output: Output) -> Result<(), Failure> {
     };
     let endpoint = cluster_client(&args.admin)?;
     if let Some(copies) = body.copies.filter(|copies| *copies > 0 && !args.dry_run) {
-        let present = endpoint.get::<PlacementReport>("/v1/placement")?.copies;
-        if present.is_none_or(|present| copies < present) {
-            confirm(
-                &format!("Keep each shard on {copies} of the nodes, and delete its other copies?"),
-                args.yes,
-            )?;
-        }
+        args.consent.ask(|| Ok(loss_by_lowering(&endpoint.get("/v1/placement")?, copies)))?;
     }
     let report: PlacementReport = endpoint.post("/v1/placement", &body)?;
     if let Ok(status) = endpoint.status() {
@@ -103,6 +96,17 @@ pub(super) fn replicas(args: &Replicas, output: Output) -> Result<(), Failure> {
             0 => writeln!(out, "no shard would move"),
             _ => report.plan.iter().try_for_each(|one| write_move(out, one)),
         }
+    })
+}
+
+/// Says which copies go if each shard keeps only this number, unless none does.
+fn loss_by_lowering(present: &PlacementReport, copies: u32) -> Option<String> {
+    let is_lower = present.copies.is_none_or(|before| copies < before);
+    let shards =
+        present.shards.iter().filter(|shard| shard.replicas.len() as u64 > u64::from(copies)).count();
+    (is_lower && shards > 0).then(|| {
+        let shards = count(shards as u64, "shard");
+        format!("this keeps {shards} on only {}, and deletes the other copies", count(copies, "node"))
     })
 }
 

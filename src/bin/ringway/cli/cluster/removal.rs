@@ -9,8 +9,9 @@ use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{COMMIT_MILLIS, Endpoint};
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::output::{Output, print};
+use crate::cli::process::output::{Output, list, print};
 use crate::cli::process::{limit, log};
 use crate::daemon::{MemberBody, RemovalReport};
 
@@ -27,9 +28,8 @@ pub(crate) struct Removal {
     /// Do not wait for files that too few other nodes have, or for a majority of their holders, and list them.
     #[arg(long)]
     pub(super) accept_loss: bool,
-    /// Do not ask. On a terminal, the command asks otherwise.
-    #[arg(short, long)]
-    pub(super) yes: bool,
+    #[command(flatten)]
+    pub(super) consent: Consent,
 }
 
 /// Last text about what a command waits for.
@@ -46,6 +46,13 @@ impl Waiting {
             eprintln!("`--accept-loss` goes on without waiting. {hint}");
         }
     }
+}
+
+/// Says what goes with the removal of these nodes, if there are any.
+pub(super) fn loss_by_removal(nodes: &[u64], accept_loss: bool) -> Option<String> {
+    let files = if accept_loss { ", and gives up the files that no other node has" } else { "" };
+    (!nodes.is_empty())
+        .then(|| format!("this removes node {} and its copies from the cluster{files}", list(nodes)))
 }
 
 /// Removes a node as soon as its copies may go. Returns no report if an older node answers.

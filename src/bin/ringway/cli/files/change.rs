@@ -1,11 +1,13 @@
 //! `ringway register`, `ringway delete` and `ringway compact`: change the manifest of a shard.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::cli::client::args::{OfShard, Within, WriteArgs, value_word};
-use crate::cli::client::endpoint::{PAGE, cluster_client, each_segment, write_client};
-use crate::cli::process::confirm::confirm;
+use crate::cli::client::endpoint::{Endpoint, PAGE, cluster_client, each_segment, write_client};
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow};
@@ -60,9 +62,8 @@ pub(crate) struct Delete {
     /// List the registered paths, and delete nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask. On a terminal, the command asks otherwise.
-    #[arg(short, long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
     /// Paths relative to the shard's directory.
     #[arg(required = true)]
     paths: Vec<String>,
@@ -110,12 +111,8 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
     if args.dry_run {
         return would_delete(args, output);
     }
-    let what = count(args.paths.len() as u64, "path");
-    confirm(
-        &format!("Delete {what} of shard {} from the list of files and the replicas?", args.shard.id),
-        args.yes,
-    )?;
     let endpoint = cluster_client(&args.node)?;
+    args.consent.ask(|| loss_by_deletion(&endpoint, args))?;
     let mut body = ChangeBody::new(args.shard.id, "delete", args.paths.clone(), args.within.millis());
     (body.reason, body.strict) = (args.reason.clone(), args.strict);
     let report: ChangeReport = endpoint.post_patiently("/v1/change", &body)?;
@@ -126,14 +123,33 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
     })
 }
 
+/// Says which files a deletion would remove, if any.
+fn loss_by_deletion(endpoint: &Endpoint, args: &Delete) -> Result<Option<String>, Failure> {
+    let found = registered(endpoint, args)?;
+    let is_refused = args.strict && found.len() < named(args).len();
+    let Some(first) = found.first().filter(|_| !is_refused) else { return Ok(None) };
+    let more = if found.len() > 1 { format!(" and {} more", found.len() - 1) } else { String::new() };
+    Ok(Some(format!("this deletes {:?}{more} of shard {} on every node", first.segment.path, args.shard.id)))
+}
+
+fn named(args: &Delete) -> BTreeSet<&str> {
+    args.paths.iter().map(|path| path.trim_start_matches("./")).collect()
+}
+
+/// Returns the segments that a deletion names.
+fn registered(endpoint: &Endpoint, args: &Delete) -> Result<Vec<SegmentRow>, Failure> {
+    let named = named(args);
+    let mut found = Vec::new();
+    let page = |after: Option<&str>| endpoint.segments(args.shard.id, after, PAGE);
+    each_segment(page, |row| {
+        found.extend(Some(row).filter(|row| named.contains(row.segment.path.as_str())))
+    })?;
+    Ok(found)
+}
+
 /// Lists the segments that a deletion would remove.
 fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
-    let endpoint = cluster_client(&args.node)?;
-    let mut found = AllSegments { segments: Vec::new() };
-    let is_named =
-        |row: &SegmentRow| args.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path);
-    let page = |after: Option<&str>| endpoint.segments(args.shard.id, after, PAGE);
-    each_segment(page, |row| found.segments.extend(Some(row).filter(is_named)))?;
+    let found = AllSegments { segments: registered(&cluster_client(&args.node)?, args)? };
     print(output, &found, |out| {
         found.segments.iter().try_for_each(|row| writeln!(out, "would delete {}", row.segment.path))?;
         let absent = args.paths.len().saturating_sub(found.segments.len());

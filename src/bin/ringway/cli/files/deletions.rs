@@ -11,7 +11,7 @@ use ringway::internal::cuts::Shown;
 use super::kept_cut;
 use crate::cli::client::args::WatchedShard;
 use crate::cli::client::endpoint::write_client_within;
-use crate::cli::process::confirm::confirm;
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport};
@@ -30,9 +30,8 @@ pub(crate) enum DeletionsCommand {
     Confirm {
         #[command(flatten)]
         which: Deletions,
-        /// Do not ask. On a terminal, the command asks otherwise.
-        #[arg(short, long)]
-        yes: bool,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Bring these files back into the directory. No file is replaced.
     Discard {
@@ -74,7 +73,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
     };
     let mut list_id = None;
     match command {
-        DeletionsCommand::Confirm { yes: false, .. } => list_id = Some(ask(shard, cut.is_some(), &listed)?),
+        DeletionsCommand::Confirm { consent, .. } => list_id = ask(*consent, shard, cut.is_some(), &listed)?,
         DeletionsCommand::Discard { to: Some(to), .. } => {
             let kept = listed()?.cuts.pop().ok_or_else(|| no_cut(shard))?;
             let report = DeletionsReport::of(kept_cut::copy(&endpoint, shard, &kept.head, to)?);
@@ -85,7 +84,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
                 writeln!(out, "shard {shard}: {files} of cut {cut} copied to {}", to.display())
             });
         }
-        DeletionsCommand::List(_) | DeletionsCommand::Confirm { .. } | DeletionsCommand::Discard { .. } => {
+        DeletionsCommand::List(_) | DeletionsCommand::Discard { .. } => {
             _ = cut.map(|_| listed()).transpose()?
         }
     }
@@ -99,27 +98,34 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
     print(output, &report, |out| write_report(out, shard, &report, action))
 }
 
-/// Shows the files and asks whether to delete them. Returns the id by which the node binds the answer to these files.
+/// Shows the files and asks whether to delete them. Returns the id by which the node binds the answer to these files,
+/// unless `--yes` has answered for all files.
 fn ask(
+    consent: Consent,
     shard: u32,
     names_cut: bool,
     listed: &dyn Fn() -> Result<DeletionsReport, Failure>,
-) -> Result<String, Failure> {
-    let shown = match listed() {
-        Ok(shown) => shown,
-        Err(failure) if names_cut => return Err(failure),
+) -> Result<Option<String>, Failure> {
+    let mut shown = names_cut.then(listed).transpose()?;
+    let mut is_asked = false;
+    consent.ask(|| {
+        is_asked = true;
+        shown = shown.take().or_else(|| listed().ok());
         // A kept cut that cannot be read goes too.
-        Err(_) => {
-            confirm(&format!("Delete the files of all kept cuts of shard {shard} on every node?"), false)?;
-            return Ok(String::new());
+        let Some(shown) = &shown else {
+            return Ok(Some(format!(
+                "this deletes the files of all kept cuts of shard {shard} on every node"
+            )));
+        };
+        if shown.files == 0 {
+            return Ok(None);
         }
-    };
-    let mut text = Vec::new();
-    write_report(&mut text, shard, &shown, DeletionsAction::List)?;
-    write!(text, "Delete {} of shard {shard} on every node?", count(shown.files, "file"))?;
-    confirm(&String::from_utf8_lossy(&text), shown.files == 0)?;
-    if let Some(id) = shown.list_id {
-        return Ok(id);
+        write_report(&mut io::stderr(), shard, shown, DeletionsAction::List)?;
+        Ok(Some(format!("this deletes {} of shard {shard} on every node", count(shown.files, "file"))))
+    })?;
+    let Some(shown) = shown.filter(|_| is_asked) else { return Ok(is_asked.then(String::new)) };
+    if shown.list_id.is_some() {
+        return Ok(shown.list_id);
     }
     // An older node ignores the id, so only a second list shows a change.
     let files_of = |report: DeletionsReport| {
@@ -129,7 +135,7 @@ fn ask(
     if files_of(listed()?) != files_of(shown) {
         return Err(Failure::new(Exit::Failed, Shown::CHANGED));
     }
-    Ok(String::new())
+    Ok(Some(String::new()))
 }
 
 fn write_report(

@@ -19,11 +19,11 @@ use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, again, cluster_client, write_client_within};
-use crate::cli::process::confirm::confirm;
+use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::{Exit, Failure, tells_of_full_disk};
 use crate::cli::process::moment;
 use crate::cli::process::output::{Output, bytes, count, list as numbers, print, shown};
-use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
+use crate::daemon::{StatusReport, TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 use crate::s3::place_of;
 
 /// Time to wait for a node that restores or empties. It answers when it has done all.
@@ -87,9 +87,8 @@ pub(crate) struct EmptyTrash {
     /// Shard whose files go; all shards without it.
     #[arg(long)]
     shard: Option<u32>,
-    /// Do not ask. On a terminal, the command asks otherwise.
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 #[derive(Serialize)]
@@ -390,12 +389,38 @@ fn write_unasked<'a>(out: &mut dyn Write, unasked: impl Iterator<Item = &'a Unas
 }
 
 fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
-    confirm("Remove the files in this node's trash for good?", args.yes)?;
+    let endpoint = write_client_within(&args.node, WORK_TIMEOUT)?;
+    args.consent.ask(|| loss_by_emptying(&endpoint, args.shard))?;
     let body = TrashEmptyBody { shard: args.shard };
-    let gone: TrashStatus = write_client_within(&args.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &body)?;
+    let gone: TrashStatus = endpoint.post("/v1/trash/empty", &body)?;
     print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
         writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
     })
+}
+
+/// Says what the trash of a node has, of one shard or of all, unless that is nothing.
+fn loss_by_emptying(endpoint: &Endpoint, shard: Option<u32>) -> Result<Option<String>, Failure> {
+    let StatusReport { status, trash, .. } = endpoint.get("/v1/status")?;
+    let (files, size) = match shard.filter(|_| trash.files > 0) {
+        None => (trash.files, trash.bytes),
+        Some(shard) => {
+            let mut own = trashed(endpoint, shard, &TrashSelection::default())?.files;
+            own.retain(|file| file.nodes.contains(&status.node));
+            (own.len() as u64, own.iter().map(|file| file.bytes).sum())
+        }
+    };
+    let what = format!("{} of {}", count(files, "file"), bytes(size));
+    Ok((files > 0).then(|| format!("this removes {what} from the trash of node {} for good", status.node)))
+}
+
+/// Returns the selected files of a shard in the trashes of all nodes.
+pub(crate) fn trashed(
+    endpoint: &Endpoint,
+    shard: u32,
+    selection: &TrashSelection,
+) -> Result<TrashListing, Failure> {
+    let remote = Remote { endpoint: endpoint.within(WORK_TIMEOUT), exit: OnceLock::new() };
+    remote.trashed(ShardId(shard), selection).map_err(|error| remote.failure(&error))
 }
 
 /// Writes the line of `ringway status` about the trash, if it has files.

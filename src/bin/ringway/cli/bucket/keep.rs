@@ -1,0 +1,66 @@
+//! Time for which a bucket keeps its versions, and the versions that a shorter time drops.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use ringway::engine::TrashSelection;
+
+use crate::cli::client::endpoint::{Endpoint, again};
+use crate::cli::files::trash::trashed;
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{bytes, count};
+use crate::daemon::StatusReport;
+use crate::daemon::buckets::BucketList;
+
+/// Seconds within which a version's end counts as caused by the command. An answer takes time, and clocks differ.
+const SOON_SECONDS: u64 = 60;
+
+/// Returns a time as a whole number of its largest unit.
+pub(super) fn in_largest_unit(seconds: u64) -> (u64, &'static str) {
+    let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
+    let (length, unit) =
+        units.into_iter().find(|(length, _)| seconds.is_multiple_of(*length)).unwrap_or((1, "second"));
+    (seconds / length, unit)
+}
+
+/// Returns a time with its unit as a word. Other programs read `1m` as a month.
+pub(super) fn in_words(seconds: u64) -> String {
+    let (number, unit) = in_largest_unit(seconds);
+    count(number, unit)
+}
+
+/// Says which versions go if a bucket gets this time, or that of the nodes for `None`. Returns `None` if none goes.
+pub(super) fn loss_by_keeping(
+    endpoint: &Endpoint,
+    bucket: &str,
+    keep: Option<u64>,
+) -> Result<Option<String>, Failure> {
+    let listed: BucketList = again(|| endpoint.get("/v1/buckets"))?;
+    let Some(row) = listed.buckets.iter().find(|row| row.name == bucket) else {
+        let unknown = format!("this may drop versions of bucket {bucket}, whose holders do not answer");
+        return Ok((!listed.silent_shards.is_empty()).then_some(unknown));
+    };
+    let of_nodes = endpoint.get::<StatusReport>("/v1/status")?.trash.keep_seconds;
+    let seconds = keep.unwrap_or(of_nodes);
+    // The time of another node may be longer than that of this one, so only the bucket's own time is compared.
+    if keep == row.keep_seconds || row.keep_seconds.is_some_and(|before| before <= seconds) {
+        return Ok(None);
+    }
+    let mut selection = TrashSelection::default();
+    selection.paths.insert(bucket.to_owned());
+    let mut trash = trashed(endpoint, row.shard, &selection)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    trash.files.retain(|file| {
+        (file.pending || !file.nodes.is_empty())
+            && file.removed_at.saturating_add(seconds) <= now + SOON_SECONDS
+    });
+    let time = if seconds == 0 { "no time".to_owned() } else { in_words(seconds) };
+    let what = if trash.files.is_empty() {
+        let is_shorter = seconds < row.keep_seconds.unwrap_or(of_nodes);
+        let Some(silent) = trash.unasked.first().filter(|_| is_shorter) else { return Ok(None) };
+        format!("the older ones on node {}, which does not answer,", silent.node)
+    } else {
+        let size = bytes(trash.files.iter().map(|file| file.bytes).sum());
+        format!("{} of {size}", count(trash.files.len() as u64, "version"))
+    };
+    Ok(Some(format!("this keeps the versions of bucket {bucket} for {time}, and drops {what} for good")))
+}
