@@ -110,7 +110,10 @@ fn ask(
     let mut is_asked = false;
     consent.ask(|| {
         is_asked = true;
-        shown = shown.take().or_else(|| listed().ok());
+        shown = match shown.take().map_or_else(listed, Ok) {
+            Err(failure) if failure.exit != Exit::Failed => return Err(failure),
+            listed => listed.ok(),
+        };
         // A kept cut that cannot be read goes too.
         let Some(shown) = &shown else {
             return Ok(Some(format!(
