@@ -17,7 +17,7 @@
 #include <stdlib.h>
 
 // Number of the interface that this header describes. Each interface has everything of the earlier ones.
-#define RINGWAY_INTERFACE 3
+#define RINGWAY_INTERFACE 4
 
 // Result of a call.
 typedef enum RingwayResult {
@@ -172,6 +172,15 @@ enum RingwayResult ringway_config_member(struct RingwayConfig *config,
                                          uint64_t node,
                                          const char *at);
 
+// Keeps the node from founding a cluster. A node that names no other member needs this call before its cluster gets a
+// second member, and at every start from then on. Since interface 4.
+enum RingwayResult ringway_config_never_found(struct RingwayConfig *config);
+
+// Sets the time for which the trash keeps deleted and replaced files, unless the disk fills. 0 switches the trash off.
+// Without this call, it is a day. Since interface 4.
+enum RingwayResult ringway_config_trash(struct RingwayConfig *config,
+                                        uint32_t keep_seconds);
+
 // Sets the number of shards, which is the same on all nodes. Without this call, it is 1.
 enum RingwayResult ringway_config_shards(struct RingwayConfig *config, uint32_t shards);
 
@@ -188,7 +197,7 @@ enum RingwayResult ringway_open(struct RingwayConfig *config,
                                 struct RingwayEngine **engine);
 
 // Founds the cluster, and waits until all first members have answered. Later calls change nothing, so that every node
-// may call this at each start.
+// may call this at each start. After `ringway_config_never_found`, an empty node waits for its cluster instead.
 enum RingwayResult ringway_bootstrap(const struct RingwayEngine *engine);
 
 // Stores the status of the node in `*status`, as a JSON document. Free it with `ringway_text_free`.

@@ -17,6 +17,7 @@ inside test -s /usr/share/bash-completion/completions/ringway
 inside ringway secret new /etc/ringway/secret
 inside chown ringway /etc/ringway/secret
 inside ringway config check --config /etc/ringway/node.toml
+inside ringway config permit --config /etc/ringway/node.toml
 cat > "$root/tmp/node.sh" <<'SH'
 set -e
 setpriv --reuid ringway --regid ringway --clear-groups ringway node --config /etc/ringway/node.toml --bootstrap &

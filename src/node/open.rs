@@ -20,6 +20,7 @@ use crate::base::config::NodeConfig;
 use crate::net::transfer::{Helper, ServeLimiter};
 use crate::node::calls::change::perform;
 use crate::node::control::cluster_group::open_control;
+use crate::node::control::membership::found::check_founding;
 use crate::node::control::membership::moved::follow_moves;
 use crate::node::control::placing::assignments::request_assignments;
 use crate::node::control::placing::oversee::oversee_placement;
@@ -178,6 +179,7 @@ async fn open(
     let mut address = None;
     if node.parts.index == 0 {
         let control = Rc::new(open_control(&node).await?);
+        check_founding(&control).await?;
         address = Some(listen(node.control.insert(control)).await?);
         drop(Core::current().spawn(Priority::Bulk, ballast.renew()));
     }

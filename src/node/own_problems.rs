@@ -7,12 +7,14 @@ use super::access::certificate_problem;
 use super::one_way::undialled;
 use super::status_report::other_shards;
 use crate::base::ids::{GroupId, Incarnation, Nanos, NodeId};
-use crate::base::problems::{Problem, ProblemKind};
+use crate::base::problems::{Problem, ProblemKind, Severity};
 use crate::node::control::duties::vacancy::vacancies;
+use crate::node::control::membership::found::is_alone_among_others;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::raft::{Group, Machine, MemberState};
 use crate::shard::Shard;
+use crate::shard::types::error::OpenError;
 use crate::state::cluster::{LeaseId, Role};
 use crate::uring::Core;
 
@@ -157,12 +159,16 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
     let state = machine.borrow();
     if state.cluster().is_none() {
         let remedy = format!(
-            "start the other members, and one node with `--bootstrap`; or ask a member of a running cluster to add \
-             this node: {}",
+            "{}; or ask a member of a running cluster to add this node: {}",
+            node.parts.founding.remedy(),
             add_command(node)
         );
         problems.push(Problem::new(ProblemKind::NotFounded, "this node is in no cluster yet", remedy));
     }
+    if is_alone_among_others(control) {
+        problems.push(Problem::new(ProblemKind::ConfigNotInForce, OpenError::FoundsAlone.to_string(), ""));
+    }
+    problems.extend(members_not_added(node));
     let own = node.parts.config.node;
     if state.nodes().any(|member| member.record.id == own && member.record.role == Role::Promotable) {
         let what = "this node does not vote yet, so the cluster survives fewer failures";
@@ -171,6 +177,25 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
         problems.push(Problem::new(ProblemKind::NotVoting, what, remedy));
     }
     problems.extend(vacancies(&control.duties));
+}
+
+/// Returns the problem of members that only the configuration has. The cluster does not remember whom it has removed,
+/// so they are a mere notice unless the node is alone.
+fn members_not_added(node: &CoreNode) -> Option<Problem> {
+    let members = node.admission.placement()?.nodes.len();
+    let lacking = node.admission.never_placed();
+    let first = lacking.first()?;
+    let address = node.parts.config.members.get(first)?;
+    let what = format!(
+        "the configuration names members that the cluster lacks, and they hold no copy: {}",
+        list(&lacking)
+    );
+    let remedy = format!(
+        "take them out of the configuration, or add each by `add_member` or `ringway members add --node {first} \
+         --address {address}`"
+    );
+    let problem = Problem::new(ProblemKind::MemberNotAdded, what, remedy);
+    Some(if members > 1 { problem.with_severity(Severity::Notice) } else { problem })
 }
 
 fn of_shard(node: &CoreNode, shard: &Shard, problems: &mut Vec<Problem>) {

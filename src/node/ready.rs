@@ -4,9 +4,10 @@
 use std::rc::Rc;
 
 use super::control::level::raise_level;
-use super::control::membership::found::bootstrap;
+use super::control::membership::found::{bootstrap, is_alone_among_others, is_empty};
 use super::state::control::Control;
 use super::state::core_node::CoreNode;
+use super::state::founding::Founding;
 use super::state::level_keeper::ANSWER_TIMEOUT;
 use super::state::request::from_now;
 use crate::base::ids::{Nanos, ShardId};
@@ -28,9 +29,14 @@ pub(crate) async fn reach_cluster(control: &Rc<Control>, within: Nanos) -> Resul
     let until = from_now(within);
     let machine = control.group.machine();
     let config = &control.parts.config;
-    if config.members.keys().next() == Some(&config.node) && needs_founding(control, until).await? {
+    let is_first = config.members.keys().next() == Some(&config.node);
+    if is_first
+        && !matches!(control.parts.founding, Founding::Never)
+        && needs_founding(control, until).await?
+    {
         match bootstrap(control, left(until)).await {
             Ok(()) | Err(BootstrapError::AlreadyFounded) => {}
+            Err(BootstrapError::FoundsAlone) => return Err(OpenError::FoundsAlone),
             Err(error) => return Err(OpenError::NotReady { why: error.to_string() }),
         }
     }
@@ -71,7 +77,7 @@ pub(crate) async fn reach_shards(node: &CoreNode, level: Level, within: Nanos) {
 /// Waits until all first members answer. Returns false as soon as a cluster turns out to exist.
 async fn needs_founding(control: &Control, until: Nanos) -> Result<bool, OpenError> {
     let config = &control.parts.config;
-    while control.began_empty && control.group.members().is_empty() {
+    while is_empty(control) {
         let mut silent = None;
         for (node, address) in config.members.iter().filter(|(node, _)| **node != config.node) {
             let asked = control.transport.identify(Peer { node: Some(*node), address: *address });
@@ -102,10 +108,17 @@ async fn catch_up(control: &Control, until: Nanos) -> Result<(), OpenError> {
     let group = &control.group;
     loop {
         let is_current = group.read_barrier(ANSWER_TIMEOUT.min(left(until).max(RETRY))).await.is_ok();
+        if is_alone_among_others(control) {
+            return Err(OpenError::FoundsAlone);
+        }
         if is_current && group.machine().borrow().cluster().is_some() {
             return Ok(());
         }
         let why = match group.members().is_empty() {
+            true if matches!(control.parts.founding, Founding::Never) => {
+                "no cluster has called it, and with `never_found` it founds none; mount its disk, start the other \
+                 members, or add this node to the cluster"
+            }
             true => "no cluster has called it; start all first members, or add this node to the cluster",
             false => "the cluster has no leader; start the nodes that are down",
         };

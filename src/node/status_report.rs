@@ -65,12 +65,10 @@ pub(super) fn outside_of_cluster(node: &CoreNode) -> Vec<String> {
     if let Some(control) = &node.control {
         if control.group.machine().borrow().cluster().is_none() {
             let why = match node.generation.problems().is_empty() {
-                true => {
-                    "no cluster yet: start one node with --bootstrap, or check that this node reaches the others"
-                }
-                false => "the cluster has not admitted this node yet",
+                true => format!("no cluster yet: {}", node.parts.founding.remedy()),
+                false => "the cluster has not admitted this node yet".to_owned(),
             };
-            reasons.push(why.to_owned());
+            reasons.push(why);
         }
         // If the founder is stopped now, the cluster stays at level 1 for a day. A silent member delays no readiness.
         if control.levels.is_raising.get() && control.heard.borrow().values().all(|member| member.is_heard) {

@@ -4,6 +4,7 @@ use std::ffi::{CString, c_char};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, Once};
+use std::time::Duration;
 
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -12,6 +13,7 @@ use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
 use crate::api::engine::{Access, BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError};
 use crate::base::ids::{ClusterId, NodeId, ShardId};
+use crate::store::segment::TrashRules;
 
 /// Description of a node that is not open yet.
 pub struct RingwayConfig {
@@ -123,6 +125,24 @@ pub unsafe extern "C" fn ringway_config_member(
     })
 }
 
+/// Keeps the node from founding a cluster. A node that names no other member needs this call before its cluster gets a
+/// second member, and at every start from then on. Since interface 4.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_config_never_found(config: *mut RingwayConfig) -> RingwayResult {
+    call(|| change(config, Builder::never_found))
+}
+
+/// Sets the time for which the trash keeps deleted and replaced files, unless the disk fills. 0 switches the trash off.
+/// Without this call, it is a day. Since interface 4.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_config_trash(
+    config: *mut RingwayConfig,
+    keep_seconds: u32,
+) -> RingwayResult {
+    let rules = TrashRules { keep: Duration::from_secs(keep_seconds.into()), ..TrashRules::default() };
+    call(|| change(config, |builder| builder.trash(rules)))
+}
+
 /// Sets the number of shards, which is the same on all nodes. Without this call, it is 1.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_config_shards(config: *mut RingwayConfig, shards: u32) -> RingwayResult {
@@ -164,7 +184,10 @@ pub unsafe extern "C" fn ringway_open(
         let builder = builder.ok_or_else(|| Fault::invalid("the configuration was used before"))?;
         let access = Mutex::new(Access::new(&config.secret, None).map_err(Fault::invalid)?);
         let node = builder.open().map_err(|error| {
-            let is_invalid = matches!(error, OpenError::Config(_) | OpenError::Certificate { .. });
+            let is_invalid = matches!(
+                error,
+                OpenError::Config(_) | OpenError::Certificate { .. } | OpenError::FoundsAlone
+            );
             Fault::new(if is_invalid { RingwayResult::Invalid } else { RingwayResult::Failed }, error)
         })?;
         store(
@@ -176,7 +199,7 @@ pub unsafe extern "C" fn ringway_open(
 }
 
 /// Founds the cluster, and waits until all first members have answered. Later calls change nothing, so that every node
-/// may call this at each start.
+/// may call this at each start. After `ringway_config_never_found`, an empty node waits for its cluster instead.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_bootstrap(engine: *const RingwayEngine) -> RingwayResult {
     call(|| {
@@ -184,7 +207,10 @@ pub unsafe extern "C" fn ringway_bootstrap(engine: *const RingwayEngine) -> Ring
         let Err(error) = engine.node.bootstrap().wait() else { return Ok(()) };
         let result = match error {
             BootstrapError::AlreadyFounded => return Ok(()),
-            BootstrapError::Unreachable { .. } | BootstrapError::Busy => RingwayResult::Retry,
+            BootstrapError::Unreachable { .. } | BootstrapError::NotAllowed { .. } | BootstrapError::Busy => {
+                RingwayResult::Retry
+            }
+            BootstrapError::FoundsAlone => RingwayResult::Invalid,
             BootstrapError::Stopped => RingwayResult::Stopped,
             BootstrapError::Refused { .. } => RingwayResult::Failed,
         };

@@ -3,7 +3,7 @@
 use std::ffi::c_char;
 
 /// Number of the interface that this header describes. Each interface has everything of the earlier ones.
-pub const RINGWAY_INTERFACE: u32 = 3;
+pub const RINGWAY_INTERFACE: u32 = 4;
 
 /// Returns the number of the library's interface. A program needs at least the `RINGWAY_INTERFACE` of its header.
 /// A library of interface 1 lacks this function.

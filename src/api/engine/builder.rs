@@ -19,8 +19,10 @@ use crate::net::transfer::Resolver;
 use crate::node::host::file_owners::FileOwners;
 use crate::node::open::{self, Opened};
 use crate::node::root::boot_id::boot_id;
+use crate::node::root::permit::Permit;
 use crate::node::root::running::Running;
 use crate::node::state::core_parts::CoreParts;
+use crate::node::state::founding::Founding;
 use crate::node::state::request::Request;
 use crate::shard::OwnDataHook;
 use crate::shard::types::error::OpenError;
@@ -53,7 +55,8 @@ pub struct Builder {
     formerly_watched: Vec<ShardId>,
     may_have_engine: bool,
     owners: FileOwners,
-    trash: Option<TrashRules>,
+    founding: Founding,
+    trash: TrashRules,
     tls: Option<Tls>,
 }
 
@@ -98,7 +101,8 @@ impl Default for Builder {
             formerly_watched: Vec::new(),
             may_have_engine: true,
             owners: FileOwners::default(),
-            trash: None,
+            founding: Founding::Together,
+            trash: TrashRules::default(),
             tls: None,
         }
     }
@@ -134,6 +138,22 @@ impl Builder {
     pub fn member(mut self, node: NodeId, address: SocketAddr) -> Self {
         self.config.members.insert(node, address);
         self
+    }
+
+    /// Keeps the node from founding a cluster. With an empty root, it then waits until its cluster calls it.
+    ///
+    /// A node that names no other [`member`](Self::member) founds a cluster whenever its root is empty, also after a
+    /// lost disk. So it needs this setting before its cluster gets a second member, and at every start from then on.
+    #[must_use]
+    pub fn never_found(self) -> Self {
+        Self { founding: Founding::Never, ..self }
+    }
+
+    /// Lets a sole first member found its cluster only by spending this permit. Its cluster may then grow.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn found_by_permit(self, permit: Permit) -> Self {
+        Self { founding: Founding::ByPermit(permit), ..self }
     }
 
     /// Sets the directory of the node's own files. It is created if it is missing.
@@ -300,12 +320,13 @@ impl Builder {
         Self { removes_deleted, ..self }
     }
 
-    /// Switches the trash on: the node keeps the files that it removes, within these limits. By default it has none.
+    /// Sets the limits of the trash, in which the node keeps the files that it removes. By default they stay for a day,
+    /// and give way when the disk fills. A `keep` of zero switches the trash off.
     /// [`EngineAdmin::restore_trashed`](crate::api::engine::EngineAdmin::restore_trashed) brings files back. Space that
     /// the engine frees returns only when the trash shrinks.
     #[must_use]
     pub fn trash(self, rules: TrashRules) -> Self {
-        Self { trash: Some(rules), ..self }
+        Self { trash: rules, ..self }
     }
 
     /// Tells that no storage engine writes to the segments' directories of this node. A file that somebody has changed
@@ -326,7 +347,8 @@ impl Builder {
     }
 
     /// Starts the node: [opens](Self::open) it, founds or finds its cluster, and blocks until it is
-    /// [ready](Engine::ready) for every call. Each node makes this call at each start.
+    /// [ready](Engine::ready) for every call. Each node makes this call at each start. A node that names no other
+    /// member may have other members only with [`never_found`](Self::never_found).
     ///
     /// # Errors
     /// Those of `open`, or [`OpenError::NotReady`] after a minute without the other members. Nothing runs then.
@@ -402,7 +424,8 @@ impl Builder {
             health_rules: self.health,
             first_copies: self.first_copies,
             assigned: self.assigned,
-            trash: self.trash.map(TrashIndex::new),
+            founding: self.founding.with_members(defaults.config.members.len()),
+            trash: Some(TrashIndex::new(self.trash)),
             ..defaults
         };
         parts.duties.add_sections(self.sections);

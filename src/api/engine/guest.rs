@@ -56,7 +56,7 @@ pub struct GuestNode {
 ///     let cores: Vec<_> =
 ///         node.cores.into_iter().map(|core| tokio_uring::spawn(core.run_on_tokio_uring())).collect();
 ///     let engine = node.engine.await?;
-///     engine.bootstrap().await?; // and so on, beside the executor's other tasks
+///     engine.ready(std::time::Duration::from_secs(60)).await?; // and so on, beside the executor's other tasks
 ///
 ///     engine.shut_down(); // asks, and blocks nobody
 ///     for core in cores {

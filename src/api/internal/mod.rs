@@ -27,6 +27,7 @@ pub use crate::node::fitness::Fitness;
 pub use crate::node::open::Opened;
 pub use crate::node::root::identity::check_root;
 pub use crate::node::root::layout::ELSEWHERE;
+pub use crate::node::root::permit::Permit;
 pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 pub use crate::node::state::test_hooks::{CoreProbe, Watch};

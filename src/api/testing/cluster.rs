@@ -19,6 +19,7 @@ use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::shard::types::error::BootstrapError;
 use crate::shard::types::status::{MemberStatus, NodeStatus};
+use crate::store::segment::TrashRules;
 use crate::uring::Reserve;
 
 /// Time after which a wait counts as a hang.
@@ -97,13 +98,23 @@ impl TestCluster {
         assert!((1..=NODES_MAX).contains(&count), "a cluster has 1 to {NODES_MAX} nodes, not {count}");
         let cores = CoreConfig { slab_buffers: SLAB_BUFFERS, ..CoreConfig::default() };
         let common = Engine::builder().cluster(Self::ID).secret(Self::SECRET).shards(shards).cores(cores);
+        // On a machine whose disk is nearly full, the trash would otherwise keep nothing and report that.
+        let common = common.trash(TrashRules { free_percent: 0, ..TrashRules::default() });
         let dir = tempfile::tempdir().unwrap_or_else(|error| panic!("cannot create a directory: {error}"));
         Self { nodes: (0..count).map(|_| Node::new()).collect(), common, founders: count, dir }
     }
 
     /// Prepares further nodes, which do not run yet and are no members. Each of them knows the nodes before it.
+    /// A single node that runs is restarted with [`Builder::never_found`], without which its cluster cannot grow.
     #[must_use]
     pub fn and_spares(mut self, count: usize) -> Self {
+        if self.founders == 1 && self.node(1).engine.is_some() {
+            self.common = self.common.clone().never_found();
+            let first = &mut self.nodes[0];
+            first.opened_as = first.opened_as.take().map(Builder::never_found);
+            self.restart(1);
+            self.wait_ready();
+        }
         self.nodes.extend((0..count).map(|_| Node::new()));
         self
     }

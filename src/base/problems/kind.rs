@@ -57,6 +57,8 @@ kinds! {
     NotFounded = "not_founded" Critical after 30,
     /// The cluster has removed the node, or has not added it.
     NotAMember = "not_a_member" Critical after 0,
+    /// The configuration names members that the cluster lacks.
+    MemberNotAdded = "member_not_added" Degraded after 3,
     /// The removal of the node has begun, and is neither completed nor cancelled.
     BeingRemoved = "being_removed" Degraded after 0,
     /// The node is to vote, and does not yet.

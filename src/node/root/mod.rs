@@ -7,5 +7,6 @@ pub(crate) mod generation;
 pub(crate) mod identity;
 pub(crate) mod layout;
 pub(crate) mod other_founding;
+pub(crate) mod permit;
 pub(crate) mod running;
 pub(crate) mod shard_generation;

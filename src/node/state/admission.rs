@@ -29,6 +29,8 @@ pub(crate) struct Returned {
 pub(crate) struct PeerAdmission {
     /// Members in the configuration.
     first: BTreeSet<NodeId>,
+    /// Those of them that no placement has had since the start.
+    never_placed: RefCell<BTreeSet<NodeId>>,
     /// A node that the configuration does not name has called before this node knew a cluster.
     called: Cell<bool>,
     placement: RefCell<Option<Arc<Placement>>>,
@@ -50,6 +52,7 @@ pub(crate) struct PeerAdmission {
 impl PeerAdmission {
     pub(crate) fn new(first: BTreeSet<NodeId>) -> Self {
         Self {
+            never_placed: RefCell::new(first.clone()),
             first,
             called: Cell::new(false),
             placement: RefCell::default(),
@@ -127,8 +130,14 @@ impl PeerAdmission {
     }
 
     pub(crate) fn place(&self, placement: Arc<Placement>) {
+        self.never_placed.borrow_mut().retain(|node| !placement.admits_some(*node));
         self.placement.replace(Some(placement));
         self.placed.notify();
+    }
+
+    /// Returns the configured members that the cluster has not had since this node's start.
+    pub(crate) fn never_placed(&self) -> BTreeSet<NodeId> {
+        self.never_placed.borrow().clone()
     }
 
     /// Returns the notification for the next placement.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::duty_board::DutyBoard;
 use super::facts::EngineFacts;
+use super::founding::Founding;
 use super::request::Request;
 use crate::base::config::{CONGESTION_AUTO, DigestConfig, NodeConfig, RaftConfig};
 use crate::base::digest::{Kernel, UnknownKernel};
@@ -61,6 +62,8 @@ pub(crate) struct CoreParts {
     pub(crate) owners: FileOwners,
     /// Silence after which this node, as the cluster's leader, takes a member for unhealthy or dead.
     pub(crate) health_rules: HealthRules,
+    /// Rule by which the node may found a cluster.
+    pub(crate) founding: Founding,
     /// Number of copies that a cluster gets if it has never had rules of placement. 0 means one on every node.
     pub(crate) first_copies: u32,
     /// Shards that this node asks to hold, because its engine writes them.
@@ -108,6 +111,7 @@ impl CoreParts {
             has_handles: false,
             owners: FileOwners::default(),
             health_rules: HealthRules::default(),
+            founding: Founding::Together,
             first_copies: 0,
             assigned: Vec::new(),
             engine_facts: Arc::default(),

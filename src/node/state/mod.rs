@@ -14,6 +14,7 @@ pub(crate) mod core_parts;
 pub(crate) mod duty_board;
 pub(super) mod duty_keeper;
 pub(crate) mod facts;
+pub(crate) mod founding;
 pub(super) mod generation;
 pub(super) mod generation_guard;
 pub(super) mod level_keeper;

@@ -24,6 +24,11 @@ pub(crate) fn no_leader(last: &Option<NodeId>, f: &mut fmt::Formatter<'_>) -> fm
     f.write_str("; nothing was changed")
 }
 
+/// Reason for which a node that names no other first member has no other members.
+pub(crate) const FOUNDS_ALONE: &str = "this node names no other member, so with an empty data root it would found a \
+                                       second cluster; start it with `Builder::never_found` (in C, \
+                                       `ringway_config_never_found`)";
+
 /// Error of opening a node.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -96,6 +101,9 @@ pub enum OpenError {
         /// Purpose of the space.
         why: String,
     },
+    /// The cluster has other members, and the builder would found a second one on an empty root.
+    #[error("the cluster has other members: {FOUNDS_ALONE}")]
+    FoundsAlone,
     /// The node was opened, but has not founded or found its cluster in time.
     #[error("the node is not ready: {why}")]
     NotReady {
@@ -291,6 +299,15 @@ pub enum BootstrapError {
     /// The cluster exists already, and this node is a member.
     #[error("the cluster is founded already; start without bootstrap")]
     AlreadyFounded,
+    /// The node may not found a cluster, and has found none. It keeps running, and takes part when its cluster calls.
+    #[error("this node does not found a cluster: {why}")]
+    NotAllowed {
+        /// Reason, with the remedy.
+        why: String,
+    },
+    /// A cluster with other members exists, and the builder would found a second one on an empty root.
+    #[error("{}", OpenError::FoundsAlone)]
+    FoundsAlone,
     /// A member did not answer. All of the first members have to be up.
     #[error("node {node} does not answer ({why}); all first members have to be up")]
     Unreachable {

@@ -41,6 +41,7 @@ impl Issued {
         let issued = Self { dir, listen: ports::address(), admin: ports::address() };
         issued.shell("root ca; sign own ca $NAMES");
         issued.configure("ca.crt own.crt own.key");
+        issued.told("config permit --config node.toml");
         Some(issued)
     }
 

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use ringway::admin::members::MemberRole;
-use ringway::engine::{RecoverRequest, recover};
+use ringway::engine::{BootstrapError, MemberError, ProblemKind, RecoverRequest, recover};
 use ringway::testing::TestCluster;
 use ringway::{Batch, Condition, Engine, NodeId, OpenError, ShardId};
 use support::wait::{PATIENCE, until};
@@ -75,7 +75,9 @@ fn a_new_node_with_the_lowest_id_waits_until_it_is_added() {
     let mut cluster = TestCluster::unfounded(2, 1);
     let mut alone = cluster.config(2);
     alone.members.remove(&NodeId(1));
-    let member = cluster.builder(2).config(alone).start().expect("it founds a cluster");
+    let alone = cluster.builder(2).config(alone);
+    alone.clone().start().expect("it founds a cluster").shut_down();
+    let member = alone.never_found().start().expect("it finds its cluster");
     let ready = cluster.open(1).ready(PATIENCE);
     until("the node knows that a cluster exists", || {
         why_not_ready(cluster.engine(1)).contains("add this node")
@@ -86,4 +88,73 @@ fn a_new_node_with_the_lowest_id_waits_until_it_is_added() {
         .wait()
         .expect("added");
     ready.wait().expect("it has found the cluster");
+}
+
+/// A cluster grew from one node. With an empty root, the unchanged program of that node founded a second cluster, and
+/// acknowledged puts that the first one never got.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_cluster_grows_from_one_node_only_if_that_node_founds_no_second_one() {
+    let mut cluster = TestCluster::unfounded(1, 1).and_spares(2);
+    let read = |engine: &Engine| engine.shard(ShardId(0)).expect("it exists").within(PATIENCE).get("before");
+    let add = |cluster: &TestCluster, engine: &Engine, node| {
+        engine
+            .admin()
+            .add_member(NodeId(node as u64), cluster.address(node), MemberRole::Voter, PATIENCE)
+            .wait()
+    };
+    let first = cluster.builder(1).start().expect("it founds alone");
+    first.shard(ShardId(0)).expect("it exists").put("before", "1").wait().expect("committed");
+    cluster.open(2);
+    let refused = add(&cluster, &first, 2).expect_err("the builder would found again");
+    assert!(refused == MemberError::FoundsAlone && refused.to_string().contains("never_found"), "{refused}");
+    read(&first).wait().expect("the node goes on alone");
+    first.shut_down();
+
+    let first = cluster.builder(1).never_found().start().expect("it finds its cluster");
+    cluster.open(3);
+    for node in [2, 3] {
+        add(&cluster, &first, node).expect("added");
+    }
+    cluster.wait_ready();
+    first.shut_down();
+    [2, 3].into_iter().for_each(|node| cluster.stop(node));
+    let refused = cluster.builder(1).start().expect_err("the cluster has other members");
+    assert!(matches!(refused, OpenError::FoundsAlone) && refused.to_string().contains("never_found"));
+    assert!(matches!(cluster.builder(1).open(), Err(OpenError::FoundsAlone)));
+
+    cluster.wipe(1);
+    let emptied = cluster.builder(1).never_found().open().expect("it opens");
+    assert!(why_not_ready(&emptied).contains("never_found"));
+    let founded = emptied.admin().bootstrap_within(MOMENT).wait();
+    assert!(matches!(founded, Err(BootstrapError::NotAllowed { .. })), "{founded:?}");
+    [2, 3].into_iter().for_each(|node| cluster.restart(node));
+    emptied.ready(PATIENCE).wait().expect("its cluster calls it");
+    read(&emptied).wait().expect("it has the old file");
+    emptied.shut_down();
+
+    // A builder without the setting is told so when the cluster calls its empty root.
+    cluster.wipe(1);
+    let emptied = cluster.builder(1).open().expect("it opens");
+    until("it is a problem", || emptied.problems().iter().any(|one| one.message.contains("never_found")));
+    assert!(matches!(emptied.ready(PATIENCE).wait(), Err(OpenError::FoundsAlone)));
+}
+
+/// A single node that restarted with further members stayed alone in silence, and acknowledged puts with one copy.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_members_that_only_the_builder_names_are_a_problem_until_they_are_added() {
+    let mut cluster = TestCluster::new(1).and_spares(1);
+    let address = cluster.address(2);
+    cluster.stop(1);
+    let first = cluster.open_as(1, |builder| builder.member(NodeId(2), address)).clone();
+    let told = || first.problems().into_iter().find(|one| one.kind == ProblemKind::MemberNotAdded);
+    let problem = support::wait::until_some("it is a problem", told);
+    assert_eq!(problem.severity, ringway::status::Severity::Degraded);
+    assert!(problem.remedy.contains(&format!("--node 2 --address {address}")), "{problem}");
+    cluster.open(2);
+    first.admin().add_member(NodeId(2), address, MemberRole::Voter, PATIENCE).wait().expect("added");
+    until("the problem ends", || told().is_none());
 }

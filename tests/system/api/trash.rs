@@ -1,6 +1,7 @@
 //! Tests the trash through the library.
 
 use std::fs;
+use std::time::Duration;
 
 use ringway::engine::{
     Change, Durability, NewSegment, PlacementChange, SegmentFilter, TailOptions, TrashCause, TrashRules,
@@ -22,14 +23,61 @@ fn rules() -> TrashRules {
     rules
 }
 
+fn keeping(keep: Duration) -> TrashRules {
+    let mut rules = rules();
+    rules.keep = keep;
+    rules
+}
+
+/// Puts a file and deletes it, and waits until the trash has it.
+fn discard(nodes: &TestCluster, bytes: usize) {
+    let shard = nodes.shard(1).within(PATIENCE);
+    shard.put("mistake", content(1, bytes)).wait().expect("committed");
+    shard.commit(ringway::Batch::new().delete("mistake")).wait().expect("committed");
+    until("the trash has the file", || trashed(nodes) == 1);
+}
+
+fn trashed(nodes: &TestCluster) -> u64 {
+    nodes.engine(1).trash_status().wait().expect("it answers").files
+}
+
+/// An embedded node had no trash unless its author asked for one, so a mistaken deletion was final.
+#[test]
+fn an_embedded_node_has_a_trash_whose_files_come_back_or_expire() {
+    let mut nodes = TestCluster::new(1);
+    discard(&nodes, 100);
+    let restored = nodes.engine(1).restore_trashed(SHARD, &TrashSelection::default()).expect("it answers");
+    assert_eq!(restored.restored, 1);
+    nodes.shard(1).commit(ringway::Batch::new().delete("mistake")).wait().expect("committed");
+    until("the trash has the file again", || trashed(&nodes) > 0);
+    nodes.stop(1);
+
+    let plain = ringway::Engine::builder().config(nodes.config(1)).secret(TestCluster::SECRET);
+    let status = nodes.open_as(1, |_| plain).trash_status().wait().expect("it answers");
+    assert_eq!(status.keep_seconds, 24 * 3600);
+    nodes.stop(1);
+    nodes.open_as(1, |builder| builder.trash(keeping(Duration::from_secs(1))));
+    until("the file has expired", || trashed(&nodes) == 0);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_trash_of_an_embedded_node_gives_way_to_a_put() {
+    let nodes = TestCluster::new(1);
+    discard(&nodes, 16 << 20);
+    nodes.fill_disk(1, 8 << 20);
+    until("the put has room", || nodes.shard(1).put("next", content(2, 12 << 20)).wait().is_ok());
+    assert_eq!(trashed(&nodes), 0);
+}
+
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_source_of_a_compaction() {
     let mut nodes = TestCluster::new(2);
-    nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
-    nodes.stop(2);
-    nodes.open_as(2, |builder| builder.trash(rules()));
+    nodes.stop(1);
+    nodes.open_as(1, |builder| builder.trash(keeping(Duration::ZERO)));
     let (origin, replica) = (nodes.shard(1), nodes.shard(2));
     // The labels are long enough for a listing of several pages.
     let labels =

@@ -236,3 +236,28 @@ fn puts_and_reads_of_objects_check_their_arguments_and_conditions() {
     unsafe { ringway_object_free(object) };
     unsafe { ringway_shut_down(engine) };
 }
+
+#[test]
+fn a_node_that_never_founds_finds_its_grown_cluster_and_the_trash_can_be_switched_off() {
+    let mut nodes = TestCluster::new(1).and_spares(1);
+    nodes.open(2);
+    let role = ringway::engine::MemberRole::NonVoter;
+    nodes.engine(1).add_member(ringway::NodeId(2), nodes.address(2), role, PATIENCE).wait().expect("added");
+    nodes.shard(1).put("mistake", "content").wait().expect("committed");
+    nodes.shard(1).commit(ringway::Batch::new().delete("mistake")).wait().expect("committed");
+    let trashed = |nodes: &TestCluster| nodes.engine(1).trash_status().wait().expect("it answers").files;
+    until("the trash has the file", || trashed(&nodes) == 1);
+    until("node 2 has joined", || nodes.engine(2).status().wait().is_ok_and(|status| status.ready));
+    nodes.stop(1);
+
+    let (config, mut engine) = (described(&nodes, 1), null_mut());
+    assert_eq!(unsafe { ringway_open(config, &mut engine) }, Invalid);
+    assert!(last_error().contains("ringway_config_never_found"), "{}", last_error());
+    unsafe { ringway_config_free(config) };
+    let config = described(&nodes, 1);
+    assert_eq!(unsafe { ringway_config_never_found(config) }, Done);
+    assert_eq!(unsafe { ringway_config_trash(config, 0) }, Done);
+    unsafe { ringway_shut_down(opened(config)) };
+    nodes.open(1);
+    assert_eq!(trashed(&nodes), 0, "the start without a trash has emptied it");
+}

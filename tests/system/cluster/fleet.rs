@@ -89,6 +89,9 @@ impl Fleet {
             write(root, &format!("node-{number}/node.toml"), text.as_bytes());
             admin.push(at);
         }
+        if known.len() == 1 {
+            write(root, "node-1/node.toml.permit", b"permit");
+        }
         let asked = Arc::new(Asked::new(root, secret_file, admin, spaces));
         Self {
             asked,

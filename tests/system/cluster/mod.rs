@@ -22,6 +22,7 @@ mod failover;
 mod first_cut;
 mod first_start;
 pub mod fleet;
+mod founding;
 mod kept_cuts;
 mod last_copy;
 mod mass_deletion;

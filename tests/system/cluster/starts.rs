@@ -65,6 +65,7 @@ fn founding_node(fleet: &Fleet) -> Command {
 }
 
 fn run_once(fleet: &mut Fleet, command: &mut Command) {
+    write(&fleet.root, "node-1/node.toml.permit", b"each new disk gets a new cluster");
     fleet.start_by(1, command.stdout(Stdio::null()));
     fleet.all_ready();
     fleet.stop(1);

@@ -20,16 +20,14 @@ fn check(dir: &Path, text: &str) -> Output {
     run(&["config", "check", "--config", utf8(&dir.join("tried.toml"))])
 }
 
-/// The advice had a flag for every start. After other nodes had joined and this one had lost its disk, it founded a
-/// second cluster.
 #[test]
-fn a_single_first_member_is_told_to_found_the_cluster_only_once() {
-    let dir = tempfile::tempdir().unwrap();
-    let advice = printed(&run(&["config", "init", utf8(dir.path()), "--member", "127.0.0.1:7400"]));
-    assert!(
-        advice.contains("--bootstrap the first time only") && !advice.contains("--bootstrap-node"),
-        "{advice}"
-    );
+fn only_a_single_first_member_gets_a_permit() {
+    for members in [&["127.0.0.1:7400"][..], &["127.0.0.1:7400", "127.0.0.1:7410"]] {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(!init(dir.path(), members).contains("permit"), "older builds refuse new keys");
+        let permit = fs::read(dir.path().join("node-1.toml.permit")).unwrap_or_default();
+        assert_eq!(permit.is_empty(), members.len() > 1);
+    }
 }
 
 /// Members with IPv6 got a port on IPv4. `config check` passed that, and other settings with which uploads fail.

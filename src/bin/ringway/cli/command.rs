@@ -12,7 +12,7 @@ use super::client::endpoint::Done;
 use super::cluster::{self, drain, duties, members};
 use super::copy::{digest, pull, serve};
 use super::files::{change, cuts, deletions, fetch, follow, repair, segments, sync, trash};
-use super::node::{config, doctor, join, lifecycle, reload, status, support};
+use super::node::{config, doctor, founding, join, lifecycle, reload, status, support};
 use super::offline::{adopt, recover, rejoin, seal, verify};
 use super::process::exit::{Failure, at};
 use super::process::output::{Output, print, write};
@@ -271,6 +271,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Node(args) => lifecycle::run(&args, output),
         Command::Join(args) => join::run(&args, output),
         Command::Config(config::ConfigCommand::Check { config }) => config::check(&config, output),
+        Command::Config(config::ConfigCommand::Permit { config }) => founding::permit(&config, output),
         Command::Config(config::ConfigCommand::Init(args)) => config::init(&args, output),
         Command::Run(args) => runner::run(args, quiet),
         Command::Cuts(cuts::CutsCommand::Wait(of)) => cuts::run(&of, output),

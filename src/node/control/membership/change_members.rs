@@ -122,6 +122,9 @@ async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result
             }
             PlannedChange::Gone(id) => Command::RemoveNode { node: id, seen },
             PlannedChange::Known(record) => Command::SetNode { record, seen },
+            PlannedChange::New(..) if control.parts.founding.is_alone() => {
+                return Err(MemberError::FoundsAlone);
+            }
             PlannedChange::New(id, address, role) => {
                 Box::pin(check_link_for_keys(control, address, until)).await?;
                 control.admission.expect(id, address);

@@ -12,16 +12,19 @@ use crate::net::transport::{DialError, Peer, RefusedCode};
 use crate::node::control::level::raise_level;
 use crate::node::control::question::commit_as;
 use crate::node::state::control::Control;
+use crate::node::state::founding::Founding;
 use crate::raft::{CommandFormat, Group, GroupRole, Member};
-use crate::shard::types::error::BootstrapError;
+use crate::shard::types::error::{BootstrapError, OpenError};
 use crate::state::cluster::{ClusterState, CommandV9, Level};
-use crate::uring::{Core, Priority, deadline, sleep};
+use crate::uring::{Core, Priority, deadline, sleep, timeout};
 
 /// Pause between attempts to reach a member or a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
 /// Pause before the proposal of the founding's id is repeated. It fails only without a quorum, which is a problem of
 /// its own.
 const NAMING_RETRY: Nanos = Nanos::from_millis(200);
+/// Longest wait of a start for the members in the node's own log.
+const MEMBERS_TIME: Nanos = Nanos::from_secs(5);
 
 /// Time for which a node whose configuration names no other one listens before it founds a cluster. An emptied node
 /// that had founded a cluster alone would otherwise found a second one with the same id. The other members may pause
@@ -32,11 +35,22 @@ const LISTEN: Nanos = DIAL_BACKOFF_MAX.plus(Nanos::from_secs(1));
 /// its leader has committed the cluster's definition.
 pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<(), BootstrapError> {
     let until = Core::current().now().plus(within);
+    let founding = &control.parts.founding;
+    if is_alone_among_others(control) {
+        return Err(BootstrapError::FoundsAlone);
+    }
     if control.group.machine().borrow().cluster().is_some() {
         return Err(BootstrapError::AlreadyFounded);
     }
     if control.group.is_log_lost() {
         return Err(BootstrapError::AlreadyFounded);
+    }
+    if matches!(founding, Founding::Never) {
+        let is_found = || (!is_empty(control)).then_some(());
+        return Err(match deadline(until, control.group.changed().until(is_found)).await {
+            Ok(()) => BootstrapError::AlreadyFounded,
+            Err(_) => not_allowed(control, &"no cluster has called it"),
+        });
     }
     let config = &control.parts.config;
     // Nobody can be asked, but the members of a cluster that knows this node call it. Nodes on a loopback address are
@@ -45,7 +59,10 @@ pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<()
     if is_alone && control.group.members().is_empty() && !broken::is(Broken::FoundedUnheard) {
         let end = Core::current().now().plus(LISTEN);
         if deadline(end, control.admission.called()).await.is_ok() {
-            return Err(BootstrapError::AlreadyFounded);
+            return Err(match founding.is_alone() {
+                true => BootstrapError::FoundsAlone,
+                false => BootstrapError::AlreadyFounded,
+            });
         }
     }
     let mut lives: BTreeMap<NodeId, Incarnation> =
@@ -62,6 +79,12 @@ pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<()
         return Err(refused(
             &problem.map_or_else(|| format!("shard {id} is not open"), |one| one.to_string()),
         ));
+    }
+    // The permit goes last, so that no other refusal costs it. The call blocks the core, which has no cluster to serve.
+    if let Founding::ByPermit(permit) = founding
+        && is_empty(control)
+    {
+        permit.spend().map_err(|why| not_allowed(control, &why))?;
     }
     let addresses = control.addresses.borrow().clone();
     let members = lives.iter().map(|(member, incarnation)| {
@@ -91,6 +114,33 @@ pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<()
             return Err(refused(&"no leader has committed what the cluster is; ask again"));
         }
     }
+}
+
+/// Returns whether the node would found a cluster on an empty root, although it knows other members.
+pub(crate) fn is_alone_among_others(control: &Control) -> bool {
+    let own = control.parts.config.node;
+    control.parts.founding.is_alone()
+        && (control.group.member_ids().iter().any(|node| *node != own)
+            || control.group.machine().borrow().nodes().any(|node| node.record.id != own))
+}
+
+/// Refuses a node that has just opened its log, if `is_alone_among_others` holds.
+pub(crate) async fn check_founding(control: &Control) -> Result<(), OpenError> {
+    if control.parts.founding.is_alone() && control.group.figures().last.index.0 > 0 {
+        // The group tells the members in its log only when its task has run.
+        let is_told = || (!control.group.member_ids().is_empty()).then_some(());
+        let _checked_again_when_ready = timeout(MEMBERS_TIME, control.group.changed().until(is_told)).await;
+    }
+    if is_alone_among_others(control) { Err(OpenError::FoundsAlone) } else { Ok(()) }
+}
+
+/// Returns whether the node has neither begun a founding nor been reached by a cluster.
+pub(crate) fn is_empty(control: &Control) -> bool {
+    control.began_empty && control.group.members().is_empty()
+}
+
+fn not_allowed(control: &Control, why: &dyn fmt::Display) -> BootstrapError {
+    BootstrapError::NotAllowed { why: format!("{why}; {}", control.parts.founding.remedy()) }
 }
 
 /// Raises the level of a cluster that was just founded. Its members have run no older build, so there is no way back to

@@ -8,7 +8,7 @@ use std::path::{self, Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use ringway::engine::{Problem, new_cluster_id};
-use ringway::internal::{create_flushed, project_of};
+use ringway::internal::{Permit, create_flushed, project_of};
 use ringway::limits::CORES_MAX;
 use serde::Serialize;
 
@@ -29,6 +29,17 @@ pub(crate) enum ConfigCommand {
     Init(Init),
     /// Check a configuration file as `ringway node` would, and that an existing data root fits it.
     Check {
+        /// Configuration file of the node (TOML).
+        #[arg(long)]
+        config: PathBuf,
+    },
+    /// Let the only first member of a new cluster found it, once.
+    ///
+    /// The node empties the permit when it founds, so it founds no second cluster after a lost disk. `config init` writes
+    /// a permit too. Make none for a node whose cluster still exists on other nodes.
+    ///
+    /// The permit is the file CONFIG.permit. If that folder is read-only, it is the file `permit` in the data root.
+    Permit {
         /// Configuration file of the node (TOML).
         #[arg(long)]
         config: PathBuf,
@@ -101,6 +112,10 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         let s3 = s3_ports.get(node - 1).map(|port| s3_section(&args.member[node - 1], *port, has_tls));
         create_flushed(&path, (text + &s3.unwrap_or_default()).as_bytes(), 0o666).map_err(at(&path))?;
         made.files.push(path.display().to_string());
+        if args.member.len() == 1 {
+            let permit = Permit::of(&path, &args.root).write(&secret_file).map_err(at(&path))?;
+            made.files.push(args.dir.join(permit.file_name().unwrap_or_default()).display().to_string());
+        }
     }
     print(output, &made, |out| {
         made.files.iter().try_for_each(|file| writeln!(out, "created {file}"))?;
@@ -127,14 +142,6 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         }
         if args.member.iter().all(|member| host_and_port(member).0 == "localhost") {
             let dir = shell_word(&args.dir);
-            // No other first member would tell this node after a lost disk that the cluster exists.
-            if args.member.len() == 1 {
-                return writeln!(
-                    out,
-                    "Start the node with `ringway node --config {dir}/node-1.toml`, and add --bootstrap the first \
-                     time only."
-                );
-            }
             return writeln!(
                 out,
                 "Start each node with `ringway node --config {dir}/node-N.toml --bootstrap-node 1`."
@@ -144,7 +151,11 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
             out,
             "Copy node-N.toml to host N as /etc/ringway/node.toml, and the secret beside it. Then start `ringway \
              node` on each host, the first time with --bootstrap on one of them."
-        )
+        )?;
+        if args.member.len() == 1 {
+            writeln!(out, "Before that, run `ringway config permit --config /etc/ringway/node.toml` there.")?;
+        }
+        Ok(())
     })
 }
 

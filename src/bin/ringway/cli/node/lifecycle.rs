@@ -9,12 +9,13 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ringway::engine::{BootstrapError, Builder, Engine, OpenError, block_on};
+use ringway::engine::{Builder, Engine, OpenError, block_on};
 use ringway::ids::{NodeId, ShardId};
+use ringway::internal::Permit;
 use serde::Serialize;
 
 use super::reload::Running;
-use super::{farewell, start, systemd};
+use super::{farewell, founding, start, systemd};
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, announce};
@@ -39,10 +40,10 @@ pub(crate) struct Node {
     #[arg(long, value_enum)]
     pub(crate) host: Option<Host>,
     /// Found the cluster: once, on one node, while all first members run. An existing cluster is left as it is.
+    /// The only first member spends its permit for that; see `ringway config permit`.
     #[arg(long)]
     pub(crate) bootstrap: bool,
-    /// Found the cluster if this node has this number. All nodes can then have the same command line. If it is the only
-    /// first member, give this only once: after a lost disk, the node would found a second cluster.
+    /// Found the cluster if this node has this number. All nodes can then have the same command line.
     #[arg(long, value_name = "NODE", conflicts_with = "bootstrap")]
     pub(crate) bootstrap_node: Option<u64>,
     /// Stop when standard input ends, so that the node does not outlive the process that started it.
@@ -156,7 +157,9 @@ fn run_once(
     }
     systemd::opened(&engine)?;
     let founds = args.bootstrap || args.bootstrap_node == Some(node);
-    let ended = work(&running, &executors, founds && is_first, stop, is_replaced);
+    let permit = Permit::of(&args.config, &loaded.node.root);
+    let founding = founding::begin(engine.clone(), permit, founds && is_first)?;
+    let ended = work(&running, &executors, founding, stop, is_replaced);
     let finished = finish(&running, ended.as_ref().ok().copied());
     drop(runs);
     drop(keepers);
@@ -177,7 +180,8 @@ fn open(
     read: &ReadAccess,
 ) -> Result<(Engine, Executors), Failure> {
     root_disk::check_node(config, &loaded.node).map_err(|why| Failure::new(Exit::Config, why))?;
-    let opened = host.open(builder(loaded, read)).map_err(open_failure)?;
+    let builder = builder(loaded, read).found_by_permit(Permit::of(config, &loaded.node.root));
+    let opened = host.open(builder).map_err(open_failure)?;
     root_disk::note_node(config, &loaded.node);
     Ok(opened)
 }
@@ -258,11 +262,11 @@ fn serve_s3(engine: &Engine, rules: s3::Rules) -> Result<s3::Server, Failure> {
         .map_err(|error| Failure::failed(format!("cannot listen on {address} for S3: {error}")))
 }
 
-/// Founds the cluster if requested, and waits until the node must end.
+/// Waits until the node must end, as it must when the founding fails.
 fn work(
     running: &Running,
     executors: &Executors,
-    bootstrap: bool,
+    founding: JoinHandle<Result<(), Failure>>,
     stop: &AtomicBool,
     is_replaced: IsReplaced<'_>,
 ) -> Result<End, Failure> {
@@ -272,17 +276,11 @@ fn work(
     let wait = thread::Builder::new().name("ringway-left".to_owned()).spawn(move || left.wait().is_ok())?;
     let mut left = Some(wait);
     let log_problem = engine.problem_reporter();
-    let mut founding = bootstrap.then(|| found(engine.clone())).transpose()?;
+    let mut founding = Some(founding);
     while !stop.load(Ordering::Relaxed) && !executors.have_ended() {
         if let Some(done) = founding.take_if(|founding| founding.is_finished()) {
-            match done.join() {
-                Ok(Ok(())) => tracing::info!("the cluster is founded"),
-                Ok(Err(BootstrapError::AlreadyFounded)) => {
-                    tracing::info!("the cluster was founded before")
-                }
-                Ok(Err(error)) => return Err(bootstrap_failure(&error)),
-                Err(_) => return Err(Failure::failed("the thread that founds the cluster has ended badly")),
-            }
+            done.join()
+                .map_err(|_| Failure::failed("the thread that founds the cluster has ended badly"))??;
         }
         if let Some(left) = left.take_if(|left| left.is_finished())
             && left.join().unwrap_or(false)
@@ -307,11 +305,6 @@ fn work(
     Ok(End::Stopped)
 }
 
-/// Founds the cluster in a thread of its own, so that the process reacts to signals while it waits for other members.
-fn found(engine: Engine) -> io::Result<JoinHandle<Result<(), BootstrapError>>> {
-    thread::Builder::new().name("ringway-found".to_owned()).spawn(move || engine.bootstrap().wait())
-}
-
 /// Sets `stop` when standard input ends.
 fn stop_with_stdin(stop: Arc<AtomicBool>) -> io::Result<()> {
     let watch = move || {
@@ -329,14 +322,6 @@ fn open_failure(error: OpenError) -> Failure {
         OpenError::Damaged { .. } => Exit::Damaged,
         OpenError::DiskFull { .. } => Exit::DiskFull,
         OpenError::Core { .. } | OpenError::Listen { .. } | OpenError::Files { .. } | _ => Exit::Failed,
-    };
-    Failure::new(exit, error)
-}
-
-fn bootstrap_failure(error: &BootstrapError) -> Failure {
-    let exit = match error {
-        BootstrapError::Unreachable { .. } => Exit::Unreachable,
-        BootstrapError::AlreadyFounded | BootstrapError::Refused { .. } | _ => Exit::Failed,
     };
     Failure::new(exit, error)
 }

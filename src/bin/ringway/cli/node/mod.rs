@@ -4,6 +4,7 @@ mod applicant;
 pub(super) mod config;
 pub(super) mod doctor;
 mod farewell;
+pub(super) mod founding;
 pub(super) mod join;
 mod join_s3;
 pub(super) mod lifecycle;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use ringway::ids::ClusterId;
+use ringway::internal::Permit;
 
 use super::args::Up;
 use super::live::Live;
@@ -102,6 +103,9 @@ fn make(args: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Resul
         };
         if let Some(live) = live.filter(|_| node == 1) {
             live.configure(&mut file);
+        }
+        if nodes == 1 {
+            Permit::of(&dir.join(CONFIG), &dir).write(&root.join("secret")).map_err(at(&dir))?;
         }
         let text = toml::to_string(&file).map_err(Failure::failed)?;
         write_durably(&dir.join(CONFIG), text.as_bytes())?;
