@@ -39,7 +39,7 @@ for node in 1 2 3; do
     sed -i 's/^\[raft\]$/&\nsnapshot_entries = 1000/' "$root/node-$node/node.toml"
     grep -q '^snapshot_entries' "$root/node-$node/node.toml" || fail "the configuration has no [raft]"
 done
-status() { "$ringway" status --endpoint "${admin[$1]}" -o json; }
+status() { "$ringway" status --endpoint "${admin[$1]}" --secret-file "$root/secret" -o json; }
 leads() { status 1 2>/dev/null | grep -q '"group":1,"role":"leader"'; }
 # make NAME COUNT: creates COUNT different files at node 1, a thousand per folder.
 make() {

@@ -36,7 +36,7 @@ is_registered() {
     if [ -n "${MARKERS:-}" ]; then
         "$RINGWAY" cuts wait --endpoint 127.0.0.1:29431 --secret-file "$root/node/secret"
     else
-        "$RINGWAY" segments --after g --endpoint 127.0.0.1:29431 | grep -q "$1"
+        "$RINGWAY" segments --after g --endpoint 127.0.0.1:29431 --secret-file "$root/node/secret" | grep -q "$1"
     fi
 }
 

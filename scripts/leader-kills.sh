@@ -48,7 +48,7 @@ find_leader() {
     local node
     leader=''
     for node in $(seq "$nodes"); do
-        ! "$ringway" status --endpoint "${admin[$node]}" -o json 2>/dev/null \
+        ! "$ringway" status --endpoint "${admin[$node]}" --secret-file "$root/secret" -o json 2>/dev/null \
             | grep -q '"group":1,"role":"leader","term":[0-9]*,"leader":[0-9]' || leader=$node
     done
 }

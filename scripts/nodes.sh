@@ -67,7 +67,7 @@ make_file() {
 at_rest() {
     local all='' node status
     for node in $(seq "$nodes"); do
-        status=$("$ringway" status --endpoint "${admin[$node]}" -o json 2>/dev/null) || return 1
+        status=$("$ringway" status --endpoint "${admin[$node]}" --secret-file "$root/secret" -o json 2>/dev/null) || return 1
         [[ $status == *'"ready":true'* ]] || return 1
         # Only shards have these three figures in a row.
         all+=$(grep -o '"committed":[0-9]*,"applied":[0-9]*,"installed":[0-9]*' <<<"$status" | grep -o '[0-9]*')$'\n'

@@ -40,7 +40,7 @@ spec:
   ports:
     - {name: s3, port: 7402}
 ---
-# The admin port shows metrics, status, paths and the log without a token. Changes and content need one.
+# The admin port answers probes and metrics without a token. Everything else needs one.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -143,19 +143,20 @@ spec:
           # throttled leader misses its heartbeats, and the memory grows with the files.
           resources:
             requests: {cpu: "1", memory: 1Gi}
+          # With `admin_tls`, add `scheme: HTTPS` to each probe. None sends a token, which a new secret would end.
           startupProbe:
-            exec: {command: [/ringway, status, -q]}
+            httpGet: {path: /livez, port: admin}
             # A node looks at its files before it answers. A restart would begin anew, so the time has no real limit.
             failureThreshold: 1000000
             periodSeconds: 2
             timeoutSeconds: 10
+          # Every core has to answer for the metrics. With `admin_read_token`, ask /livez instead.
           livenessProbe:
-            exec: {command: [/ringway, status, -q]}
+            httpGet: {path: /metrics, port: admin}
             periodSeconds: 20
             timeoutSeconds: 10
           # A new pod passes when it has caught up, which a rollout waits for. A cause that all pods share fails none.
           readinessProbe:
-            # With `admin_tls`, add `scheme: HTTPS`.
             httpGet: {path: /-/ready, port: admin}
             periodSeconds: 2
             timeoutSeconds: 5

@@ -72,6 +72,10 @@ class Cluster:
     def ask(self, node, *words):
         return call(*self.command(node, *words))
 
+    def read(self, node, *words):
+        """Runs a command that is about no shard."""
+        return call(self.binary, *words, "--endpoint", self.admin[node], "--secret-file", self.secret)
+
     def command(self, node, *words):
         return [self.binary, *words, "--shard", "0", "--endpoint", str(self.admin[node]), "--secret-file", self.secret]
 
@@ -88,13 +92,14 @@ class Cluster:
         return succeeds(lambda: [call(self.binary, "status", "--check", "--endpoint", self.admin[n]) for n in nodes])
 
     def are_all_heard(self, node):
-        report = call(self.binary, "cluster", "-o", "json", "--endpoint", self.admin[node])
+        report = self.read(node, "cluster", "-o", "json")
         return all(member["state"] == "healthy" for member in json.loads(report)["members"])
 
     def save_status(self):
         with (self.work / "status.log").open("w") as log:
             for port in self.admin.values():
-                subprocess.run([self.binary, "status", "--endpoint", str(port)], stdout=log, stderr=log, check=False)
+                status = [self.binary, "status", "--endpoint", str(port), "--secret-file", self.secret]
+                subprocess.run(status, stdout=log, stderr=log, check=False)
 
     def directory(self, node):
         return self.work / f"host-{node}" / "data"

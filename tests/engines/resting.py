@@ -15,7 +15,7 @@ from pathlib import Path
 
 from libraries import table
 from nodes import NODES, Cluster
-from processes import Failure, call, succeeds, until
+from processes import Failure, succeeds, until
 
 
 def append(path, *rows):
@@ -163,7 +163,7 @@ CASES = {
 
 
 def cuts(cluster, node):
-    return json.loads(call(cluster.binary, "status", "-o", "json", "--endpoint", cluster.admin[node]))["cuts"][0]
+    return json.loads(cluster.read(node, "status", "-o", "json"))["cuts"][0]
 
 
 def compare(cluster, nodes, read):

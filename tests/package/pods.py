@@ -100,10 +100,7 @@ def status_of(node, probe):
 
 
 def passes(probe):
-    if "httpGet" in CONTAINER[probe]:
-        return all(status_of(node, probe) == 200 for node in NODES)
-    command = CONTAINER[probe]["exec"]["command"]
-    return all(start(node, command, stdout=subprocess.DEVNULL).wait() == 0 for node in NODES)
+    return all(status_of(node, probe) == 200 for node in NODES)
 
 
 def ask(address, method, path):

@@ -53,13 +53,14 @@ soon ringway status --check -q
 kill $!
 wait $!
 restart
-ringway status
+ringway status --config $config
+ringway cluster --check-at critical
 first=$(unit MainPID)
 
 : A reload is in force when it returns, and fails if the file is bad.
 sed -i '1i admin_read_token = true' $config
 systemctl reload ringway
-fails ringway status
+fails ringway cluster --check-at critical
 for line in 'colour = 1' 'log = "ringway=loud"'; do
     sed "1i $line" /root/node.toml >$config
     fails systemctl reload ringway
@@ -68,7 +69,7 @@ done
 : A file without an admin address is taken up too.
 sed '/^admin/d' /root/node.toml >$config
 systemctl reload ringway
-soon ringway status -q
+soon ringway cluster --check-at critical
 cp /root/node.toml $config
 is MainPID "$first"
 

@@ -69,7 +69,7 @@ class S3Cluster(Cluster):
         return until(subject, checked, pause)
 
     def members(self, node=1):
-        return json.loads(call(self.binary, "cluster", "-o", "json", "--endpoint", self.admin[node]))["members"]
+        return json.loads(self.read(node, "cluster", "-o", "json"))["members"]
 
     def leader(self):
         """Returns the node that leads the shard."""

@@ -14,7 +14,7 @@ from checks import MIB
 from endpoints import S3Cluster, isolate, passes
 from nodes import NODES
 from ordinary import run_workload
-from processes import Failure, call
+from processes import Failure
 from recipes import PROXIES, proxy
 
 # At the lowest rate that a node accepts, so many bytes need 40 s.
@@ -35,7 +35,7 @@ class SlowCluster(S3Cluster):
         """Returns the nodes by their shards, once these are spread."""
 
         def shards_of(node):
-            status = json.loads(call(self.binary, "status", "-o", "json", "--endpoint", self.admin[node]))
+            status = json.loads(self.read(node, "status", "-o", "json"))
             return tuple(sorted(one["shard"] for one in status["shards"]))
 
         nodes = {shards_of(node): node for node in NODES}

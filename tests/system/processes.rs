@@ -130,18 +130,24 @@ pub fn is_ready(root: &Path, node: u64) -> bool {
 /// Returns the status of a node, which has to answer.
 #[track_caller]
 pub fn status_of(root: &Path, node: u64) -> serde_json::Value {
-    ask(&["status", "--endpoint", &admin(root, node)])
+    ask_at(root, node, &["status"])
 }
 
 /// Returns the status of a node, or null if it does not answer.
 pub fn status_or_null(root: &Path, node: u64) -> serde_json::Value {
-    let output = run(&["status", "--endpoint", &admin(root, node), "-o", "json"]);
+    let output = run_at(root, node, &["status", "-o", "json"]);
     if output.status.success() { json(&output) } else { serde_json::Value::Null }
 }
 
 /// Runs a command that asks a node or changes it, with the cluster's secret.
 pub fn run_at(root: &Path, node: u64, args: &[&str]) -> Output {
     run(&[args, &["--endpoint", &admin(root, node), "--secret-file", utf8(&root.join("secret"))]].concat())
+}
+
+/// Runs a command like `run_at`. It has to succeed, and its JSON output is returned.
+#[track_caller]
+pub fn ask_at(root: &Path, node: u64, args: &[&str]) -> serde_json::Value {
+    support::binary::reported(&run_at(root, node, &[args, &["-o", "json"]].concat()))
 }
 
 /// Returns a value of a node's configuration file.

@@ -32,7 +32,7 @@ pub fn same_token(one: &str, other: &str) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum TokenRight {
-    /// Permits to read the status and the content of segments.
+    /// Permits to read the status, the log, and the names, labels and digests of files. Permits to read no content.
     Read,
     /// Permits everything.
     Change,

@@ -43,7 +43,15 @@ fn each_host_runs_a_whole_node_that_status_reports_and_a_signal_stops() {
         let address = setting(&root, node, "admin");
         let mut told = None;
         until("the node is ready on its host", || {
-            let status = run(&["status", "--endpoint", &address, "-o", "json"]);
+            let status = run(&[
+                "status",
+                "--endpoint",
+                &address,
+                "--secret-file",
+                &format!("{text}/secret"),
+                "-o",
+                "json",
+            ]);
             told = status.status.success().then(|| json(&status));
             told.as_ref().is_some_and(|status| status["ready"] == true)
         });

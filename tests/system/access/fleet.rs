@@ -6,7 +6,7 @@ use std::process::Stdio;
 use crate::access::relay::{Recording, relay};
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::processes::{has_segment, reconfigure};
-use support::binary::{json, reported, ringway, run, utf8, write};
+use support::binary::{json, reported, ringway, run, utf8, write, write_private};
 
 pub const NODES: u64 = 3;
 /// Keys that name the certificates of a node, as a head for `start`.
@@ -73,6 +73,5 @@ pub fn replicate(fleet: &Fleet, path: &str, bytes: &[u8], more: &[&str]) {
 /// Writes a token for joins that is made from a secret, and returns its path.
 pub fn make_token(fleet: &Fleet, secret: &Path) -> PathBuf {
     let made = json(&run(&["cluster", "token", "-o", "json", "--secret-file", utf8(secret)]));
-    write(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
-    fleet.root.join("token")
+    write_private(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes())
 }

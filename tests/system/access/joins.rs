@@ -56,7 +56,6 @@ fn slow_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting
     running[4].kill();
     ports::until_free(listens[4]);
     running[4] = start_joining(4);
-    // The test's own commands send that token, so the roots tell when the nodes have been added.
     let is_added = |listen: &SocketAddr| {
         let root = fleet.root.join(listen.port().to_string());
         root.join("node.toml").exists() && !root.join("joining").exists()

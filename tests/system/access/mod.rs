@@ -10,4 +10,5 @@ mod markers;
 mod one_way;
 mod protocols;
 mod relay;
+mod rights;
 mod unused;

@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
 use crate::bad_input::tools::{cluster, terminated};
-use crate::processes::{Place, admin, ask, pids_of};
+use crate::processes::{Place, admin, pids_of, status_of};
 use support::binary::write;
 use support::wait::{PATIENCE, until_some};
 
@@ -63,7 +63,7 @@ fn slow_a_silent_client_a_huge_length_and_a_foreign_host_name_neither_block_nor_
         let silent: Vec<_> = (0..32).map(|_| held()).collect();
         let alive = heard(send(&place, &format!("GET /livez HTTP/1.1\r\nHost: {place}\r\n\r\n")));
         assert_eq!(alive.0, 200, "{}", alive.1);
-        let is_ready = ask(&["status", "--endpoint", &place])["ready"] == true;
+        let is_ready = status_of(root, 1)["ready"] == true;
         (is_ready && silent.iter().all(is_unanswered)).then_some(silent)
     });
 

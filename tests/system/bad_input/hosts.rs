@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use crate::bad_input::tools::Logged;
 use crate::disk::Disk;
-use crate::processes::{Place, admin, finish, same_on_every_node, status_of, up_command};
+use crate::processes::{Place, finish, run_at, same_on_every_node, status_of, up_command};
 use crate::pull::rig::Rig;
-use support::binary::{content, errors, json, pull, ringway, run, same, secret, serve, succeeded, write};
+use support::binary::{content, errors, json, pull, ringway, same, secret, serve, succeeded, write};
 use support::without::{Forbidden, REGISTER_BUFFERS, with_memlock};
 
 const MIB: usize = 1 << 20;
@@ -190,7 +190,7 @@ fn two_nodes(place: &Place, take_away: impl Fn(&mut Command)) -> Logged {
 
 /// Returns the text that `ringway status` prints for people.
 fn told(root: &Path, number: u64) -> String {
-    let output = run(&["status", "--endpoint", &admin(root, number)]);
+    let output = run_at(root, number, &["status"]);
     String::from_utf8(output.stdout).expect("text")
 }
 

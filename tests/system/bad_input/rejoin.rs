@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::bad_input::damage::stopped;
 use crate::bad_input::tools::Logged;
 use crate::processes::{
-    Place, admin, ask, config, finish, node_command, same_on_every_node, status_of, status_or_null, up,
+    Place, ask_at, config, finish, node_command, run_at, same_on_every_node, status_of, status_or_null, up,
 };
 use support::binary::{files, refused, reported, ringway, run, succeeded};
 use support::wait::until_or_tell;
@@ -44,7 +44,7 @@ fn damage(root: &Path, number: u64, kind: &str) -> PathBuf {
 /// Returns the status of each node and the last lines of its log.
 fn told(root: &Path) -> String {
     let of = |number| {
-        let status = run(&["status", "--endpoint", &admin(root, number), "-o", "json"]);
+        let status = run_at(root, number, &["status", "-o", "json"]);
         let log = fs::read_to_string(root.join(format!("log-{number}"))).unwrap_or_default();
         let last = log.lines().rev().take(30).collect::<Vec<_>>();
         let lines: Vec<_> = last.into_iter().rev().collect();
@@ -63,7 +63,7 @@ fn is_back(root: &Path, number: u64, incarnation: &str) -> bool {
         group["voters"].as_array().is_some_and(|voters| voters.len() == 3 && voters.contains(&number.into()))
     };
     let groups = status["groups"].as_array().cloned().unwrap_or_default();
-    let other = ask(&["members", "--endpoint", &admin(root, number % 3 + 1)]);
+    let other = ask_at(root, number % 3 + 1, &["members"]);
     status["ready"] == true
         && status["incarnation"] == incarnation
         && groups.len() == 2

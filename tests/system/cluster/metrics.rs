@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use crate::processes::{Cluster, Place, admin, ask};
+use crate::processes::{Cluster, Place, admin, status_of};
 use support::http::request;
 use support::wait::until_some;
 
@@ -201,8 +201,8 @@ fn slow_dashboard_and_alerts_query_only_metrics_that_nodes_serve() {
 
 /// Returns the metrics and the status of each node, if all are ready, no peer lags, and each group has one leader.
 /// A busy machine may hold an election at any time, which adds an entry between two answers.
-fn at_rest(nodes: &[String]) -> Option<(Vec<Answer>, Vec<serde_json::Value>)> {
-    let statuses = || nodes.iter().map(|node| ask(&["status", "--endpoint", node])).collect::<Vec<_>>();
+fn at_rest(root: &Path, nodes: &[String]) -> Option<(Vec<Answer>, Vec<serde_json::Value>)> {
+    let statuses = || (1..=3).map(|node| status_of(root, node)).collect::<Vec<_>>();
     let installed = |all: &[serde_json::Value]| -> Vec<_> {
         all.iter()
             .flat_map(|status| [0, 1].map(|shard| status["shards"][shard]["installed"].as_u64()))
@@ -228,7 +228,7 @@ fn the_metrics_of_a_node_agree_with_its_status_and_with_what_happened() {
     let (segments, bytes) =
         (report["segments"].as_f64().expect("32"), report["bytes"].as_f64().expect("64 MiB"));
     let nodes: Vec<String> = (1..=3).map(|node| admin(root, node)).collect();
-    let (all, statuses) = until_some("the cluster is at rest", || at_rest(&nodes));
+    let (all, statuses) = until_some("the cluster is at rest", || at_rest(root, &nodes));
     let sum =
         |name: &str, labels: &[(&str, &str)]| all.iter().map(|node| node.sum(name, labels)).sum::<f64>();
     for ((node, answer), status) in nodes.iter().zip(&all).zip(&statuses) {

@@ -12,7 +12,7 @@ use support::wait::until;
 
 /// Returns the address of node 3 that a node reports, if it answers.
 fn third_address(root: &Path, asked: u64) -> Option<String> {
-    let answer = run(&["members", "--endpoint", &admin(root, asked), "-o", "json"]);
+    let answer = crate::processes::run_at(root, asked, &["members", "-o", "json"]);
     let members = answer.status.success().then(|| json(&answer))?;
     Some(members["members"][2]["address"].as_str()?.to_owned())
 }
@@ -44,7 +44,7 @@ fn slow_a_member_with_another_address_is_found_and_a_lost_one_is_named() {
     nodes[1].kill();
     until("a node alone is not ready", || !is_ready(root, 1));
     exited(&run(&["status", "--check", "--endpoint", &admin(root, 1)]), 8);
-    succeeded(&run(&["status", "--endpoint", &admin(root, 1)]));
+    succeeded(&crate::processes::run_at(root, 1, &["status"]));
 }
 
 #[cfg(feature = "all-tests")]

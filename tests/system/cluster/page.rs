@@ -64,9 +64,17 @@ fn long_five_nodes_with_three_copies_are_shown_at_rest_with_one_down_and_during_
     let (healthy, whole) = (("The cluster is healthy</h1>", 1), (">3 of 3 nodes<", 2));
     let at_rest =
         [healthy, whole, (">complete<", 6), (">L</b></div>", 2), ("<td>none<", 5), (">64.0 MiB<", 1)];
-    shows(&admin(&fleet.root, other), &at_rest);
+    shows(&admin(&fleet.root, other), &[healthy, ("#token=TOKEN", 1), (">complete<", 0)]);
+    let token = support::binary::run(&[
+        "token",
+        "--read-only",
+        "--secret-file",
+        support::binary::utf8(&fleet.secret),
+    ]);
+    let fragment = format!("/#token={}", support::binary::printed(&token).trim());
+    shows(&(admin(&fleet.root, other) + &fragment), &at_rest);
 
-    let at = admin(&fleet.root, nodes[0]);
+    let at = admin(&fleet.root, nodes[0]) + &fragment;
     fleet.kill(other);
     let event = format!("node {other} has stopped answering");
     shows(&at, &[("The cluster is degraded</h1>", 1), (">2 of 3 nodes<", 1), (">down<", 1), (&event, 1)]);

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Output;
 
 use crate::processes::{
-    Place, admin, ask, config, import_one_shard, is_ready, node, run_at, segments, segments_of, setting,
-    start, status_of,
+    Place, ask_at, config, import_one_shard, is_ready, node, run_at, segments, segments_of, setting, start,
+    status_of,
 };
 use crate::s3::store::Store;
 use support::binary::{
@@ -22,7 +22,7 @@ fn register(root: &Path, node: u64, path: &str) {
 
 /// Returns the paths in a node's manifest of shard 0.
 fn manifest(root: &Path, node: u64) -> Vec<String> {
-    let listed = ask(&["segments", "--endpoint", &admin(root, node)]);
+    let listed = ask_at(root, node, &["segments"]);
     let segments = listed["segments"].as_array().expect("a list");
     segments.iter().map(|segment| segment["path"].as_str().expect("a path").to_owned()).collect()
 }

@@ -19,8 +19,8 @@ use support::wait::{until, until_or_tell};
 /// Flags of the checks, in the order of `codes`.
 const CHECKS: [&str; 4] = ["--check", "--check-at=notice", "--check-at=degraded", "--check-at=critical"];
 
-fn codes(command: &str, endpoint: &str) -> [i32; 4] {
-    CHECKS.map(|flag| run(&[command, flag, "--endpoint", endpoint]).status.code().expect("it exits"))
+fn codes(command: &str, node: &[&str]) -> [i32; 4] {
+    CHECKS.map(|flag| run(&[&[command, flag], node].concat()).status.code().expect("it exits"))
 }
 
 /// Returns each cause as its severity, its kind, and the kinds of its consequences.
@@ -50,7 +50,7 @@ fn one_cause(fleet: &Asked, words: &[&str]) -> Value {
 fn the_severity_of_a_members_problem_reaches_the_verdict_and_the_checks() {
     let mixed = Mixed::start();
     let reporter = mixed.embedded.problem_reporter();
-    let seen = || json(&run(&["cluster", "--check", "-o", "json", "--endpoint", &mixed.admin]));
+    let seen = || json(&mixed.run(&["cluster", "--check", "-o", "json"]));
     mixed.answer_figures(|| json!({}));
     until("the cluster is healthy", || {
         run(&["cluster", "--check", "--endpoint", &mixed.admin]).status.success()
@@ -70,7 +70,9 @@ fn the_severity_of_a_members_problem_reaches_the_verdict_and_the_checks() {
             verdict["state"] == state && verdict["severity"] == severity.name()
         };
         until_or_tell(&format!("{kind} {severity}"), is_judged, || seen()["verdict"].to_string());
-        until(&format!("{kind} {severity}: {expected:?}"), || codes("cluster", &mixed.admin) == expected);
+        until(&format!("{kind} {severity}: {expected:?}"), || {
+            codes("cluster", &["--endpoint", &mixed.admin]) == expected
+        });
     }
 }
 
@@ -83,7 +85,7 @@ fn a_clock_that_differs_by_minutes_is_a_warning() {
         mixed.answer_figures(move || json!({"clock": now().saturating_add_signed(ahead)}));
         let mut text = String::new();
         until("the cluster is healthy", || {
-            let checked = run(&["cluster", "--check", "--endpoint", &mixed.admin]);
+            let checked = mixed.run(&["cluster", "--check"]);
             text = printed(&checked);
             checked.status.success()
         });
@@ -100,7 +102,8 @@ fn a_clock_that_differs_by_minutes_is_a_warning() {
 fn a_status_is_checked_by_severity_and_finds_its_node_by_the_configuration() {
     let fleet = placed(1, 1, 1);
     let (file, endpoint) = (fleet.config(1), crate::processes::admin(&fleet.root, 1));
-    assert_eq!(codes("status", &endpoint), [0; 4]);
+    let node = ["--endpoint", &endpoint, "--secret-file", support::binary::utf8(&fleet.secret)];
+    assert_eq!(codes("status", &node), [0; 4]);
     let sound = fs::read_to_string(&file).expect("there");
     fs::write(&file, format!("admin_read_token = true\n{sound}")).expect("written");
     assert!(fleet.run(1, &["reload"]).status.success());
@@ -110,7 +113,7 @@ fn a_status_is_checked_by_severity_and_finds_its_node_by_the_configuration() {
     for (text, expected) in [(restart, [0, 8, 0, 0]), (format!("no such line\n{sound}"), [0, 8, 8, 0])] {
         fs::write(&file, text).expect("written");
         let _may_fail = fleet.run(1, &["reload"]);
-        assert_eq!(codes("status", &endpoint), expected);
+        assert_eq!(codes("status", &node), expected);
     }
 }
 

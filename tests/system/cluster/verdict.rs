@@ -36,7 +36,8 @@ pub fn placed(nodes: u8, shards: u32, copies: usize) -> Fleet {
 pub struct Mixed {
     pub admin: String,
     pub embedded: Engine,
-    _rest: (Running, TestCluster, tempfile::TempDir),
+    _rest: (Running, TestCluster),
+    dir: tempfile::TempDir,
 }
 
 impl Mixed {
@@ -52,7 +53,14 @@ impl Mixed {
         let (embedded, mut command) = (nodes.open(2).clone(), ringway());
         command.args(["node", "-q", "--bootstrap", "--config", "node.toml"]).current_dir(&dir);
         let node = Running::start(command);
-        Self { admin: admin.to_string(), embedded, _rest: (node, nodes, dir) }
+        Self { admin: admin.to_string(), embedded, _rest: (node, nodes), dir }
+    }
+
+    /// Runs a command against the program's node, with the secret.
+    pub fn run(&self, args: &[&str]) -> Output {
+        let mut command = ringway();
+        command.args(args).args(["--endpoint", &self.admin, "--secret-file"]);
+        command.arg(self.dir.path().join("secret")).output().expect("it runs")
     }
 
     /// Lets node 2 tell the figures of a ready node of an earlier release, and these further fields.
@@ -191,8 +199,9 @@ fn a_version_without_placement_has_every_shard_on_every_member() {
 /// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
 #[test]
 fn only_older_and_embedded_members_need_not_report_their_readiness() {
-    let Mixed { embedded, admin, .. } = &Mixed::start();
-    let check = || said(run(&["cluster", "--check", "--endpoint", admin])).1;
+    let mixed = Mixed::start();
+    let embedded = &mixed.embedded;
+    let check = || said(mixed.run(&["cluster", "--check"])).1;
     let (excused, failed) = (["or is embedded", "1 of 1 have all"], ["is unknown: busy", "0 of 1 have all"]);
     for (code, words) in [(None, excused), (Some(503_u16), failed), (Some(404), excused)] {
         let is_told = || {

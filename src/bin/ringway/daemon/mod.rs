@@ -37,7 +37,7 @@ pub(crate) mod units;
 pub(crate) mod watch;
 
 pub(crate) use address::{Address, AddressError, local_address};
-pub(crate) use admin::access::{AdminAccess, AdminRules, ReloadReport};
+pub(crate) use admin::access::{AdminAccess, AdminRules, EndedBody, ReloadReport, time_proof};
 pub(crate) use admin::change::{ChangeBody, ChangeReport, FileFacts};
 pub(crate) use admin::content::{ChunksBody, ChunksReport, ContentBody};
 pub(crate) use admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};

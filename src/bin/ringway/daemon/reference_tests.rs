@@ -230,6 +230,7 @@ fn the_page_has_every_field_of_answers() {
         .chain(under("POST /v1/trash/restore", fields_of::<TrashRestored>()))
         .chain(under("POST /v1/trash/empty", fields_of::<TrashStatus>()))
         .chain(under("every failure", fields_of::<ErrorBody>()))
+        .chain(under("GET /v1/verdict", fields_of::<super::overview::VerdictWord>()))
         .chain(under("GET /v1/log", fields_of::<LogReport>()))
         .chain(under("GET /v1/segments", fields_of::<SegmentPage>()))
         .chain(

@@ -28,6 +28,14 @@ pub fn write(dir: &Path, path: &str, bytes: &[u8]) {
     File::create(&path).and_then(|mut file| file.write_all(bytes)).expect("written");
 }
 
+/// Writes a file that only its owner may read, as one with a token has to be. Returns its path.
+pub fn write_private(dir: &Path, path: &str, bytes: &[u8]) -> std::path::PathBuf {
+    write(dir, path, bytes);
+    let private = PermissionsExt::from_mode(0o600);
+    fs::set_permissions(dir.join(path), private).expect("ours");
+    dir.join(path)
+}
+
 /// Opens a file for appending, and creates it if it is missing.
 pub fn appending(path: impl AsRef<Path>) -> File {
     File::options().create(true).append(true).open(path).expect("made")

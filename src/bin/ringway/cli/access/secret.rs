@@ -21,7 +21,7 @@ use crate::daemon::{home, text};
 /// Largest file with secrets, keys or certificates. The bundle of all public authorities has less than 1 MiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Beginning of a token of `ringway token`.
-const TOKEN_START: &str = "ringway.";
+pub(crate) const TOKEN_START: &str = "ringway.";
 
 /// `ringway secret`.
 #[derive(Subcommand, Debug)]

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::credentials::now;
 use super::secret;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::output::{Output, print};
+use crate::cli::process::output::{Output, make_private, print};
 use crate::daemon::units::{DAY, Unit};
 
 /// `ringway token`.
@@ -19,7 +19,7 @@ pub(crate) struct Token {
     /// File with the cluster's secret.
     #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     secret_file: PathBuf,
-    /// Permit only to read.
+    /// Permit only to read the status and the names of files, and no content.
     #[arg(long)]
     read_only: bool,
     /// Days after which the token ends; without this option, it ends with the secret. Also with a unit, as in 12h.
@@ -50,6 +50,7 @@ pub(crate) fn make_token(args: &Token, output: Output) -> Result<(), Failure> {
     let right = if args.read_only { TokenRight::Read } else { TokenRight::Change };
     let ends_at = args.days.map(|time| now() + time.as_secs());
     let made = Made { token: limited_token(&token, right, ends_at) };
+    make_private()?;
     print(output, &made, |out| writeln!(out, "{}", made.token))
 }
 
@@ -57,5 +58,6 @@ pub(crate) fn new_token(args: &ClusterToken, output: Output) -> Result<(), Failu
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(Failure::failed)?;
     let token = JoinToken::new(&secret::read(&args.secret_file)?, now.as_secs() + u64::from(args.valid));
     let token = token.map_err(|error| Failure::new(Exit::Config, error))?.to_text();
+    make_private()?;
     print(output, &Made { token: token.clone() }, |out| writeln!(out, "{token}"))
 }

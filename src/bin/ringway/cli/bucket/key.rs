@@ -9,7 +9,7 @@ use crate::cli::client::args::{ReadArgs, WriteArgs};
 use crate::cli::client::endpoint::{again, cluster_client, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
-use crate::cli::process::output::{Output, list as numbers, print, shell_word, shown};
+use crate::cli::process::output::{Output, list as numbers, make_private, print, shell_word, shown};
 use crate::daemon::keys::{KeyBody, KeyChanged, KeyList, KeyRow};
 
 /// Commands about access keys.
@@ -68,6 +68,7 @@ pub(crate) fn run(command: KeyCommand, output: Output) -> Result<(), Failure> {
 fn add(args: &AddKey, output: Output) -> Result<(), Failure> {
     let buckets = Some(args.bucket.clone()).filter(|buckets| !buckets.is_empty());
     let body = KeyBody { id: args.id.trim().to_owned(), remove: false, read_only: args.read_only, buckets };
+    make_private()?;
     let added = change(&args.node, &body)?;
     print(output, &added, |out| {
         writeln!(out, "export AWS_ACCESS_KEY_ID={}", shell_word(added.id.as_ref()))?;

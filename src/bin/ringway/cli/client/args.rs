@@ -63,7 +63,7 @@ pub(crate) struct WriteArgs {
 pub(crate) struct ReadArgs {
     #[command(flatten)]
     pub(crate) endpoint: EndpointArgs,
-    /// File with the cluster's secret or a token, for a node that asks for it.
+    /// File with the cluster's secret or a token. Without it, only `--check` answers, in one word.
     #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     pub(crate) secret_file: Option<PathBuf>,
     /// Time limit of the whole command, such as 3 or 500ms. Without it, a frozen node is given up after 8 s.

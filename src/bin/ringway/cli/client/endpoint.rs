@@ -5,10 +5,10 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{io, thread};
 
-use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind};
+use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind, TokenRight};
 use rustls::crypto::ring;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,12 +17,14 @@ use ureq::{Agent, RequestBuilder};
 
 use super::address::AdminAddress;
 use super::args::{EndpointArgs, ReadArgs, WriteArgs};
+use super::bearer::{Bearer, Refusal};
 use super::choice::{Wanted, choose};
 use super::silence::{GivenUp, watched};
 use crate::cli::access::credentials::read_public;
 use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::limit;
+use crate::daemon::clock::since_epoch;
 use crate::daemon::{
     ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, local_address,
 };
@@ -66,6 +68,14 @@ const QUESTIONS: [&str; 11] = [
 /// Answer without content.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Done {}
+
+/// Answer of any status.
+struct Reply {
+    status: u16,
+    /// Header `Date`, in seconds since 1970.
+    date: Option<u64>,
+    content: Vec<u8>,
+}
 
 /// Reason why a request failed.
 #[derive(Debug)]
@@ -143,8 +153,7 @@ pub(crate) struct Endpoint {
     /// URL without a path.
     address: String,
     agent: Agent,
-    /// Token that every request carries.
-    token: Option<String>,
+    bearer: Option<Bearer>,
     /// Time to wait for an answer to begin, and then for each further part of it.
     timeout: Duration,
     /// Silence after which the node counts as frozen.
@@ -187,7 +196,7 @@ impl Endpoint {
         let address = format!("{}://{host}", if authority.is_some() { "https" } else { "http" });
         let agent = agent(authority)?;
         let silence = limit::silence();
-        Ok(Self { address, agent, token: None, timeout, silence, frozen: Arc::default() })
+        Ok(Self { address, agent, bearer: None, timeout, silence, frozen: Arc::default() })
     }
 
     /// Returns the client of the node with this configuration.
@@ -199,9 +208,13 @@ impl Endpoint {
         Self::of_host(&address.to_string(), tls.map(|tls| tls.authority.as_path()), REQUEST_TIMEOUT)
     }
 
-    /// Lets every request carry a token.
+    /// Lets every request carry a token. The cluster's own token is replaced by one that ends.
     pub(crate) fn with_token(self, token: &str) -> Self {
-        Self { token: Some(token.to_owned()), ..self }
+        Self { bearer: Some(Bearer::new(token)), ..self }
+    }
+
+    pub(crate) fn has_token(&self) -> bool {
+        self.bearer.is_some()
     }
 
     /// Returns a client of the same node that waits for each answer up to `timeout`.
@@ -209,20 +222,53 @@ impl Endpoint {
         Self { timeout, ..self.clone() }
     }
 
-    fn request<B>(&self, method: fn(&Agent, String) -> RequestBuilder<B>, path: &str) -> RequestBuilder<B> {
+    fn request<B>(
+        &self,
+        method: fn(&Agent, String) -> RequestBuilder<B>,
+        path: &str,
+        token: Option<&str>,
+    ) -> RequestBuilder<B> {
         let request = method(&self.agent, format!("{}{path}", self.address));
         // A given limit replaces the command's own times.
         let time = Some(if limit::end().is_some() { limit::silence() + BODY_TIME } else { self.timeout });
         let config = request.config().timeout_resolve(time).timeout_connect(time).timeout_recv_response(time);
         let request = config.timeout_per_read(time).timeout_per_write(time).build();
-        match &self.token {
+        match token {
             Some(token) => request.header("Authorization", format!("Bearer {token}")),
             None => request,
         }
     }
 
-    /// Sends a request, and returns the status and the content of its answer.
-    fn exchange(&self, path: &str, body: Option<Vec<u8>>) -> Result<(u16, Vec<u8>), RequestError> {
+    /// Sends a request with a new token. If that has ended by the node's clock, sends it once more. A node refuses a
+    /// token before it does anything, so a change may be repeated too.
+    fn ask(&self, path: &str, body: Option<Vec<u8>>) -> Result<Reply, RequestError> {
+        let Some(bearer) = &self.bearer else { return self.exchange(path, body, None) };
+        let right = if body.is_some() { TokenRight::Change } else { TokenRight::Read };
+        let made_at = since_epoch().as_secs();
+        let token = bearer.token(right, made_at);
+        let reply = self.exchange(path, body.clone(), Some(token.clone()))?;
+        if reply.status != 401 {
+            return Ok(reply);
+        }
+        match bearer.later_time(&Refusal {
+            token: &token,
+            made_at,
+            date: reply.date,
+            content: &reply.content,
+        }) {
+            Ok(Some(time)) => self.exchange(path, body, Some(bearer.token(right, time))),
+            Ok(None) => Ok(reply),
+            Err(why) => Err(RequestError { status: Some(reply.status), ..self.failed(why) }),
+        }
+    }
+
+    /// Sends a request, and returns its answer.
+    fn exchange(
+        &self,
+        path: &str,
+        body: Option<Vec<u8>>,
+        token: Option<String>,
+    ) -> Result<Reply, RequestError> {
         let frozen = || self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
         let is_change = body.is_some() && !QUESTIONS.contains(&path);
         let doubt = if is_change { "; a change that was sent may still happen" } else { "" };
@@ -241,16 +287,18 @@ impl Endpoint {
         let path = path.to_owned();
         let request = move || {
             let mut answer = match body {
-                None => asking.request(Agent::get, &path).call(),
-                Some(body) => {
-                    asking.request(Agent::post, &path).content_type("application/json").send(&body[..])
-                }
+                None => asking.request(Agent::get, &path, token.as_deref()).call(),
+                Some(body) => asking
+                    .request(Agent::post, &path, token.as_deref())
+                    .content_type("application/json")
+                    .send(&body[..]),
             }?;
             // A buffer that grows would be copied, and would get new pages from the kernel each time.
             let announced = answer.body().content_length().unwrap_or(0).min(ANSWER_BYTES_MAX);
             let mut content = Vec::with_capacity(announced as usize);
             answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).reader().read_to_end(&mut content)?;
-            Ok((answer.status().as_u16(), content))
+            let date = answer.headers().get("Date").and_then(|date| seconds_of(date.to_str().ok()?));
+            Ok(Reply { status: answer.status().as_u16(), date, content })
         };
         // A node that stops closes its listener first, and then answers the requests that it has.
         let probe = move || probing.probe().map_or_else(|error| is_refused(&error), |_| true);
@@ -267,9 +315,9 @@ impl Endpoint {
 
     /// Returns the content of a successful answer.
     fn content(&self, path: &str, body: Option<Vec<u8>>) -> Result<Vec<u8>, RequestError> {
-        match self.exchange(path, body)? {
-            (200, content) => Ok(content),
-            (status, content) => {
+        match self.ask(path, body)? {
+            Reply { status: 200, content, .. } => Ok(content),
+            Reply { status, content, .. } => {
                 let ErrorBody { error } = self.document(status, &content)?;
                 Err(RequestError { status: Some(status), message: error, is_given_up: false })
             }
@@ -288,7 +336,7 @@ impl Endpoint {
     }
 
     /// Returns whether the node is ready.
-    pub(super) fn is_ready(&self) -> Result<bool, RequestError> {
+    pub(crate) fn is_ready(&self) -> Result<bool, RequestError> {
         self.probe().map(|status| status == 200).map_err(|error| self.unreachable(&error))
     }
 
@@ -391,15 +439,15 @@ pub(crate) fn client_within(args: &EndpointArgs, timeout: Duration) -> Result<En
 
 /// Returns the client of a node that is only read. Of a list, it takes the first node that answers.
 pub(crate) fn read_client(args: &ReadArgs) -> Result<Endpoint, Failure> {
-    let token = args.secret_file.as_deref().map(read_token).transpose()?;
+    let bearer = args.secret_file.as_deref().map(read_token).transpose()?.as_deref().map(Bearer::new);
     let timeout = REQUEST_TIMEOUT + args.timeout.unwrap_or_default();
-    Ok(Endpoint { token, ..choose(&args.endpoint, Wanted::Answering, timeout)? })
+    Ok(Endpoint { bearer, ..choose(&args.endpoint, Wanted::Answering, timeout)? })
 }
 
 /// Returns the client for a request that any node can answer. Of a list, it prefers the first node that is ready.
 pub(crate) fn cluster_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
-    let token = Some(read_token(&args.secret_file)?);
-    Ok(Endpoint { token, ..choose(&args.endpoint, Wanted::Ready, REQUEST_TIMEOUT)? })
+    let bearer = Some(Bearer::new(&read_token(&args.secret_file)?));
+    Ok(Endpoint { bearer, ..choose(&args.endpoint, Wanted::Ready, REQUEST_TIMEOUT)? })
 }
 
 /// Returns the client of the one node that a command changes. A list is refused.
@@ -408,8 +456,13 @@ pub(crate) fn write_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
 }
 
 pub(crate) fn write_client_within(args: &WriteArgs, timeout: Duration) -> Result<Endpoint, Failure> {
-    let token = Some(read_token(&args.secret_file)?);
-    Ok(Endpoint { token, ..client_within(&args.endpoint, timeout)? })
+    let bearer = Some(Bearer::new(&read_token(&args.secret_file)?));
+    Ok(Endpoint { bearer, ..client_within(&args.endpoint, timeout)? })
+}
+
+/// Returns a date of HTTP in seconds since 1970.
+fn seconds_of(date: &str) -> Option<u64> {
+    Some(httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
 fn is_refused(error: &ureq::Error) -> bool {

@@ -1,10 +1,11 @@
 //! Requests to the admin endpoint of a running node.
 //!
 //! `args` and `address` name the node, and `choice` picks one of a list. `endpoint` is the client, whose requests
-//! `silence` ends if the node is frozen or the command's time limit has passed.
+//! `silence` ends if the node is frozen or the command's time limit has passed. `bearer` gives each request its token.
 
 pub(super) mod address;
 pub(super) mod args;
+pub(super) mod bearer;
 mod choice;
 pub(super) mod each_shard;
 pub(super) mod endpoint;

@@ -9,13 +9,14 @@ use ringway::engine::{
     ClusterMember, ClusterReport, LeaseStatus, NodeStatus, PlacedReplica, PlacedShard, PlacementReport,
 };
 use ringway::status::Severity;
+use serde::Serialize;
 
 use crate::cli::client::args::ReadArgs;
 use crate::cli::client::endpoint::{Endpoint, RequestError, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, print};
-use crate::daemon::overview::{Cause, Finding, Grade, NodeRow, Overview, Verdict, age, numbers};
+use crate::daemon::overview::{Cause, Finding, Grade, NodeRow, Overview, Verdict, VerdictWord, age, numbers};
 
 /// Interval between two looks with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,6 +38,12 @@ const COLUMNS: [(&str, &str); 9] = [
 /// Cell without a value.
 const NONE: &str = "-";
 
+/// Part of the overview that needs no token.
+#[derive(Serialize)]
+struct WithoutToken {
+    verdict: VerdictWord,
+}
+
 /// Returns the parser of `--check-at`.
 pub(crate) fn severity() -> impl TypedValueParser<Value = Severity> {
     PossibleValuesParser::new(Severity::ALL.map(Severity::name)).map(|name| Severity::named(&name))
@@ -53,9 +60,21 @@ pub(crate) fn label(severity: Severity) -> &'static str {
 
 /// Prints the verdict. Fails if it has at least this severity, and without one unless the cluster is healthy.
 pub(super) fn check(node: &ReadArgs, output: Output, least: Option<Severity>) -> Result<(), Failure> {
-    let overview = overview(&read_client(node)?)?;
-    print(output, &overview, |out| write_verdict(out, &overview))?;
-    let Verdict { state, severity, .. } = overview.verdict;
+    let endpoint = read_client(node)?;
+    let VerdictWord { state, severity } = match overview(&endpoint) {
+        Err(error) if error.is_unauthorized() && !endpoint.has_token() => {
+            let verdict: VerdictWord = endpoint.get("/v1/verdict")?;
+            print(output, &WithoutToken { verdict }, |out| {
+                writeln!(out, "{}: the details need --secret-file", headline(verdict))
+            })?;
+            verdict
+        }
+        answer => {
+            let overview = answer?;
+            print(output, &overview, |out| write_verdict(out, &overview))?;
+            overview.verdict.word()
+        }
+    };
     let why = match severity {
         _ if least.map_or(state == Grade::Healthy, |least| severity < Some(least)) => return Ok(()),
         Some(Severity::Notice) => "the cluster has notices; `--check-at degraded` ignores them".to_owned(),
@@ -98,13 +117,18 @@ fn on_all_members(status: &NodeStatus, cluster: &ClusterReport) -> PlacementRepo
     placement
 }
 
+/// Returns the word with which a verdict begins for people.
+fn headline(verdict: VerdictWord) -> String {
+    match (verdict.state, verdict.severity) {
+        (Grade::Degraded, Some(Severity::Notice)) => "notices only".to_owned(),
+        (Grade::Healthy | Grade::Degraded | Grade::Critical, _) => verdict.state.to_string(),
+    }
+}
+
 /// Writes the verdict with its causes, notes and warnings.
 fn write_verdict(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
-    let Verdict { state, severity, summary, causes, notes, .. } = &overview.verdict;
-    match (state, severity) {
-        (Grade::Degraded, Some(Severity::Notice)) => writeln!(out, "notices only: {summary}")?,
-        (Grade::Healthy | Grade::Degraded | Grade::Critical, _) => writeln!(out, "{state}: {summary}")?,
-    }
+    let Verdict { summary, causes, notes, .. } = &overview.verdict;
+    writeln!(out, "{}: {summary}", headline(overview.verdict.word()))?;
     for Cause { cause, consequences } in causes {
         write_finding(out, cause.severity.map_or("problem", label), cause)?;
         consequences.iter().try_for_each(|one| write_finding(out, "  as a result", one))?;

@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use ringway::engine::{Engine, MemberStatus, NoAnswer, TokenRight, limited_token};
+use ringway::engine::{Engine, MemberStatus, NoAnswer};
 
 use crate::cli::client::args::EndpointArgs;
+use crate::cli::client::bearer::TOKEN_TIME;
 use crate::cli::client::endpoint::{Done, client_within};
 use crate::cli::process::exit::Failure;
 use crate::daemon::clock::since_epoch;
@@ -23,13 +24,11 @@ const SETTLED_AFTER: Duration = Duration::from_millis(COMMIT_MILLIS + 2000);
 const JOINS_WITHIN: Duration = Duration::from_secs(600);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_millis(500);
-/// Time for which the token of one request is valid. The clock of the seed may be ahead by as much.
-const TOKEN_TIME: Duration = Duration::from_secs(300);
 
 /// Node that asks to become a member.
 pub(super) struct Applicant {
     pub(super) seeds: Vec<EndpointArgs>,
-    /// Tokens of the current secret and of the previous one. They never end, so they are never sent.
+    /// Tokens of the current secret and of the previous one.
     pub(super) admin_tokens: Vec<String>,
     pub(super) number: u64,
     pub(super) address: SocketAddr,
@@ -108,17 +107,14 @@ impl Applicant {
     }
 
     /// Returns each seed with each token. A seed may have only one of the secrets.
-    fn ways(&self, right: TokenRight) -> impl Iterator<Item = (&EndpointArgs, String)> {
-        let token = move |admin: &String| limited_token(admin, right, Some(soon()));
-        self.seeds
-            .iter()
-            .flat_map(move |seed| self.admin_tokens.iter().map(move |admin| (seed, token(admin))))
+    fn ways(&self) -> impl Iterator<Item = (&EndpointArgs, &String)> {
+        self.seeds.iter().flat_map(|seed| self.admin_tokens.iter().map(move |token| (seed, token)))
     }
 
     /// Returns the member with this node's number, if a seed knows one.
     fn member(&self) -> Option<MemberStatus> {
-        self.ways(TokenRight::Read).find_map(|(seed, token)| {
-            let seed = client_within(seed, ANSWER_TIME).ok()?.with_token(&token);
+        self.ways().find_map(|(seed, token)| {
+            let seed = client_within(seed, ANSWER_TIME).ok()?.with_token(token);
             let report: MembersReport = seed.get("/v1/members").ok()?;
             report.members.into_iter().find(|member| member.node == self.number)
         })
@@ -129,9 +125,9 @@ impl Applicant {
         let address = self.address;
         let body = MemberBody::Add { node, address, role: MemberRole::Voter, timeout_millis: COMMIT_MILLIS };
         let mut why = String::new();
-        for (seed, token) in self.ways(TokenRight::Change) {
+        for (seed, token) in self.ways() {
             match client_within(seed, ANSWER_TIME)
-                .map(|seed| seed.with_token(&token).post::<Done>("/v1/members", &body))
+                .map(|seed| seed.with_token(token).post::<Done>("/v1/members", &body))
             {
                 Ok(Ok(Done {})) => return Ok(()),
                 Ok(Err(error)) if error.is_unauthorized() && !why.is_empty() => {}

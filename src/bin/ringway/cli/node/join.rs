@@ -19,7 +19,7 @@ use super::join_s3::{self, Newcomer};
 use super::lifecycle::{self, Node};
 use super::start;
 use crate::cli::access::credentials;
-use crate::cli::access::secret::write_private;
+use crate::cli::access::secret::{read_private, write_private};
 use crate::cli::client::address::AdminAddress;
 use crate::cli::client::args::EndpointArgs;
 use crate::cli::client::endpoint::client_within;
@@ -44,7 +44,7 @@ pub(crate) struct Join {
     /// File with the authority of the members' certificates, for admin addresses with TLS.
     #[arg(long)]
     authority_file: Option<PathBuf>,
-    /// File with a token of `ringway cluster token`. Only the first start needs it.
+    /// File with a token of `ringway cluster token`. Only its owner may read it, and only the first start needs it.
     #[arg(long)]
     token_file: PathBuf,
     /// Directory of the new node's files. Its configuration is written there.
@@ -149,7 +149,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     let seeds = seeds(args);
     let undecided = args.root.join(UNDECIDED);
     let is_again = undecided.exists();
-    let given = credentials::read_public(&args.token_file).and_then(|bytes| {
+    let given = read_private("token", &args.token_file).and_then(|bytes| {
         let token = JoinToken::parse(&String::from_utf8_lossy(&bytes));
         token.map_err(|error| Failure::new(Exit::Config, error).at(args.token_file.display()))
     });
@@ -271,9 +271,9 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<Invited, Fail
     Err(last)
 }
 
-/// Returns whether a seed asks for a token before it answers a request that only reads.
+/// Returns whether a seed asks for a token before it tells its metrics.
 fn guards_reads(seed: &EndpointArgs) -> bool {
-    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
+    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.text("/metrics"));
     answer.is_ok_and(|answer| answer.is_err_and(|error| error.is_unauthorized()))
 }
 

@@ -1,13 +1,14 @@
 //! `ringway status`: the state of one running node.
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use ringway::engine::{
     ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, ShardHealth, ShardStatus,
 };
 use ringway::status::Severity;
+use serde::Serialize;
 
 use crate::cli::access::secret::read_token;
 use crate::cli::client::args::ReadArgs;
@@ -20,7 +21,7 @@ use crate::cli::files::trash::write_trash;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::{self, StatusReport};
+use crate::daemon::{self, Loaded, StatusReport};
 
 /// `ringway status`.
 #[derive(Args, Debug)]
@@ -39,11 +40,26 @@ pub(crate) struct Status {
     check_at: Option<Severity>,
 }
 
+/// Part of the status that needs no token.
+#[derive(Serialize)]
+struct Readiness {
+    ready: bool,
+}
+
 /// Prints the status of a node, with the details of its cores and connections if `all` is set.
 pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failure> {
-    let report: StatusReport = match &args.config {
-        Some(config) => status_of(config)?,
-        None => read_client(&args.node)?.get("/v1/status")?,
+    let loaded = args.config.as_deref().map(daemon::load).transpose()?;
+    let node = loaded.as_ref().map_or_else(|| read_client(&args.node), Endpoint::of_node)?;
+    let answer = match &loaded {
+        Some(loaded) => status_of(&node, loaded),
+        None => node.get("/v1/status").map_err(Failure::from),
+    };
+    let needs_word_only = args.check && args.check_at.is_none() && !node.has_token();
+    let report: StatusReport = match answer {
+        Err(failure) if needs_word_only && matches!(failure.exit, Exit::Auth | Exit::Config) => {
+            return check_without_token(&node, output);
+        }
+        answer => answer?,
     };
     print(output, &report, |out| write_status(out, &report, all))?;
     let counts = |severity: Severity| args.check_at.is_some_and(|least| severity >= least);
@@ -56,16 +72,23 @@ pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failur
     }
 }
 
-/// Asks the node with this configuration. Only a node that demands a token needs its secret to be readable.
-fn status_of(config: &Path) -> Result<StatusReport, Failure> {
-    let loaded = daemon::load(config)?;
-    let node = Endpoint::of_node(&loaded)?;
-    match node.get("/v1/status") {
-        Err(error) if error.is_unauthorized() => {
-            Ok(node.with_token(&read_token(&loaded.secret_file)?).get("/v1/status")?)
-        }
-        answer => Ok(answer?),
+/// Asks the node with this configuration. Before its reload, the node may know only the previous secret.
+fn status_of(node: &Endpoint, loaded: &Loaded) -> Result<StatusReport, Failure> {
+    let request = |token: String| node.clone().with_token(&token).get("/v1/status");
+    match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
+        (Err(error), Some(previous)) if error.is_unauthorized() => Ok(request(read_token(previous)?)?),
+        (answer, _) => Ok(answer?),
     }
+}
+
+/// Prints whether the node is ready, and fails if it is not.
+fn check_without_token(node: &Endpoint, output: Output) -> Result<(), Failure> {
+    let ready = node.is_ready()?;
+    print(output, &Readiness { ready }, |out| {
+        writeln!(out, "{}", if ready { "ready" } else { "not ready" })
+    })?;
+    let why = "the node is not ready; with the secret or a token, the command tells why";
+    if ready { Ok(()) } else { Err(Failure::new(Exit::NotReady, why)) }
 }
 
 fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Result<()> {

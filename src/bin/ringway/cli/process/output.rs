@@ -1,6 +1,9 @@
 //! Standard output: text for people, or one JSON document with a `version` field.
 
+use std::fs::{File, Permissions};
 use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
@@ -32,6 +35,25 @@ pub(crate) fn print<T: Serialize>(
     text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), Failure> {
     write(|out| render(out, output, body, text))
+}
+
+/// Closes standard output to other users if it is a file. A command calls this before it makes or prints a secret,
+/// because a shell creates the file of `>FILE` for all to read.
+pub(crate) fn make_private() -> Result<(), Failure> {
+    let close = || {
+        let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let facts = file.metadata()?;
+        if facts.is_file() && facts.permissions().mode() & 0o077 != 0 {
+            file.set_permissions(Permissions::from_mode(0o600))?;
+        }
+        io::Result::Ok(())
+    };
+    close().map_err(|error| {
+        Failure::failed(format!(
+            "other users could read the secret in the file of standard output, whose mode cannot be changed: \
+             {error}; create the file with `umask 077`"
+        ))
+    })
 }
 
 /// Prints the line with which a server begins. If the reader has stalled, the server goes on, and the line comes later.

@@ -83,7 +83,7 @@ impl Worker<'_> {
     /// Returns the batches to send. New paths are registered. Pending files whose paths are in the manifest are
     /// updated.
     fn jobs(&self, items: &[Item], pending: &BTreeSet<Placed>) -> Result<VecDeque<Job>, Failure> {
-        let endpoint = endpoint(self.plan);
+        let endpoint = endpoint(self.plan).with_token(&self.token);
         let sizes: BTreeMap<(u32, &str), u64> =
             items.iter().map(|item| ((item.shard, item.path.as_str()), item.bytes)).collect();
         let mut wanted: BTreeSet<(u32, &str)> = sizes.keys().copied().collect();

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use ringway::engine::{TokenRight, limited_token};
 use serde::Serialize;
 
 use super::args::{Up, Verbosity};
@@ -17,8 +18,9 @@ use super::prepare::prepare;
 use super::register::register;
 use super::root::Root;
 use super::watch::{View, Watch};
+use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::output::{Output, bytes, count, print, shell_word};
+use crate::cli::process::output::{Output, bytes, count, make_private, print, shell_word};
 use crate::cli::process::progress_bar::bar;
 use crate::cli::process::stop::stop_signal;
 
@@ -53,6 +55,8 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
     let live = Live::of(args)?;
     let root = Root::take(&args.root)?;
     let plan = prepare(args, live.as_ref(), &root.path, &stop)?;
+    let token = read_token(&plan.secret_file)?;
+    let watch = Watch::new(&plan, &token);
     let pending = Pending::load(&plan)?;
     let (items, skipped) = items(args, &plan, &pending)?;
     let mut up = RunningCluster {
@@ -61,14 +65,14 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
         stop: &stop,
         args,
     };
-    let (view, ended) = match up.sync(&items, pending, verbosity) {
+    let (view, ended) = match up.sync(&watch, &items, pending, verbosity) {
         Ok(view) => (Some(view), Ok(())),
         Err(failure) if failure.exit == Exit::Interrupted => (None, Err(failure)),
         Err(failure) => return up.children.stop(&plan).and(Err(failure)),
     };
     // The report is printed when all nodes are synced. After Ctrl-C, it shows the state reached so far.
     let synced = view.is_some();
-    let view = view.unwrap_or_else(|| Watch::new(&plan).look());
+    let view = view.unwrap_or_else(|| watch.look());
     let (segments, size) = view.manifest();
     let report = ClusterSummary {
         root: plan.root.display().to_string(),
@@ -82,15 +86,24 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
         seconds: started.elapsed().as_secs_f64(),
         admin: plan.nodes.iter().map(|local| local.admin.to_string()).collect(),
     };
-    let ended = ended.and(tell(&report, &plan, output, args.exit_when_synced));
+    let ended = ended.and(tell(&report, &plan, &token, output, args.exit_when_synced));
     if ended.is_ok() && !args.exit_when_synced {
         up.stay();
     }
     up.children.stop(&plan).and(ended)
 }
 
-fn tell(report: &ClusterSummary, plan: &Plan, output: Output, ends: bool) -> Result<(), Failure> {
+fn tell(
+    report: &ClusterSummary,
+    plan: &Plan,
+    token: &str,
+    output: Output,
+    ends: bool,
+) -> Result<(), Failure> {
     let variables = super::s3::variables(plan)?;
+    if output == Output::Text && !ends {
+        make_private()?;
+    }
     print(output, report, |out| {
         let ClusterSummary { bytes_fetched, skipped, seconds, .. } = report;
         let nodes = count(report.nodes as u64, "node");
@@ -110,9 +123,12 @@ fn tell(report: &ClusterSummary, plan: &Plan, output: Output, ends: bool) -> Res
         if ends {
             return Ok(());
         }
-        for (node, admin) in (1_u32..).zip(&report.admin) {
-            writeln!(out, "node {node}: http://{admin}/ or ringway status --endpoint {admin}")?;
+        for local in &plan.nodes {
+            let config = shell_word(&local.config);
+            writeln!(out, "node {}: {}, or ringway status --config {config}", local.node, local.admin)?;
         }
+        let reader = limited_token(token, TokenRight::Read, None);
+        writeln!(out, "status page: http://{}/#token={reader}", plan.nodes[0].admin)?;
         writeln!(out, "{variables}the nodes run until Ctrl-C")
     })
 }
@@ -138,14 +154,19 @@ struct RunningCluster<'a> {
 
 impl RunningCluster<'_> {
     /// Imports the files and waits until every node has them.
-    fn sync(&mut self, items: &[Item], mut pending: Pending, verbosity: Verbosity) -> Result<View, Failure> {
+    fn sync(
+        &mut self,
+        watch: &Watch,
+        items: &[Item],
+        mut pending: Pending,
+        verbosity: Verbosity,
+    ) -> Result<View, Failure> {
         let bar = bar(verbosity.quiet);
-        let watch = Watch::new(self.plan);
         // The nodes recover and elect leaders while the files are copied.
         place(self.plan, items, &mut pending, &bar, self.stop)?;
         bar.set_message("founding");
         let until = Instant::now() + FOUND_TIME;
-        self.wait(&watch, |view| match view.is_founded() {
+        self.wait(watch, |view| match view.is_founded() {
             false if Instant::now() >= until => {
                 Err(Failure::new(Exit::Unreachable, "the nodes have found no leader"))
             }
@@ -155,9 +176,9 @@ impl RunningCluster<'_> {
         register(self.plan, items, &pending.all, self.stop)?;
         pending.clear(self.plan)?;
         bar.set_message("replicating");
-        let cut = if self.plan.is_live { self.first_cut(&watch)? } else { None };
+        let cut = if self.plan.is_live { self.first_cut(watch)? } else { None };
         let whole = self.plan.nodes.len() as u64 - 1;
-        let view = self.wait(&watch, |view| {
+        let view = self.wait(watch, |view| {
             bar.set_length(view.manifest().1 * whole);
             bar.set_position(view.bytes_fetched());
             // A running engine may always be ahead of the replicas.
@@ -166,7 +187,7 @@ impl RunningCluster<'_> {
         if self.plan.is_new {
             // A new cluster that stops before its level has risen keeps the first level for a day.
             let until = Instant::now() + FOUND_TIME;
-            self.wait(&watch, |_| Ok(watch.has_founding() || Instant::now() >= until))?;
+            self.wait(watch, |_| Ok(watch.has_founding() || Instant::now() >= until))?;
         }
         bar.finish_and_clear();
         Ok(view)

@@ -20,8 +20,9 @@ pub(super) struct View {
 }
 
 impl Watch {
-    pub(super) fn new(plan: &Plan) -> Self {
-        Self(plan.nodes.iter().map(|local| Endpoint::new(local.admin, REQUEST_TIMEOUT)).collect())
+    pub(super) fn new(plan: &Plan, token: &str) -> Self {
+        let client = |admin| Endpoint::new(admin, REQUEST_TIMEOUT).with_token(token);
+        Self(plan.nodes.iter().map(|local| client(local.admin)).collect())
     }
 
     pub(super) fn look(&self) -> View {

@@ -8,7 +8,7 @@ use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::clock::since_epoch;
-use crate::daemon::http::{Refusal, Request};
+use crate::daemon::http::{Answer, Refusal, Request, json};
 use crate::s3::Offer;
 
 /// Result of reading the configuration again.
@@ -20,12 +20,31 @@ pub(crate) struct ReloadReport {
     pub(crate) needs_restart: Vec<String>,
 }
 
+/// Refusal of a token that has ended. A command makes its next token for the node's time.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct EndedBody {
+    pub(crate) error: String,
+    /// Time of the node, in seconds since 1970.
+    pub(crate) time: u64,
+    /// Result of `time_proof`.
+    pub(crate) proof: String,
+}
+
+/// Right that a route needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Needed {
+    Nothing,
+    /// No token, unless `admin_read_token` is set. The answer has figures, and names no file and no key.
+    Figures,
+    Token(TokenRight),
+}
+
 /// Rules of the endpoint.
 #[derive(Clone, Default)]
 pub(crate) struct AdminRules {
     /// Tokens of the current secret and of the previous one. The limited tokens derive from them.
     pub(crate) tokens: Vec<String>,
-    /// Whether requests that only read need a token.
+    /// Whether the metrics and the verdict's word need a token too.
     pub(crate) reads_need_token: bool,
     /// TLS settings. Without them, the endpoint speaks plain HTTP.
     pub(crate) tls: Option<Arc<ServerConfig>>,
@@ -67,49 +86,49 @@ impl AdminAccess {
         reload().map_err(|why| (409, format!("nothing was changed: {why}")))
     }
 
-    /// Checks a request that only reads.
-    pub(super) fn check_read(&self, request: &Request<'_>) -> Result<(), Refusal> {
-        if self.rules().reads_need_token { self.check(request, TokenRight::Read) } else { Ok(()) }
-    }
-
-    /// Returns the body of a request whose token permits changes.
-    pub(super) fn permitted(&self, request: &mut Request<'_>) -> Result<String, Refusal> {
-        self.check(request, TokenRight::Change)?;
-        request.body()
-    }
-
-    /// Returns the body of a request whose token permits to read.
-    pub(super) fn readable(&self, request: &mut Request<'_>) -> Result<String, Refusal> {
-        self.check(request, TokenRight::Read)?;
-        request.body()
-    }
-
-    fn check(&self, request: &Request<'_>, needed: TokenRight) -> Result<(), Refusal> {
-        let refused = |why: &str| Err((401, why.to_owned()));
+    /// Checks that a request has a right, and returns the answer to one that lacks it.
+    pub(super) fn check(&self, request: &Request<'_>, needed: Needed) -> Result<(), Answer> {
+        let rules = self.rules();
+        let needed = match needed {
+            Needed::Token(right) => right,
+            Needed::Figures if rules.reads_need_token => TokenRight::Read,
+            Needed::Figures | Needed::Nothing => return Ok(()),
+        };
+        let refused = |code, why: &str| Err(Answer::refusal((code, why.to_owned())));
         let Some(given) = request.authorization() else {
-            return refused(if needed == TokenRight::Read {
-                "reading needs a token here; `ringway token` makes one"
-            } else {
-                "a change needs a token, which `ringway` derives from the cluster's secret"
-            });
+            let what = if needed == TokenRight::Read { "reading" } else { "this request" };
+            let how =
+                "give a command --secret-file or RINGWAY_SECRET_FILE, and others a token of `ringway token`";
+            return refused(401, &format!("{what} needs a token; {how}"));
         };
         let given = match given.split_once(' ') {
             Some((scheme, token)) if scheme.eq_ignore_ascii_case("Bearer") => token.trim_start(),
-            _ => return refused("the header must have the form `Authorization: Bearer TOKEN`"),
+            _ => return refused(401, "the header must have the form `Authorization: Bearer TOKEN`"),
         };
-        let now = since_epoch().as_secs();
-        let mut found = Err(TokenError::Unknown);
-        for token in &self.rules().tokens {
-            found = found.or_else(|error| match engine::token_right(given, token, now) {
-                Err(TokenError::Unknown) => Err(error),
-                known => known,
-            });
+        let time = since_epoch().as_secs();
+        for own in &rules.tokens {
+            match engine::token_right(given, own, time) {
+                Ok(right) if right >= needed => return Ok(()),
+                Ok(_) => {
+                    return refused(
+                        403,
+                        "this token permits only to read the status and names, and no content",
+                    );
+                }
+                Err(TokenError::Ended) => {
+                    let error = "the token has ended; make another one with `ringway token`".to_owned();
+                    let proof = time_proof(own, given, time);
+                    return Err(Answer::json(401, json(EndedBody { error, time, proof })));
+                }
+                Err(_) => {}
+            }
         }
-        match found {
-            Ok(right) if right >= needed => Ok(()),
-            Ok(_) => Err((403, "this token permits only to read".to_owned())),
-            Err(TokenError::Ended) => refused("the token has ended; make another one with `ringway token`"),
-            Err(_) => refused("the token was refused: it comes from another secret than this cluster's"),
-        }
+        refused(401, "the token was refused: it comes from another secret than this cluster's")
     }
+}
+
+/// Returns the proof that a holder of the cluster's token has refused a token at this time. The proof is made like a
+/// token, but under a key of its own, so it permits nothing.
+pub(crate) fn time_proof(cluster_token: &str, refused: &str, time: u64) -> String {
+    engine::limited_token(&format!("{cluster_token} {refused}"), TokenRight::Read, Some(time))
 }

@@ -4,9 +4,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ringway::engine::Engine;
+use ringway::engine::{Engine, TokenRight};
 
-use super::access::AdminAccess;
+use super::access::{AdminAccess, Needed};
 use super::health::{self, sync};
 use super::members::{self, change_members, raise_level, transfer_leader};
 use super::status::{self, metrics_of, ready};
@@ -19,6 +19,10 @@ use crate::daemon::page::{PAGE, PAGE_TYPE};
 use crate::daemon::recent::LogReport;
 use crate::daemon::watch;
 use crate::daemon::{buckets, keys, metrics};
+
+const READ: Needed = Needed::Token(TokenRight::Read);
+/// Text of a failure for a client without a token.
+const NOT_READY: &str = "the node is not ready; a request with a token gets the reason";
 
 /// Running endpoint. Dropping it stops the server.
 pub(crate) struct Admin(Server);
@@ -58,19 +62,43 @@ fn answer(
         Ok(request) => request,
         Err(refusal) => return Answer::refusal(refusal),
     };
-    let allow = methods(request.target().split('?').next().unwrap_or_default());
-    if allow.is_some_and(|allow| !allow.split(", ").any(|method| method == request.method())) {
-        let error = format!("this path has {}", allow.unwrap_or_default());
-        return Answer { allow, ..Answer::refusal((405, error)) };
+    let path = request.target().split('?').next().unwrap_or_default();
+    let Some(allow) = methods(path) else { return Answer::refusal(absent(path)) };
+    if !allow.split(", ").any(|method| method == request.method()) {
+        return Answer { allow: Some(allow), ..Answer::refusal((405, format!("this path has {allow}"))) };
     }
-    route(engine, access, views, gatherer, request).unwrap_or_else(Answer::refusal)
+    if let Err(refusal) = access.check(request, needed(request.method(), path)) {
+        return refusal;
+    }
+    // A reason may name files. The token is checked now, because it may end while the node works.
+    let hides_reasons = request.method() == "GET" && access.check(request, READ).is_err();
+    route(engine, access, views, gatherer, request).unwrap_or_else(|(code, why)| {
+        Answer::refusal((code, if hides_reasons { NOT_READY.to_owned() } else { why }))
+    })
+}
+
+/// Returns the right that a request needs. A route that is not listed needs the full token.
+fn needed(method: &str, path: &str) -> Needed {
+    match (method, path) {
+        // An invitation has a proof of its own, because the new node does not have the secret yet.
+        ("GET", "/" | "/livez" | "/readyz" | "/-/ready") | ("POST", "/v1/invite") => Needed::Nothing,
+        ("GET", "/metrics" | "/v1/verdict") => Needed::Figures,
+        ("GET", "/v1/buckets" | "/v1/cluster" | "/v1/keys" | "/v1/log" | "/v1/members" | "/v1/overview")
+        | ("GET", "/v1/placement" | "/v1/segments" | "/v1/status")
+        | ("POST", "/v1/trash/list") => READ,
+        _ => Needed::Token(TokenRight::Change),
+    }
+}
+
+fn absent(path: &str) -> Refusal {
+    (404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))
 }
 
 /// Returns the methods of a path, or `None` if the path does not exist.
 fn methods(path: &str) -> Option<&'static str> {
     match path {
         "/" | "/metrics" | "/livez" | "/readyz" | "/-/ready" | "/v1/cluster" | "/v1/log" | "/v1/status"
-        | "/v1/overview" | "/v1/segments" => Some("GET, HEAD"),
+        | "/v1/overview" | "/v1/segments" | "/v1/verdict" => Some("GET, HEAD"),
         "/v1/buckets" | "/v1/keys" | "/v1/members" | "/v1/placement" => Some("GET, HEAD, POST"),
         "/v1/buckets/restore"
         | "/v1/change"
@@ -114,9 +142,6 @@ fn route(
 ) -> Result<Answer, Refusal> {
     let url = request.target().to_owned();
     let path = url.split_once('?').map_or(url.as_str(), |(path, _)| path);
-    if request.method() == "GET" && !matches!(path, "/" | "/livez" | "/readyz" | "/-/ready") {
-        access.check_read(request)?;
-    }
     let text = match (request.method(), path) {
         ("GET", "/metrics") => return Ok(typed(metrics::CONTENT_TYPE, metrics_of(engine)?)),
         ("GET", "/") => return Ok(typed(PAGE_TYPE, PAGE.to_owned())),
@@ -128,49 +153,43 @@ fn route(
         ("GET", "/v1/keys") => keys::list(engine).map(json),
         ("GET", "/v1/log") => Ok(json(LogReport::now())),
         ("GET", "/v1/overview") => gatherer.document(engine, elsewhere::figures),
+        ("GET", "/v1/verdict") => gatherer.word(engine, elsewhere::figures).map(json),
         ("GET", "/v1/status") => status::report(engine),
         ("GET", "/v1/members") => status::members(engine),
         ("GET", "/v1/placement") => placement::show(engine).map(json),
         ("GET", "/v1/segments") => return elsewhere::read(engine, views, &url, String::new()),
-        ("POST", "/v1/buckets") => buckets::change(engine, parse(&access.permitted(request)?)?).map(json),
-        ("POST", "/v1/buckets/restore") => {
-            buckets::step(engine, parse(&access.permitted(request)?)?).map(json)
-        }
-        ("POST", "/v1/keys") => change_key(engine, access, request),
-        ("POST", "/v1/change") => change::change(engine, &parse(&access.permitted(request)?)?).map(json),
+        ("POST", "/v1/buckets") => buckets::change(engine, parse(&request.body()?)?).map(json),
+        ("POST", "/v1/buckets/restore") => buckets::step(engine, parse(&request.body()?)?).map(json),
+        ("POST", "/v1/keys") => change_key(engine, request),
+        ("POST", "/v1/change") => change::change(engine, &parse(&request.body()?)?).map(json),
         ("POST", "/v1/chunks" | "/v1/content" | "/v1/view" | "/v1/tail") => {
-            let body = access.readable(request)?;
+            let body = request.body()?;
             return elsewhere::read(engine, views, path, body);
         }
         ("POST", "/v1/tail-restore") => {
-            return elsewhere::restore_tail(engine, views, access.permitted(request)?);
+            return elsewhere::restore_tail(engine, views, request.body()?);
         }
-        ("POST", "/v1/restored") => change::restored(engine, &parse(&access.permitted(request)?)?).map(json),
-        ("POST", "/v1/compact") => duties::compact(engine, parse(&access.permitted(request)?)?).map(json),
-        ("POST", "/v1/deletions") => deletions(engine, &parse(&access.permitted(request)?)?),
-        ("POST", "/v1/cuts/wait") => cuts::wait(engine, &parse(&access.permitted(request)?)?).map(json),
-        ("POST", "/v1/run") => runners::connect(engine, &parse(&access.permitted(request)?)?).map(json),
-        ("POST", "/v1/duties") => {
-            duties::change(engine, parse(&access.permitted(request)?)?).map(|()| json(Empty {}))
-        }
-        // The request has a proof of its own, because the new node does not have the secret yet.
+        ("POST", "/v1/restored") => change::restored(engine, &parse(&request.body()?)?).map(json),
+        ("POST", "/v1/compact") => duties::compact(engine, parse(&request.body()?)?).map(json),
+        ("POST", "/v1/deletions") => deletions(engine, &parse(&request.body()?)?),
+        ("POST", "/v1/cuts/wait") => cuts::wait(engine, &parse(&request.body()?)?).map(json),
+        ("POST", "/v1/run") => runners::connect(engine, &parse(&request.body()?)?).map(json),
+        ("POST", "/v1/duties") => duties::change(engine, parse(&request.body()?)?).map(|()| json(Empty {})),
         ("POST", "/v1/invite") => duties::invite(engine, access, &request.body()?).map(json),
-        ("POST", "/v1/sync" | "/v1/scrub" | "/v1/restore") => mend(engine, path, &access.permitted(request)?),
-        ("POST", "/v1/tail-loss" | "/v1/tail-remove") => {
-            give_tail_up(engine, path, &access.permitted(request)?)
-        }
+        ("POST", "/v1/sync" | "/v1/scrub" | "/v1/restore") => mend(engine, path, &request.body()?),
+        ("POST", "/v1/tail-loss" | "/v1/tail-remove") => give_tail_up(engine, path, &request.body()?),
         ("POST", "/v1/trash/list" | "/v1/trash/content" | "/v1/trash/restore" | "/v1/trash/empty") => {
-            return trash::route(engine, access, path, request);
+            return trash::route(engine, path, request.body()?);
         }
-        ("POST", "/v1/reload") => access.permitted(request).and_then(|_| access.reload()).map(json),
-        ("POST", "/v1/recover") => recovery::recover(engine, &access.permitted(request)?).map(json),
-        ("POST", "/v1/level") => raise_level(engine, &access.permitted(request)?),
-        ("POST", "/v1/copies") => members::wait_for_copies(engine, &access.permitted(request)?),
-        ("POST", "/v1/members") => change_members(engine, &access.permitted(request)?),
-        ("POST", "/v1/pin") => placement::pin(engine, &access.permitted(request)?).map(json),
-        ("POST", "/v1/placement") => placement::change(engine, &access.permitted(request)?).map(json),
-        ("POST", "/v1/transfer-leader") => transfer_leader(engine, &access.permitted(request)?),
-        _ => Err((404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))),
+        ("POST", "/v1/reload") => request.body().and_then(|_| access.reload()).map(json),
+        ("POST", "/v1/recover") => recovery::recover(engine, &request.body()?).map(json),
+        ("POST", "/v1/level") => raise_level(engine, &request.body()?),
+        ("POST", "/v1/copies") => members::wait_for_copies(engine, &request.body()?),
+        ("POST", "/v1/members") => change_members(engine, &request.body()?),
+        ("POST", "/v1/pin") => placement::pin(engine, &request.body()?).map(json),
+        ("POST", "/v1/placement") => placement::change(engine, &request.body()?).map(json),
+        ("POST", "/v1/transfer-leader") => transfer_leader(engine, &request.body()?),
+        _ => Err(absent(path)),
     };
     text.map(|text| Answer::json(200, text))
 }
@@ -185,8 +204,8 @@ fn mend(engine: &Engine, path: &str, body: &str) -> Result<String, Refusal> {
     done.map_err(|refused| elsewhere::named(engine, body, refused))
 }
 
-fn change_key(engine: &Engine, access: &AdminAccess, request: &mut Request<'_>) -> Result<String, Refusal> {
-    let body = parse(&access.permitted(request)?)?;
+fn change_key(engine: &Engine, request: &mut Request<'_>) -> Result<String, Refusal> {
+    let body = parse(&request.body()?)?;
     keys::change(engine, body, request.is_private()).map(json)
 }
 

@@ -1,12 +1,10 @@
-//! Requests about the trash at the admin endpoint. Listing and reading need the right to read, as the content of
-//! segments does. Restoring and emptying need the right to change.
+//! Requests about the trash at the admin endpoint.
 
 use ringway::engine::{ChangeError, Engine, TrashError, TrashRestored, TrashSelection, TrashSource};
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::access::AdminAccess;
-use crate::daemon::http::{Answer, Refusal, Request, declined, json, not_found, parse, unavailable};
+use crate::daemon::http::{Answer, Refusal, declined, json, not_found, parse, unavailable};
 use crate::daemon::passing::{answer_of, passed_on};
 use crate::daemon::{buckets, watch};
 
@@ -55,31 +53,24 @@ pub(crate) struct TrashEmptyBody {
 }
 
 /// Answers a request whose path begins with `/v1/trash/`.
-pub(super) fn route(
-    engine: &Engine,
-    access: &AdminAccess,
-    path: &str,
-    request: &mut Request<'_>,
-) -> Result<Answer, Refusal> {
+pub(super) fn route(engine: &Engine, path: &str, body: String) -> Result<Answer, Refusal> {
     let known = |shard| engine.shard(ShardId(shard)).map(|shard| shard.id()).map_err(not_found);
     let text = match path {
         "/v1/trash/list" => {
-            let TrashListBody { shard, after, skipped } = parse(&access.readable(request)?)?;
+            let TrashListBody { shard, after, skipped } = parse(&body)?;
             engine.trash_page(known(shard)?, after.as_deref(), &skipped).map(json)
         }
         "/v1/trash/content" => {
-            let TrashContentBody { shard, segment, root, node, offset } = parse(&access.readable(request)?)?;
+            let TrashContentBody { shard, segment, root, node, offset } = parse(&body)?;
             let version = segment.parse().ok().zip(root.parse().ok());
             let (id, root) =
                 version.ok_or((400, "segment and root must be as the list has them".to_owned()))?;
             let read = engine.read_trashed(node, (known(shard)?, id, root), offset);
             return read.map(Answer::content).map_err(refused);
         }
-        "/v1/trash/restore" => {
-            return restore_anywhere(engine, access.permitted(request)?);
-        }
+        "/v1/trash/restore" => return restore_anywhere(engine, body),
         "/v1/trash/empty" => {
-            let TrashEmptyBody { shard } = parse(&access.permitted(request)?)?;
+            let TrashEmptyBody { shard } = parse(&body)?;
             engine.empty_trash(shard.map(known).transpose()?).wait().map(json)
         }
         _ => return Err((404, format!("{path} does not exist"))),

@@ -13,7 +13,7 @@ use super::engines::{EngineRow, engines};
 use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
 use super::grid::{FULL, Known, ShardRow};
-use super::verdict::Verdict;
+use super::verdict::{Verdict, VerdictWord};
 use crate::daemon::buckets::{self, BucketRow};
 use crate::daemon::clock::since_epoch;
 use crate::daemon::http::{Refusal, json, unavailable};
@@ -58,8 +58,8 @@ pub(crate) struct NodeRow {
 /// Source of a node's overviews.
 pub(in crate::daemon) struct Gatherer {
     events: Events,
-    /// Latest document, with the time at which its gathering began.
-    latest: Mutex<Option<(Instant, String)>>,
+    /// Time at which the latest gathering began, with its document and its verdict.
+    latest: Mutex<Option<(Instant, String, VerdictWord)>>,
 }
 
 impl Gatherer {
@@ -68,23 +68,37 @@ impl Gatherer {
         Ok(Self { events: Events::follow(engine)?, latest: Mutex::default() })
     }
 
-    /// Returns an overview that is newer than the call. Calls that wait share one, so many pages cannot flood the
-    /// members.
+    /// Returns the document of an overview that is newer than the call.
     pub(in crate::daemon) fn document(
         &self,
         engine: &Engine,
         request: RequestFigures,
     ) -> Result<String, Refusal> {
+        self.newer(engine, request).map(|(text, _)| text)
+    }
+
+    /// Returns the verdict of an overview that is newer than the call, without its reasons.
+    pub(in crate::daemon) fn word(
+        &self,
+        engine: &Engine,
+        request: RequestFigures,
+    ) -> Result<VerdictWord, Refusal> {
+        self.newer(engine, request).map(|(_, word)| word)
+    }
+
+    /// Gathers an overview. Calls that wait share one, so many pages cannot flood the members.
+    fn newer(&self, engine: &Engine, request: RequestFigures) -> Result<(String, VerdictWord), Refusal> {
         let called = Instant::now();
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, text)) = latest.as_ref().filter(|(begun, _)| *begun > called) {
-            return Ok(text.clone());
+        if let Some((_, text, word)) = latest.as_ref().filter(|(begun, ..)| *begun > called) {
+            return Ok((text.clone(), *word));
         }
         let begun = Instant::now();
         let overview = Overview::gather(engine, request).map_err(unavailable)?;
+        let word = overview.verdict.word();
         let text = json(Overview { events: self.events.latest(), ..overview });
-        *latest = Some((begun, text.clone()));
-        Ok(text)
+        *latest = Some((begun, text.clone(), word));
+        Ok((text, word))
     }
 }
 

@@ -21,4 +21,4 @@ pub(super) use figures::Figures;
 pub(crate) use findings::{Finding, numbers};
 pub(super) use gather::{Gatherer, PendingFigures};
 pub(crate) use gather::{NodeRow, Overview};
-pub(crate) use verdict::{Grade, Verdict};
+pub(crate) use verdict::{Grade, Verdict, VerdictWord};

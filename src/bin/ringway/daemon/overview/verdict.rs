@@ -52,6 +52,13 @@ pub(crate) struct Verdict {
     pub(crate) notes: Vec<Finding>,
 }
 
+/// Verdict without its reasons, which may name files.
+#[derive(Serialize, Deserialize, Clone, Copy)]
+pub(crate) struct VerdictWord {
+    pub(crate) state: Grade,
+    pub(crate) severity: Option<Severity>,
+}
+
 /// State of the cluster in one word.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq)]
 #[serde(rename_all = "snake_case")]
@@ -104,6 +111,10 @@ impl Verdict {
         let severity = problems.iter().chain(&notes).filter_map(|one| one.severity).max();
         let causes = causes(&judge.problems, known, shards);
         Self { state, severity, summary: summary(known, shards), problems, causes, notes }
+    }
+
+    pub(crate) fn word(&self) -> VerdictWord {
+        VerdictWord { state: self.state, severity: self.severity }
     }
 
     /// Adds the severities and causes that the verdict of an earlier release lacks. Each problem is its own cause.

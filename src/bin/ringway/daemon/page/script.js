@@ -8,6 +8,7 @@ const TONES = {
   degraded: "warn", behind: "warn", unknown: "warn",
 };
 const LABELS = { notice: "Notice", degraded: "Problem", critical: "Critical" };
+const WITHOUT_TOKEN = "For the details, add `#token=TOKEN` to the address. `ringway token --read-only` prints a token.";
 const URGENCY = ["bad", "warn", "busy", "good"];
 
 let overview = null, gatheredAt = 0, firstRow = 0;
@@ -292,33 +293,42 @@ function show() {
   for (const part of parts) part();
 }
 
-async function fetchOverview() {
-  // A browser never sends the part of the address after `#`.
-  const token = new URLSearchParams(location.hash.slice(1)).get("token");
+async function fetchDocument(name, token) {
   if (token && !/^[!-~]+$/.test(token)) throw new Error("The text after `#token=` in the address is no token.");
   const headers = token ? { Authorization: `Bearer ${token}` } : {};
   // A proxy may serve the page under any path, with or without a slash at its end.
-  const url = `${location.origin}${location.pathname.replace(/\/$/, "")}/v1/overview`;
+  const url = `${location.origin}${location.pathname.replace(/\/$/, "")}/v1/${name}`;
   const answer = await fetch(url, { cache: "no-store", headers, signal: AbortSignal.timeout(ANSWER_MILLIS) })
     .catch(() => { throw new Error("The node does not answer. Try the page of another node."); });
   const body = await answer.json().catch(() => null);
-  if (answer.ok && body?.verdict) return body;
+  if (answer.ok && (body?.verdict || body?.state)) return body;
   if (!body?.error) throw new Error(`The answer is cut off, or comes from a proxy (HTTP ${answer.status}).`);
   const hint = answer.status === 401 ? " Add `#token=TOKEN` to the address." : "";
-  throw new Error(`The node says: ${body.error}.${hint}`);
+  throw new Error(`The node says: ${body.error}.${hint}`, { cause: answer.status });
+}
+
+function showVerdict({ state, severity, summary }) {
+  if (state === "degraded" && severity === "notice") showBanner("busy", "The cluster works, with notices", summary);
+  else showBanner(tone(state), `The cluster is ${state}`, summary);
 }
 
 async function look() {
   const begun = performance.now();
+  // A browser sends the part of the address after `#` neither in a request nor as its `Referer`.
+  const token = new URLSearchParams(location.hash.slice(1)).get("token");
   try {
-    const next = await fetchOverview();
-    // The members read their counters at the beginning. The answer may then wait for a silent one.
-    noteRates(next, begun);
-    [overview, gatheredAt] = [next, begun];
-    show();
-    const { state, severity, summary } = next.verdict;
-    if (state === "degraded" && severity === "notice") showBanner("busy", "The cluster works, with notices", summary);
-    else showBanner(tone(state), `The cluster is ${state}`, summary);
+    // A proxy may add the token, so the overview is tried in any case.
+    const next = await fetchDocument("overview", token).catch((error) => {
+      if (token || error.cause !== 401) throw error;
+      return fetchDocument("verdict").catch(() => { throw error; });
+    });
+    if (next.verdict) {
+      // The members read their counters at the beginning. The answer may then wait for a silent one.
+      noteRates(next, begun);
+      [overview, gatheredAt] = [next, begun];
+      show();
+    } else at("main").hidden = true;
+    showVerdict(next.verdict ?? { ...next, summary: WITHOUT_TOKEN });
     at("main").className = "";
   } catch (error) {
     const age = overview ? ` The figures below are ${time((performance.now() - gatheredAt) / 1000)} old.` : "";
