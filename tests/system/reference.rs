@@ -100,7 +100,7 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
     let admin = ready["admin"].as_str().expect("an address");
     let ask = |command: &[&str], more: &[&str]| told(&[command, &["--endpoint", admin], more].concat());
     let change = ["--secret-file", utf8(&secret)];
-    as_told("Answers", "GET /v1/segments", page_of(ask(&["segments"], &[])));
+    as_told("Answers", "GET /v1/segments", page_of(ask(&["segments"], &change)));
     write(&node.join("shard-0000/segments"), "b", b"new");
     as_told("Answers", "POST /v1/change", ask(&["register", "b"], &change));
     as_told("Answers", "POST /v1/change", ask(&["delete", "--yes", "b"], &change));
@@ -125,8 +125,8 @@ fn slow_commands_of_a_cluster_print_what_the_page_says() {
         let groups = status["groups"].as_array().expect("a list");
         groups.iter().all(|group| group["role"] == "leader")
     };
-    let status = until_some("the node leads", || Some(ask(&["status"], &[])).filter(leads));
-    let members = ask(&["members"], &[]);
+    let status = until_some("the node leads", || Some(ask(&["status"], &change)).filter(leads));
+    let members = ask(&["members"], &change);
     assert_eq!(fields(&members["members"]), fields(&status["members"]));
     assert!(running.end(libc::SIGTERM).success());
 

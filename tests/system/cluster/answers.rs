@@ -124,7 +124,7 @@ fn slow_a_node_that_came_by_join_returns_under_its_number_after_a_lost_disk() {
     fleet.found();
     write(&fleet.segments(1), "a", b"content");
     told(&fleet, "register a");
-    write(&fleet.root, "token", told(&fleet, "cluster token").as_bytes());
+    support::binary::write_private(&fleet.root, "token", told(&fleet, "cluster token").as_bytes());
     let seed = admin(&fleet.root, 1);
     let line = format!("join --seed http://{seed} --token-file token --root node-3 --listen {}", at[2]);
     let third = || json(&ask(&fleet, "members -o json"))["members"][2].clone();

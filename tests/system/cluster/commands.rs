@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::processes::{Cluster, Place, admin, ask};
+use crate::processes::{Cluster, Place, admin, ask, ask_at, run_at, status_of};
 use support::binary::{content, errors, exited, ringway, run, secret, send_signal, succeeded, write};
 use support::http::{Reply, request};
 use support::ports;
@@ -27,7 +27,7 @@ impl Endpoints {
     }
 
     fn segments(&self, node: usize) -> serde_json::Value {
-        ask(&["segments", "--endpoint", &self.admin[node - 1], "--shard", "0"])
+        self.change(&["segments"], node, &["--shard", "0"])
     }
 
     fn change(&self, kind: &[&str], node: usize, rest: &[&str]) -> serde_json::Value {
@@ -44,11 +44,11 @@ fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["segments"], 32);
     let nodes = Endpoints::of(root);
-    let status = || ask(&["status", "--endpoint", &nodes.admin[1]]);
+    let status = || status_of(root, 2);
     let status = until_some("node 2 is ready", || Some(status()).filter(|status| status["ready"] == true));
     assert_eq!(status["node"], 2);
     assert_eq!(status["groups"].as_array().map(Vec::len), Some(3));
-    let members = ask(&["members", "--endpoint", &nodes.admin[0]]);
+    let members = ask_at(root, 1, &["members"]);
     assert_eq!(members["members"].as_array().map(Vec::len), Some(3));
 
     // Any node can be the origin.
@@ -65,9 +65,9 @@ fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
     assert_eq!(paths(&nodes.segments(3)).len(), before + 1);
 
     // Single pages give the same result as one request for everything.
-    let one = ask(&["segments", "--endpoint", &nodes.admin[0], "--limit", "1"]);
+    let one = nodes.change(&["segments"], 1, &["--limit", "1"]);
     let first = paths(&one);
-    let rest = ask(&["segments", "--endpoint", &nodes.admin[0], "--after", &first[0]]);
+    let rest = nodes.change(&["segments"], 1, &["--after", &first[0]]);
     assert_eq!([first, paths(&rest)].concat(), paths(&nodes.segments(1)));
 
     write(&root.join("node-2/shard-0000/segments"), "new", &content(6, 10));
@@ -177,8 +177,7 @@ fn slow_status_reports_each_connection_and_the_bytes_sent_on_each_path() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     let fetched = cluster.report()["bytes_fetched"].as_u64().expect("a number");
-    let nodes = Endpoints::of(root);
-    let all: Vec<_> = nodes.admin.iter().map(|admin| ask(&["status", "--endpoint", admin])).collect();
+    let all: Vec<_> = (1..=3).map(|node| status_of(root, node)).collect();
     let ways = ["bytes_by_reference", "bytes_zero_copy", "bytes_copied_by_kernel", "bytes_copied"];
     let total = |sent: &serde_json::Value| -> u64 {
         ways.iter().map(|way| sent[way].as_u64().unwrap_or_else(|| panic!("no {way}: {sent}"))).sum()
@@ -196,7 +195,7 @@ fn slow_status_reports_each_connection_and_the_bytes_sent_on_each_path() {
             assert!(connection["congestion"].is_string(), "{connection}");
         }
     }
-    let text = run(&["status", "-v", "--endpoint", &nodes.admin[0]]);
+    let text = run_at(root, 1, &["status", "-v"]);
     let text = String::from_utf8(text.stdout).expect("text");
     let reasons = ["the kernel copies on loopback", "zero-copy sends with reports are not to be had"];
     assert!(reasons.iter().any(|why| text.contains(&format!("buffers by copy ({why})"))), "{text}");
@@ -213,7 +212,7 @@ fn slow_leadership_goes_to_the_member_that_was_asked_for() {
     assert_eq!(cluster.report()["synced"], true);
     let nodes = Endpoints::of(root);
     let leader = |node: usize| {
-        let status = ask(&["status", "--endpoint", &nodes.admin[node - 1]]);
+        let status = nodes.change(&["status"], node, &[]);
         let found = status["groups"].as_array().expect("a list").iter().find(|group| group["group"] == 1);
         found.expect("the shard's group")["leader"].as_u64()
     };
@@ -235,7 +234,8 @@ fn the_endpoint_is_asked_without_a_proxy_and_answers_as_http_says() {
     let proxies = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "HTTPS_PROXY"];
     let proxy = format!("http://{}", ports::address());
     let mut command = ringway();
-    command.args(["status", "--endpoint", &at]).envs(proxies.map(|name| (name, &proxy)));
+    command.args(["status", "--endpoint", &at, "--secret-file"]).arg(root.join("secret"));
+    command.envs(proxies.map(|name| (name, &proxy)));
     succeeded(&command.output().expect("the binary runs"));
 
     let Reply { head, body, .. } = request(&at, "HEAD /livez");

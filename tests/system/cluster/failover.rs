@@ -219,7 +219,11 @@ fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() 
     let secret = secret.to_str().expect("utf-8");
     let token = |valid: &str| {
         let made = ask(&["cluster", "token", "--secret-file", secret, "--valid", valid]);
-        write(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
+        support::binary::write_private(
+            &fleet.root,
+            "token",
+            made["token"].as_str().expect("a text").as_bytes(),
+        );
     };
     let (root, at) = (fleet.root.join("node-4"), at[3]);
     let admin_at = SocketAddr::new(at.ip(), at.port() + 1);
@@ -246,8 +250,15 @@ fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() 
                 && members.iter().all(|one| one["role"] == "voter" && one["state"] == "healthy")
         })
     });
-    let table =
-        || String::from_utf8(run(&["cluster", "--endpoint", &admin_at.to_string()]).stdout).expect("utf-8");
+    let table = || {
+        support::binary::printed(&run(&[
+            "cluster",
+            "--endpoint",
+            &admin_at.to_string(),
+            "--secret-file",
+            secret,
+        ]))
+    };
     let is_whole = |table: String| {
         table.lines().filter(|line| line.contains(" healthy ")).count() == 4
             && table.contains("writer lease (automatic): node ")
@@ -278,13 +289,13 @@ fn a_node_that_joins_guards_its_reads_as_its_seed_does() {
         (admin(&fleet.root, 1).to_string(), SocketAddr::new(at[1].ip(), at[1].port() + 1).to_string());
     assert!(asked(&["token", "--read-only"], &seed).status.success());
     let made = json(&asked(&["cluster", "token", "-o", "json"], &seed));
-    write(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
+    support::binary::write_private(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
     let mut join = ringway();
     join.args(["join", "--seed", &seed, "--listen", &at[1].to_string(), "--admin", &own]);
     join.arg("--token-file").arg(fleet.root.join("token")).arg("--root").arg(fleet.root.join("node-2"));
     let _running = Running::start(join);
     fleet.wait("the new node answers with a token", |_| asked(&["members"], &own).status.success());
-    assert_eq!(run(&["status", "--endpoint", &own]).status.code(), Some(4));
+    assert_eq!(support::http::request(&own, "GET /metrics").status, 401);
 }
 
 #[test]
@@ -298,7 +309,7 @@ fn a_compaction_replaces_segments_over_http_and_by_command() {
     }
     let compact = ["compact", "--job", "7", "--source", "a", "--source", "b", "ab"];
     succeeded(&fleet.run(1, &compact));
-    let all = ask(&["segments", "--endpoint", &admin(&fleet.root, 1)]);
+    let all = fleet.told(1, &["segments"]);
     let paths: Vec<_> = all["segments"].as_array().expect("a list").iter().map(|one| &one["path"]).collect();
     assert_eq!(paths, ["ab"]);
 }

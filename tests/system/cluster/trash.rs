@@ -204,7 +204,7 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
     ends(&fleet, 1, &["trash", "restore", "never"], 1, &["never: no trash"]);
     ends(&fleet, 1, &["trash", "restore"], 2, &["--since"]);
 
-    // A token that only reads may copy files out, and may neither restore into the shard nor empty the trash.
+    // A token that only reads may list the trash, and do nothing else with it.
     let (secret, token) = (fleet.root.join("secret"), fleet.root.join("token"));
     let made = run(&["token", "--read-only", "--secret-file", secret.to_str().expect("utf-8"), "-o", "json"]);
     fs::copy(&secret, &token)
@@ -215,8 +215,10 @@ fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
     for change in [&["trash", "empty", "--yes"][..], &["trash", "restore", "newer", "--overwrite"]] {
         assert!(both_outputs(&run(&[change, &of].concat())).contains("permits only to read"), "{change:?}");
     }
-    let copied =
-        run(&[&["trash", "restore", "newer", "--to", to.to_str().expect("utf-8")], &of[..]].concat());
+    assert!(both_outputs(&run(&[&["trash", "list"], &of[..]].concat())).contains("newer"));
+    let copy = ["trash", "restore", "newer", "--to", to.to_str().expect("utf-8")];
+    assert!(both_outputs(&run(&[&copy[..], &of[..]].concat())).contains("permits only to read"));
+    let copied = fleet.run(1, &copy);
     assert!(copied.status.success(), "{}", both_outputs(&copied));
     assert_eq!(files(&to), Tree::from([("shard-0000/newer".to_owned(), bytes(2))]));
 
