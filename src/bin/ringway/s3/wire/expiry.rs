@@ -185,6 +185,8 @@ mod tests {
             (prefix, "<Tag><Key>a</Key><Value>b</Value></Tag>", Code::NotImplemented),
             (prefix, "<And><Prefix>a</Prefix><Tag><Key>a</Key></Tag></And>", Code::NotImplemented),
             (prefix, "<ObjectSizeGreaterThan>1</ObjectSizeGreaterThan>", Code::NotImplemented),
+            ("<Filter><Prefix>logs/</Prefix></Filter>", "<Filter Prefix='logs/'/>", Code::MalformedXML),
+            (prefix, "<Prefix value='logs/'/>", Code::MalformedXML),
             (prefix, "logs/", Code::MalformedXML),
             (prefix, "<Prefix><Prefix>logs/</Prefix></Prefix>", Code::MalformedXML),
             (prefix, "<Prefix></Prefix><Prefix>logs/</Prefix>", Code::MalformedXML),

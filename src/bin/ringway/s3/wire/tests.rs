@@ -142,6 +142,30 @@ fn any_text_stays_text_in_xml_and_any_markup_is_read_or_refused() {
     }
 }
 
+/// All of these got the same message, and an attribute or a text outside was dropped in silence.
+#[test]
+fn a_broken_document_gets_its_reason_and_the_attributes_of_sdks_pass() {
+    for (wrong, reason) in [
+        (&b"<a>r&d</a>"[..], "at byte"),
+        (b"<a>&x;</a>", "`&amp;`"),
+        (b"<a><b></a>", "`</b>`"),
+        (b"<a>", "`a` is not closed"),
+        (b"<\0a\0/\0>\0", "UTF-8"),
+        (b"\xff\xfe", "UTF-8"),
+        (b"{\"Rules\": []}", "text outside"),
+        (b"<a/>tmp/", "text outside"),
+        (b"<b/>", "its root is `b`"),
+        (b"<a><b Prefix='tmp/'/></a>", "attribute `Prefix`"),
+        (b"<a><b tmp/></a>", "position"),
+    ] {
+        let error = Element::parse(wrong, "a").expect_err("broken");
+        assert!(error.message.contains(reason), "{}: {}", wrong.escape_ascii(), error.message);
+    }
+    let sound =
+        "\u{feff}<?xml version='1.0'?>\r\n<a xmlns='s3'><Grantee xmlns:xsi='w3' xsi:type='Group'/></a>\n";
+    assert_eq!(Element::parse(sound.as_bytes(), "a").expect("XML").children.len(), 1);
+}
+
 #[test]
 fn a_key_with_a_path_reads_back_and_the_manifest_takes_its_names() {
     for seed in 0..3000 {

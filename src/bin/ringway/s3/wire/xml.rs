@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Write};
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_xml_entity;
-use quick_xml::events::Event;
+use quick_xml::events::{BytesStart, Event};
 
 use super::error::{Code, Result};
 
@@ -13,6 +13,9 @@ pub(crate) const DECLARATION: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>
 /// Deepest nesting and most elements of a document. A rule of expiry is deepest, and 10,000 parts have most.
 const DEPTH_MAX: usize = 6;
 const ELEMENTS_MAX: usize = 80_000;
+
+/// Most characters of a reason, which may quote the body.
+const FLAW_CHARS_MAX: usize = 200;
 
 /// Document that is being written.
 pub(crate) struct Xml {
@@ -27,6 +30,9 @@ pub(crate) struct Element {
     pub(crate) text: String,
     pub(crate) children: Vec<Self>,
 }
+
+/// Reason why a body is no document. The client gets it as a text.
+type Flaw = Box<dyn std::error::Error>;
 
 /// Writer that keeps text from becoming markup.
 struct Escaping<'a>(&'a mut String);
@@ -98,8 +104,11 @@ impl Write for Escaping<'_> {
 impl Element {
     /// Reads a document with this root.
     pub(crate) fn parse(bytes: &[u8], root: &str) -> Result<Self> {
-        let found = std::str::from_utf8(bytes).ok().and_then(read).filter(|found| found.name == root);
-        found.ok_or_else(|| Code::MalformedXML.because(format_args!("the body is no XML document `{root}`")))
+        read(bytes, root).map_err(|flaw| {
+            let flaw = flaw.to_string();
+            Code::MalformedXML
+                .because(format_args!("the body is no XML document `{root}`: {flaw:.FLAW_CHARS_MAX$}"))
+        })
     }
 
     /// Returns the text of the child with this name.
@@ -112,35 +121,68 @@ impl Element {
     }
 }
 
-fn read(text: &str) -> Option<Element> {
-    let mut reader = Reader::from_str(text);
-    let mut open = vec![Element::default()];
-    let mut count = 0;
+fn read(bytes: &[u8], root: &str) -> std::result::Result<Element, Flaw> {
+    let text = std::str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    let mut reader = Reader::from_str(text.ok_or("its encoding is not UTF-8")?);
     reader.config_mut().expand_empty_elements = true;
+    let mut document = Element::default();
+    let mut open: Vec<Element> = Vec::new();
+    let mut count = 0;
     loop {
-        let text = &mut open.last_mut()?.text;
-        match reader.read_event().ok()? {
+        let text = &mut open.last_mut().unwrap_or(&mut document).text;
+        let event = reader.read_event();
+        match event.map_err(|error| format!("at byte {}: {error}", reader.error_position()))? {
             Event::Start(start) => {
                 count += 1;
-                (open.len() <= DEPTH_MAX && count <= ELEMENTS_MAX).then_some(())?;
-                let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
-                open.push(Element { name, ..Element::default() });
+                if open.len() >= DEPTH_MAX || count > ELEMENTS_MAX {
+                    return Err(
+                        format!("it has over {DEPTH_MAX} levels, or over {ELEMENTS_MAX} elements").into()
+                    );
+                }
+                open.push(begin(&start)?);
             }
             Event::End(_) => {
-                let ended = open.pop()?;
-                open.last_mut()?.children.push(ended);
+                let ended = open.pop().ok_or("an element ends that has not begun")?;
+                open.last_mut().unwrap_or(&mut document).children.push(ended);
             }
-            Event::Text(part) => text.push_str(&part.decode().ok()?),
-            Event::CData(part) => text.push_str(&part.decode().ok()?),
-            Event::GeneralRef(name) => match name.resolve_char_ref().ok()? {
+            Event::Text(part) => text.push_str(&part.decode()?),
+            Event::CData(part) => text.push_str(&part.decode()?),
+            Event::GeneralRef(name) => match name.resolve_char_ref()? {
                 Some(one) => text.push(one),
-                None => text.push_str(resolve_xml_entity(&name.decode().ok()?)?),
+                None => {
+                    let name = name.decode()?;
+                    let unknown = || format!("a `&` is written `&amp;`, and `&{name};` is no entity");
+                    text.push_str(resolve_xml_entity(&name).ok_or_else(unknown)?);
+                }
             },
             Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
-            Event::DocType(_) | Event::Empty(_) => return None,
+            Event::DocType(_) | Event::Empty(_) => return Err("it has a `DOCTYPE`".into()),
             Event::Eof => break,
         }
     }
-    let [document] = <[Element; 1]>::try_from(open).ok()?;
-    <[Element; 1]>::try_from(document.children).ok().map(|[root]| root)
+    if let Some(unclosed) = open.last() {
+        return Err(format!("`{}` is not closed", unclosed.name).into());
+    } else if !document.text.trim_matches(|one: char| one.is_whitespace() || one == '\u{feff}').is_empty() {
+        return Err("it has text outside of all elements".into());
+    }
+    match <[Element; 1]>::try_from(document.children) {
+        Ok([found]) if found.name == root => Ok(found),
+        Ok([found]) => Err(format!("its root is `{}`", found.name).into()),
+        Err(all) => Err(format!("it has {} roots", all.len()).into()),
+    }
+}
+
+/// Returns the element of a start tag. An attribute is refused, because it may have been meant as a filter or a
+/// condition. S3 has only those of namespaces, and the type of a `Grantee`, which each SDK spells in its own way.
+fn begin(start: &BytesStart<'_>) -> std::result::Result<Element, Flaw> {
+    let name = String::from_utf8_lossy(start.local_name().as_ref()).into_owned();
+    // The check for repeated attributes takes quadratic time.
+    for attribute in start.attributes().with_checks(false) {
+        let key = attribute?.key;
+        if key.as_namespace_binding().is_none() && name != "Grantee" {
+            let key = String::from_utf8_lossy(key.as_ref());
+            return Err(format!("`{name}` has the attribute `{key}`; write it as an element").into());
+        }
+    }
+    Ok(Element { name, ..Element::default() })
 }
