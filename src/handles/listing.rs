@@ -1,6 +1,7 @@
 //! Listings: the objects of one version of the manifest as a stream, which asks the core page by page.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::{mem, vec};
 
@@ -10,7 +11,7 @@ use super::repeat::with_room;
 use super::shard::Shard;
 use crate::base::ids::LogIndex;
 use crate::base::limits::PAGE_ENTRIES_MAX;
-use crate::node::calls::read::{Page, PageRequest, Scope, page, successor};
+use crate::node::calls::read::{Page, PageRequest, Scope, listed_at, page, successor};
 use crate::shard::types::error::LocateError;
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::reply::Reply;
@@ -34,6 +35,8 @@ pub struct Listing {
     segments: vec::IntoIter<SegmentInfo>,
     next: NextPage,
     index: Option<LogIndex>,
+    /// Hold on the version, from the first page to the end of the stream. A view has its own.
+    listing: Option<Arc<LogIndex>>,
 }
 
 /// Item of a listing with a delimiter.
@@ -74,6 +77,7 @@ impl Shard {
             segments: vec::IntoIter::default(),
             next,
             index: None,
+            listing: None,
         }
     }
 }
@@ -126,6 +130,25 @@ impl Listing {
         self.index
     }
 
+    /// Returns the objects that these paths have in the listing's own version. The call needs no read barrier.
+    ///
+    /// # Errors
+    /// `Gone` before the stream's first object, after its end, and for the listing of a view.
+    #[doc(hidden)]
+    pub fn objects_at(&self, paths: Vec<String>) -> Reply<Vec<Option<SegmentInfo>>, LocateError> {
+        let handle = self.shard.clone();
+        let listing = self.listing.clone();
+        Reply::of(async move {
+            let listing = listing.ok_or(LocateError::Gone)?;
+            let ask = || {
+                let listing = Arc::clone(&listing);
+                let paths = paths.clone();
+                handle.ask(async move |shard| listed_at(shard, &listing, &paths))
+            };
+            with_room(&handle, ask).await
+        })
+    }
+
     fn ask(&self, mut request: PageRequest) -> Reply<Page, LocateError> {
         if self.from > request.from {
             (request.from, request.count) = (self.from.clone(), PAGE_ENTRIES_FIRST);
@@ -160,7 +183,8 @@ impl Stream for Listing {
             if let NextPage::Asked(reply) = &mut this.next {
                 let answer = ready!(Pin::new(reply).poll(context));
                 this.next = NextPage::None;
-                let (index, segments, next) = answer?;
+                let Page { index, listing, segments, next } = answer?;
+                this.listing = listing;
                 this.index = Some(index);
                 this.segments = segments.into_iter();
                 if let Some(next) = next {
@@ -170,6 +194,7 @@ impl Stream for Listing {
             } else if let NextPage::Due(request) = mem::replace(&mut this.next, NextPage::None) {
                 this.next = NextPage::Asked(this.ask(request));
             } else {
+                this.listing = None;
                 return Poll::Ready(None);
             }
         }

@@ -74,8 +74,17 @@ pub(crate) struct PageRequest {
     pub(crate) count: usize,
 }
 
-/// Log index of the version, the segments of a page, which may be none, and the request for the next page.
-pub(crate) type Page = (LogIndex, Vec<SegmentInfo>, Option<PageRequest>);
+/// Page of a listing.
+#[derive(Debug)]
+pub(crate) struct Page {
+    /// Log index of the version.
+    pub(crate) index: LogIndex,
+    /// Hold on that version, unless it is a view's.
+    pub(crate) listing: Option<Arc<LogIndex>>,
+    /// Segments of the page, which may be none.
+    pub(crate) segments: Vec<SegmentInfo>,
+    pub(crate) next: Option<PageRequest>,
+}
 
 /// Returns an object of the version with this log index, which `enter` has returned just now.
 pub(crate) async fn get(
@@ -131,12 +140,27 @@ pub(crate) async fn page(shard: &Shard, mut request: PageRequest) -> Result<Page
     };
     let segments = entries.iter().filter(is_shown).map(|entry| info_of(shard, entry)).collect();
     let last = entries.last().filter(|_| entries.len() == request.count);
+    let listing = request.listing.clone();
     let next = last.map(|last| PageRequest {
         from: successor(last.path().as_str()),
         after: Some(last.id),
         ..request
     });
-    Ok((index, segments, next))
+    Ok(Page { index, listing, segments, next })
+}
+
+/// Returns the objects that these paths have in the version of a listing.
+pub(crate) fn listed_at(
+    shard: &Shard,
+    listing: &Arc<LogIndex>,
+    paths: &[String],
+) -> Result<Vec<Option<SegmentInfo>>, LocateError> {
+    let find = |path: &String| {
+        let first = shard.readers.listed_from(listing, path, 1).ok_or(LocateError::Gone)?.pop();
+        let found = first.filter(|entry| entry.path().as_str() == path && entry.id.index <= **listing);
+        Ok(found.map(|entry| info_of(shard, &entry)))
+    };
+    paths.iter().map(find).collect()
 }
 
 /// Returns the lowest text that sorts after a path.

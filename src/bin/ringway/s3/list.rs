@@ -8,7 +8,6 @@ use ringway::{SegmentInfo, Shard};
 use super::answer::{Answer, document, owner, quoted, time_of, time_text};
 use super::buckets;
 use super::call::Call;
-use super::commit::find;
 use super::wire::error::{Code, Result};
 use super::wire::head::{Head, encode_path};
 use super::wire::metadata::etag_of;
@@ -140,13 +139,17 @@ impl Page {
         {
             let key = key_of(bucket, &info.path).to_owned();
             let joined = selection.joined(&key);
-            for folder in
-                overtaken_folders(&key).filter(|folder| joined.is_none_or(|all| folder.len() < all.len()))
-            {
-                if page.takes(folder, selection)
-                    && let Some(marker) = find(shard, &format!("{bucket}/{folder}{FOLDER_MARKER}")).await?
-                {
-                    page.push(folder, Some(marker));
+            let folders = Vec::from_iter(overtaken_folders(&key).filter(|folder| {
+                joined.is_none_or(|all| folder.len() < all.len()) && page.takes(folder, selection)
+            }));
+            if !folders.is_empty() {
+                // A page is one state, so the markers come from the listing's own version.
+                let paths =
+                    folders.iter().map(|folder| format!("{bucket}/{folder}{FOLDER_MARKER}")).collect();
+                for (folder, marker) in folders.into_iter().zip(listing.objects_at(paths).await?) {
+                    if marker.is_some() {
+                        page.push(folder, marker);
+                    }
                 }
             }
             let text = joined.unwrap_or(&key);
