@@ -295,7 +295,6 @@ impl Client<'_> {
         self.doubts.iter().for_each(|began| self.note(key, *began, doubt));
         let op = match (&outcome, from) {
             (Outcome::Done(_), None) => Op::Write { to, is_certain: true },
-            (Outcome::Done(_), Some(from)) if to == 0 => Op::Delete { from },
             (Outcome::Done(_), Some(from)) => Op::Swap { from, to, is_applied: Some(true) },
             (Outcome::Refused, Some(from)) => Op::Swap { from, to, is_applied: Some(false) },
             (Outcome::Absent, Some(1..)) => Op::Read(0),

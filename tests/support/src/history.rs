@@ -36,10 +36,6 @@ pub enum Op {
         to: u64,
         is_certain: bool,
     },
-    /// Has replaced the value `from` by 0, or has found 0. S3 gives both the same answer.
-    Delete {
-        from: u64,
-    },
 }
 
 /// Call with the times of its first attempt and of its answer, on a clock that all clients share.
@@ -75,7 +71,6 @@ impl Specification for Register {
             }
             Op::Swap { from, to, .. } => (from == *value, to),
             Op::Write { to, .. } => (true, to),
-            Op::Delete { from } => (from == *value || *value == 0, 0),
         };
         (is_valid && left > 0, next)
     }
@@ -87,7 +82,7 @@ impl Specification for Register {
 /// No such order exists, or the search was too long. The text lists the calls around the first one without a place.
 pub fn check(calls: &[Call]) -> Result<(), String> {
     let seen = |call: &Call| match call.op {
-        Op::Read(value) | Op::Swap { from: value, .. } | Op::Delete { from: value } => Some(value),
+        Op::Read(value) | Op::Swap { from: value, .. } => Some(value),
         Op::Write { .. } => None,
     };
     let seen: BTreeSet<u64> = calls.iter().filter_map(seen).collect();
@@ -97,7 +92,7 @@ pub fn check(calls: &[Call]) -> Result<(), String> {
             (!is_chain || seen.contains(&to)).then_some(Call { ended: u64::MAX, ..*call })
         }
         Op::Write { is_certain: false, .. } => Some(Call { ended: u64::MAX, ..*call }),
-        Op::Read(_) | Op::Swap { .. } | Op::Write { .. } | Op::Delete { .. } => Some(*call),
+        Op::Read(_) | Op::Swap { .. } | Op::Write { .. } => Some(*call),
     };
     let end =
         (!is_chain).then_some(Call { began: END, ended: END, op: Op::Write { to: END, is_certain: true } });
@@ -136,7 +131,7 @@ fn is_chain(calls: &[Call]) -> bool {
     calls.iter().all(|call| match call.op {
         Op::Read(_) => true,
         Op::Swap { to, .. } => values.insert(to),
-        Op::Write { .. } | Op::Delete { .. } => false,
+        Op::Write { .. } => false,
     })
 }
 
@@ -213,7 +208,7 @@ mod tests {
     fn writes_and_deletions_take_effect_once_and_without_an_answer_at_most_once() {
         let write =
             |began, to, is_certain| Call { began, ended: began + 1, op: Op::Write { to, is_certain } };
-        let delete = |began, from| Call { began, ended: began + 1, op: Op::Delete { from } };
+        let delete = |began, from| swap(began, began + 1, from, 0, Some(true));
         let (first, refused) = (write(1, 1, true), swap(5, 6, 1, 3, Some(false)));
         let good = [
             ("an unseen rival", vec![first, write(3, 2, false), refused, write(7, 0, true), read(9, 10, 0)]),
@@ -222,8 +217,9 @@ mod tests {
                 vec![first, swap(3, 4, 1, 0, None), write(5, 2, true), read(7, 8, 2)],
             ),
             ("a late deletion", vec![first, write(3, 0, false), write(5, 2, true), read(7, 8, 0)]),
-            ("a deletion of nothing", vec![first, delete(3, 1), delete(5, 1), swap(7, 8, 0, 2, Some(true))]),
+            ("one winner", vec![first, delete(3, 1), read(3, 4, 0), swap(7, 8, 0, 2, Some(true))]),
         ];
+        assert!(check(&[first, delete(3, 1), delete(3, 1)]).is_err(), "two racers have won one deletion");
         for (name, calls) in good {
             assert_eq!(check(&calls), Ok(()), "{name}");
         }

@@ -250,7 +250,7 @@ fn a_success_without_a_change_ends_the_earlier_attempts_and_a_fork_loses_no_writ
     store.done(1, "PUT /gone", b"");
     sent("PUT /gone", 2).send(b"").succeeded();
     store.done(1, "DELETE /data/k", b"");
-    sent("DELETE /data/k", 2).with("if-match", "*").send(b"").succeeded();
+    assert_eq!(sent("DELETE /data/k", 2).with("if-match", "*").send(b"").error(), "404 NoSuchKey");
     sent("PUT /data/k", 3).send(b"old").succeeded();
     sent("POST /data/k?uploads=", 2).send(b"").succeeded();
     fill(&store, 1);

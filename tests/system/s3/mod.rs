@@ -15,6 +15,7 @@ mod limits;
 mod objects;
 mod operations;
 mod plain_files;
+mod races;
 mod ranges;
 mod reach;
 mod readiness;

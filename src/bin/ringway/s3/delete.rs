@@ -1,4 +1,5 @@
-//! DeleteObject and DeleteObjects. A key that does not exist counts as deleted.
+//! DeleteObject and DeleteObjects. A key that does not exist counts as deleted, unless the deletion has `If-Match`.
+//! So one racer wins, and its token tells its repetition from the losers.
 
 use std::collections::BTreeSet;
 
@@ -58,22 +59,22 @@ pub(super) async fn many(call: &Call, shard: &Shard, body: Body) -> Result<Answe
     Ok(document(xml))
 }
 
-/// Refuses a version, and a condition that is no tag.
+/// Refuses a version, a condition that is no tag, and a slip that would lose a condition or a part of a key.
 fn check(object: &Element) -> Result<()> {
     let is_known =
         object.children.iter().all(|child| ["Key", "VersionId", "ETag"].contains(&child.name.as_str()));
     Code::NotImplemented.unless(is_known, "a deletion can depend on the ETag only")?;
+    let is_sound = |child: &Element| child.children.is_empty() && object.all(&child.name).count() == 1;
+    Code::MalformedXML.unless(
+        object.text.trim().is_empty() && object.children.iter().all(is_sound),
+        "an `Object` has `Key`, `ETag` and `VersionId` at most once, each with a text, and no text of its own",
+    )?;
     Code::NoSuchVersion
         .unless(object.value("VersionId").is_none_or(|id| id == "null"), "a bucket keeps no versions")
 }
 
 async fn delete(call: &Call, shard: &Shard, key: &str, conditions: &Conditions) -> Result<()> {
-    let Ok(path) = path_of(&call.head.bucket, key) else { return Ok(()) };
-    match Change::new(call, shard, &path, conditions, String::new)
-        .commit(|| async { Ok(Batch::new().delete(&path)) })
-        .await
-    {
-        Err(error) if error.code != Code::NoSuchKey => Err(error),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    let Ok(path) = path_of(&call.head.bucket, key) else { return conditions.check_write(None) };
+    let change = Change::new(call, shard, &path, conditions, String::new);
+    change.commit(|| async { Ok(Batch::new().delete(&path)) }).await.map(drop)
 }
