@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ringway::{Batch, ChangeError, Shard, repeat};
 
 use super::call::{Call, digest_of};
+use super::grant::{Grant, REMOVED};
 use super::wire::conditions::Conditions;
 use super::wire::names::record_of;
 
@@ -22,6 +23,8 @@ pub(super) struct Attempt {
     pub(super) turn: Option<(String, u32)>,
     /// Function that returns whether no sender waits for the commit any more.
     pub(super) has_left: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Right of the request. An operator's change needs none.
+    pub(super) grant: Option<Arc<Grant>>,
 }
 
 /// Name under which a change happens at most once.
@@ -39,7 +42,8 @@ impl Attempt {
     /// Returns the terms of a change without a token.
     pub(super) fn plain(call: &Call) -> Self {
         let sender = Arc::clone(&call.sender);
-        Self { token: None, turn: None, has_left: Arc::new(move || sender.has_left()) }
+        let grant = Some(Arc::clone(&call.grant));
+        Self { token: None, turn: None, has_left: Arc::new(move || sender.has_left()), grant }
     }
 
     /// Returns the terms of a change of a path. `asked` describes its content or its source.
@@ -82,8 +86,12 @@ impl Attempt {
             // The core asks again before it proposes. This look only saves the work on a content.
             if (self.has_left)() {
                 return Err(ChangeError::Refused { ordinal: None, why: "the client has left".to_owned() });
+            } else if self.grant.as_ref().is_some_and(|grant| grant.has_ended()) {
+                return Err(ChangeError::Refused { ordinal: None, why: REMOVED.to_owned() });
             }
-            match shard.commit(self.bind(make().await?)).await {
+            let batch = self.bind(make().await?);
+            let _committing = self.grant.as_deref().map(Grant::begin_commit);
+            match shard.commit(batch).await {
                 Err(error @ ChangeError::OutcomeUnknown) if self.token.is_none() => Ok(Err(error)),
                 done => done.map(|_| Ok(())),
             }
@@ -103,7 +111,10 @@ impl Attempt {
 
     /// Puts a batch under these terms.
     pub(super) fn bind(&self, batch: Batch) -> Batch {
-        let mut batch = batch.unless_left(Arc::clone(&self.has_left));
+        let has_left = Arc::clone(&self.has_left);
+        let grant = self.grant.clone();
+        let is_over = move || has_left() || grant.as_ref().is_some_and(|grant| grant.has_ended());
+        let mut batch = batch.unless_left(Arc::new(is_over));
         if let Some((call, number)) = &self.turn {
             batch = batch.attempt_of(call, *number);
         }

@@ -97,7 +97,7 @@ pub(crate) async fn make_bucket(
     bucket: &str,
     adopts: bool,
 ) -> std::result::Result<bool, (u16, String)> {
-    let attempt = Attempt { token: None, turn: None, has_left: Arc::new(|| false) };
+    let attempt = Attempt { token: None, turn: None, has_left: Arc::new(|| false), grant: None };
     let made = make(shard, bucket, &attempt, adopts.then_some(&attempt)).await;
     made.map_err(|error| (error.code.status().as_u16(), error.message))
 }

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 
 use super::answer::{Body, body_of, seconds};
 use super::attempt::INVOCATION;
+use super::grant::Grant;
 use super::keyring::Keyring;
 use super::local_uploads::OpenUploads;
 use super::novelties::note_ignored;
@@ -57,6 +58,7 @@ pub(super) struct Call {
     pub(super) original: Option<hyper::HeaderMap>,
     pub(super) operation: Operation,
     pub(super) key: Key,
+    pub(super) grant: Arc<Grant>,
     /// Word or digest with which the signature describes the body, and the beginning of its chunks' signatures.
     pub(super) payload: String,
     pub(super) chain: Option<Chain>,
@@ -73,7 +75,7 @@ pub(super) struct Call {
 impl Service {
     pub(super) fn new(engine: Engine, rules: Rules, readiness: Readiness) -> Self {
         Self {
-            keyring: Arc::new(Keyring::new(&engine)),
+            keyring: Arc::new(Keyring::new(&engine, rules.keys.clone())),
             peers: Peers::new(&engine, rules.tls.as_ref(), readiness),
             engine,
             readiness,
@@ -88,6 +90,7 @@ impl Service {
 
     pub(super) fn set_rules(&self, rules: Rules) {
         self.peers.set_tls(rules.tls.as_ref());
+        self.keyring.in_force.take_file(rules.keys.clone());
         *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
     }
 
@@ -168,6 +171,7 @@ impl Call {
         let relayed = relayed.map(|(task, _)| task);
         // An older node does not name the request, and its repetitions must not look like forks.
         let request = if relayed.is_some() { head.header(REQUEST).unwrap_or(&name) } else { id }.to_owned();
+        let grant = Grant::new(&service.keyring.in_force, key.clone());
         let call = Self {
             service,
             rules,
@@ -175,6 +179,7 @@ impl Call {
             original,
             operation,
             key,
+            grant,
             payload,
             chain,
             relayed,

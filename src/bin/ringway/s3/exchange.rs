@@ -80,7 +80,13 @@ impl Exchange {
         let (call, body) = Call::admit(service, head, body, &record.id, &self.sender).await?;
         record.admitted = Some(call.operation);
         let request = InProgress::begin();
-        let answer = route::answer(&call, body, early).await.map_err(|error| self.sender.explain(error))?;
+        let answered = route::answer(&call, body, early).await;
+        let mut answer = answered.map_err(|error| call.grant.explain(self.sender.explain(error)))?;
+        // A write that has committed keeps its answer.
+        if !call.operation.writes() {
+            call.grant.check()?;
+            answer = answer.map(|body| call.grant.guard(body));
+        }
         Ok(request.until_sent(answer))
     }
 

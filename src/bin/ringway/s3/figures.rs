@@ -126,11 +126,12 @@ pub(crate) fn cluster_keys() -> Option<AccessKeys> {
     lock().service.upgrade()?.keyring.known()
 }
 
-/// Lets the endpoint use confirmed keys of the cluster from now on, if the node has one.
-pub(crate) fn take_cluster_keys(keys: AccessKeys) {
-    if let Some(service) = lock().service.upgrade() {
-        service.keyring.take(keys);
-    }
+/// Lets the endpoint use confirmed keys of the cluster from now on, if the node has one. Blocks until no removed key
+/// has a commit under way, and returns false if the time runs out first.
+pub(crate) fn take_cluster_keys(keys: AccessKeys, within: Duration) -> bool {
+    let Some(service) = lock().service.upgrade() else { return true };
+    service.keyring.in_force.take(keys);
+    service.keyring.in_force.settle(within)
 }
 
 /// Returns the work of the endpoint. A node without one has none.

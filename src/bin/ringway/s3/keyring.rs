@@ -1,6 +1,6 @@
 //! Finds the access key of a request, among those of the file and those of the cluster (decision D48).
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ringway::internal::keys::{AccessKey, AccessKeys, ClusterKeys};
@@ -8,6 +8,7 @@ use ringway::{Engine, Nanos};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
+use super::grant::KeysInForce;
 use super::rules::{Key, Keys};
 use super::wire::error::{Code, Result};
 
@@ -19,15 +20,16 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Keys of the cluster, as this endpoint uses them.
 pub(super) struct Keyring {
     engine: Engine,
-    /// `None` until a leader has confirmed them. A node that starts applies keys that were removed since.
-    known: RwLock<Option<AccessKeys>>,
+    pub(super) in_force: Arc<KeysInForce>,
     /// Beginning and outcome of the last question. Anyone can name an unknown key, so the requests share questions.
     asked: Mutex<Option<(Instant, Result<()>)>>,
 }
 
 impl Keyring {
-    pub(super) fn new(engine: &Engine) -> Self {
-        Self { engine: engine.clone(), known: RwLock::default(), asked: Mutex::default() }
+    pub(super) fn new(engine: &Engine, file: Keys) -> Self {
+        let in_force = Arc::new(KeysInForce::default());
+        in_force.take_file(file);
+        Self { engine: engine.clone(), in_force, asked: Mutex::default() }
     }
 
     /// Returns the key with an id. It is unknown only if the cluster's leader has confirmed that.
@@ -47,28 +49,22 @@ impl Keyring {
     }
 
     pub(super) fn known(&self) -> Option<AccessKeys> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.in_force.of_cluster()
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
         self.known().is_some_and(|keys| keys.by_id.contains_key(id))
     }
 
-    /// Takes confirmed keys up, unless later ones are in force.
-    pub(super) fn take(&self, keys: AccessKeys) {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        if known.as_ref().is_none_or(|known| known.changed < keys.changed) {
-            *known = Some(keys);
-        }
-    }
-
     /// Takes up each change, until the task is aborted.
     pub(super) async fn follow(self: Arc<Self>) {
         loop {
             let is_taken = match self.known() {
-                Some(known) => {
-                    ClusterKeys(&self.engine).changed(known.changed).await.map(|new| self.take(new)).is_ok()
-                }
+                Some(known) => ClusterKeys(&self.engine)
+                    .changed(known.changed)
+                    .await
+                    .map(|new| self.in_force.take(new))
+                    .is_ok(),
                 None => self.refresh().await.is_ok(),
             };
             if !is_taken {
@@ -91,10 +87,12 @@ impl Keyring {
         }
         let began = Instant::now();
         let outcome =
-            ClusterKeys(&self.engine).current(WITHIN).await.map(|keys| self.take(keys)).map_err(|why| {
-                Code::ServiceUnavailable
-                    .because(format_args!("this node cannot tell whether the access key exists: {why}"))
-            });
+            ClusterKeys(&self.engine).current(WITHIN).await.map(|keys| self.in_force.take(keys)).map_err(
+                |why| {
+                    Code::ServiceUnavailable
+                        .because(format_args!("this node cannot tell whether the access key exists: {why}"))
+                },
+            );
         *asked = Some((began, outcome.clone()));
         outcome
     }

@@ -2,6 +2,7 @@
 //!
 //! 1. `server` accepts connections, `exchange` takes each request, and `record` counts and logs it. `call` checks who
 //!    asks for what. `wire` has the protocol, `rules` the settings and the file of keys, and `keyring` all keys.
+//!    `grant` ends the requests of a key that is removed.
 //! 2. `route` finds the node that answers. `relay` passes a request on to it.
 //! 3. `buckets`, `list`, `get`, `put`, `copy`, `delete`, `uploads` and `complete` have the operations. `lacking`
 //!    answers questions about other features, and `novelties` logs what clients ask for in vain.
@@ -23,6 +24,7 @@ mod delete;
 mod exchange;
 pub(crate) mod figures;
 mod get;
+mod grant;
 mod in_progress;
 mod key_flaws;
 mod keyring;

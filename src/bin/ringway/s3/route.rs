@@ -157,6 +157,8 @@ pub(super) async fn at(call: &Call, node: Option<NodeId>, task: Relayed, body: B
 }
 
 async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
+    // A node that passes a body on does not cut it off, because it could not tell whether the write has happened.
+    let body = call.grant.guard(body);
     let operation = call.operation;
     match (task, operation) {
         (Relayed::Buckets(_), Operation::ListBuckets) => buckets::list(call).await,

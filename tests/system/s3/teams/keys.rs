@@ -1,6 +1,8 @@
 //! Tests of `ringway key`, and of files of keys that change or differ.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
 use serde_json::json;
@@ -8,7 +10,7 @@ use serde_json::json;
 use crate::cluster::fleet::Fleet;
 use crate::cluster::space::Net;
 use crate::processes::{add_config, edit_config};
-use crate::s3::store::{SECRET, Store};
+use crate::s3::store::{SECRET, Store, upload};
 use support::binary::{both_outputs, chmod, files, printed, refused, succeeded, write};
 use support::s3::Request;
 use support::wait::PATIENCE;
@@ -72,6 +74,74 @@ fn a_key_has_its_rights_until_it_is_removed_and_its_secret_is_told_once() {
     store.fleet.all_ready();
     assert_eq!(answer(&store, 1, ("team", &secret), "GET /data/a"), "403 InvalidAccessKeyId");
     assert_eq!(answer(&store, 1, ("reader", &reader), "GET /data/a"), "200");
+}
+
+/// Begins each kind of request with a body at a node, removes their key, and sends the rest of the bodies.
+fn assert_that_a_removal_ends_requests(store: &Store, node: u64) {
+    store.done(1, "PUT /data/a", b"of the owner");
+    let secret = add(store, 1, "team");
+    let (completion, parts) = upload(store, 1, "/data/a", &[b"of the team"]);
+    let part = completion.replace("POST", "PUT").replace('?', "?partNumber=2&");
+    let requests: [(&str, &[u8]); 5] = [
+        ("PUT /data/a", b"of the team"),
+        ("PUT /data/a", &vec![7; 700_000]),
+        (&part, b"part"),
+        (&completion, &parts),
+        ("POST /data?delete=", b"<Delete><Object><Key>a</Key></Object></Delete>"),
+    ];
+    let begun = requests.map(|(line, body)| {
+        let request = Request { key: ("team", &secret), ..store.request(node, line) };
+        let mut stream = TcpStream::connect(request.address).expect("it listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let head = request.with("expect", "100-continue").head(body);
+        stream.write_all(head.as_bytes()).expect("the socket has room");
+        let mut admitted = [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()];
+        stream.read_exact(&mut admitted).expect("the node asks for the body");
+        assert!(admitted.starts_with(b"HTTP/1.1 100"), "{line}");
+        (stream, line, body)
+    });
+    store.told(1, "key remove team");
+    for (mut stream, line, body) in begun {
+        // The node may refuse, and close the connection, before the last byte.
+        let _sent = stream.write_all(body);
+        let mut status = [0; b"HTTP/1.1 403".len()];
+        if stream.read_exact(&mut status).is_ok() {
+            assert_eq!(String::from_utf8_lossy(&status), "HTTP/1.1 403", "{line}");
+        }
+    }
+    assert_eq!(store.done(1, "GET /data/a", b"").text(), "of the owner");
+    assert_eq!(store.done(1, &completion.replace("POST", "GET"), b"").all("PartNumber"), ["1"]);
+}
+
+/// A slow put began before `key remove`, committed after it, and replaced the owner's later put.
+#[test]
+fn a_request_that_has_begun_changes_nothing_after_its_key_is_removed() {
+    let store = Store::found(1, "1");
+    store.done(1, "PUT /data", b"");
+    assert_that_a_removal_ends_requests(&store, 1);
+
+    let bytes = 24 << 20;
+    store.done(1, "PUT /data/large", &vec![7; bytes]);
+    let secret = add(&store, 1, "reader");
+    let request = Request { key: ("reader", &secret), ..store.request(1, "GET /data/large") };
+    let mut stream = TcpStream::connect(request.address).expect("it listens");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.write_all(request.head(b"").as_bytes()).expect("the socket has room");
+    stream.read_exact(&mut [0; 1000]).expect("the download begins");
+    store.told(1, "key remove reader");
+    let mut rest = Vec::new();
+    let _cut_off = stream.read_to_end(&mut rest);
+    assert!(rest.len() < bytes - 1000, "the download has gone on");
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_removal_also_ends_the_requests_that_a_node_passes_on() {
+    let mut store = Store::prepare(Fleet::temporary(3), "1\ncopies = 1");
+    store.fleet.found();
+    store.insist(1, "PUT /data", &[], b"").succeeded();
+    (1..=3).for_each(|node| assert_that_a_removal_ends_requests(&store, node));
 }
 
 /// The node's own log has the key, and not its removal.

@@ -1,6 +1,7 @@
 //! Question about access keys between the programs of the members. No secret travels with it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ringway::internal::keys::ClusterKeys;
 use ringway::{Engine, Nanos, NodeId};
@@ -15,11 +16,14 @@ use crate::s3::figures;
 pub(crate) const BETWEEN_MEMBERS: &str = "/members/keys";
 /// Time for the cluster's leader to answer, and for a member that waits for that.
 pub(super) const WITHIN: Nanos = Nanos::from_secs(4);
-const ANSWER_TIME: Nanos = Nanos::from_secs(5);
+const ANSWER_TIME: Nanos = Nanos::from_secs(7);
+/// Time for the commits that a removed key has under way at a member.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Serialize, Deserialize, Default)]
 pub(super) struct Question {
-    /// Whether the member's endpoint first takes up all committed changes of the cluster's keys.
+    /// Whether the member's endpoint first takes up all committed changes of the cluster's keys, and waits for the
+    /// commits of removed ones.
     pub(super) confirms: bool,
     /// Id to look for in the member's file.
     pub(super) id: String,
@@ -79,7 +83,10 @@ pub(super) fn names(nodes: &[u64]) -> String {
 
 fn answer(engine: &Engine, question: &Question) -> Result<Told, Refusal> {
     if question.confirms {
-        figures::take_cluster_keys(ClusterKeys(engine).current(WITHIN).wait().map_err(unavailable)?);
+        let keys = ClusterKeys(engine).current(WITHIN).wait().map_err(unavailable)?;
+        if !figures::take_cluster_keys(keys, SETTLE_TIME) {
+            return Err(unavailable("a removed key still has a commit under way"));
+        }
     }
     let rules = figures::rules();
     Ok(Told {

@@ -46,6 +46,7 @@ pub(in crate::s3) async fn put_part(call: &Call, body: Body) -> Result<Answer> {
     if call.sender.has_left() {
         return Err(sender::left());
     }
+    call.grant.check()?;
     upload.parts().insert(number, part.clone());
     Ok(part.answer(call))
 }
