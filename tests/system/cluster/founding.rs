@@ -30,7 +30,7 @@ fn start_refused(fleet: &mut Fleet, why: &str) {
     fleet.wait("the node tells why it does not found", |fleet| fleet.log(1).contains(why));
     assert!(fleet.log(1).contains("ringway config permit"), "{}", fleet.log(1));
     let status = fleet.wait_some("the node answers", |fleet| fleet.status(1));
-    assert_eq!(status["members"], serde_json::json!([]));
+    assert_eq!(status["members"][0]["role"], "");
     assert!(status["not_ready"].to_string().contains("config permit"), "{status}");
 }
 
@@ -71,6 +71,10 @@ fn slow_a_first_node_with_a_new_disk_waits_for_the_cluster_that_grew_from_it() {
         edit_config(&fleet.root, 1, &format!("{node} = \"{at}\"\n"), "");
     }
     succeeded(&make_permit(&fleet));
+    fleet.start(1);
+    fleet.wait("node 1 answers", |fleet| fleet.status(1).is_some());
+    fleet.stop(1);
+    assert!(!is_spent(&fleet), "a start without the flag keeps the permit");
     fleet.launch_first(1, true);
     fleet.wait("node 1 is ready", |fleet| fleet.is_ready(1));
     for node in [2, 3] {

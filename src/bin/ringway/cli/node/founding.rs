@@ -52,7 +52,7 @@ pub(super) fn begin(
 fn run(engine: &Engine, permit: &Permit, is_asked: bool) -> Result<(), Failure> {
     let mut refusal = if is_asked { attempt(engine, None)? } else { None };
     while refusal.is_some() || permit.is_unspent() {
-        match engine.status().wait().map(|status| !status.members.is_empty()) {
+        match engine.status().wait().map(|status| status.members.iter().any(|one| !one.role.is_empty())) {
             Ok(true) => {
                 permit.void().unwrap_or_else(|error| tracing::warn!("the node has a cluster, and {error}"));
                 break;
