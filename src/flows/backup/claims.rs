@@ -37,7 +37,7 @@ struct Process {
 impl Claim {
     pub(super) fn new(dir: &Path, kind: &str) -> io::Result<Self> {
         let claim = Self(dir.join(format!("{kind}{}", new_cluster_id())));
-        create_flushed(&claim.0, &serde_json::to_vec(&Process::own())?, 0o666)?;
+        create_flushed(&claim.0, &serde_json::to_vec(&Process::own())?, 0o600)?;
         Ok(claim)
     }
 }

@@ -29,7 +29,7 @@ impl<D: PathDisk> BackupFiles<D> {
     /// Creates the file of a copier.
     pub fn create(&self, copier: usize) -> Result<StagingFile<D>, PathError> {
         let path = self.unfinished(copier);
-        StagingFile::create(&mut self.disk.clone(), path.clone(), 0o666).map_err(PathError::at(&path))
+        StagingFile::create(&mut self.disk.clone(), path.clone(), 0o600).map_err(PathError::at(&path))
     }
 
     /// Gives a complete file the path of its content. `is_listed` says whether an earlier backup lists that content.
@@ -64,7 +64,7 @@ impl<D: PathDisk> BackupFiles<D> {
         names.flush_with_contents(&mut disk, new)?;
         on_durable();
         let unfinished = self.dir.join(DOCUMENTS).join("new");
-        let written = replace_file(&mut disk, document, &unfinished, 0o666, write);
+        let written = replace_file(&mut disk, document, &unfinished, 0o600, write);
         written.map_err(PathError::at(document))?.flush(&mut disk)
     }
 

@@ -238,7 +238,7 @@ impl<'a> Restore<'a> {
         refuse_other_files(dir, &all.collect())?;
         // The list also has the files that do not come, so that `sha256sum --check` fails for them.
         let mut sums = earlier_sums(dir)?;
-        let mut placer = FilePlacer::open(dir).map_err(BackupError::disk(dir))?;
+        let mut placer = FilePlacer::open_for_copies(dir).map_err(BackupError::disk(dir))?;
         for part in &document.shards {
             for (path, sha256) in self.bring(&mut placer, dir, part.shard, &options.files(part))? {
                 // A backslash begins the line of a name with signs that had to be escaped.
@@ -261,7 +261,7 @@ impl<'a> Restore<'a> {
         let unfinished = dir.join(SUMS_UNFINISHED);
         let path = dir.join(SUMS);
         let written =
-            replace_flushed(&path, &unfinished, 0o666, |file| file.write_all(sums.concat().as_bytes()));
+            replace_flushed(&path, &unfinished, 0o600, |file| file.write_all(sums.concat().as_bytes()));
         written.map_err(BackupError::disk(&path))?;
         flush_path(dir)
     }

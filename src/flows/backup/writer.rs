@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufWriter, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -17,9 +18,10 @@ use super::files::BackupFiles;
 use crate::flows::backup::claims;
 use crate::store::blocking::digests::open_regular;
 use crate::store::blocking::direct::DirectFile;
-use crate::store::blocking::disk::PathError;
+use crate::store::blocking::disk::{PathError, StagingDisk};
 use crate::store::blocking::host_disk::{HostDisk, flush_folder};
 use crate::store::blocking::landing::{StagingFile, have_directory};
+use crate::store::blocking::new_file::close_folder;
 
 /// File of the ledger. Its lock is that of the directory, also for versions without a mark.
 const LEDGER: &str = "copied";
@@ -51,7 +53,8 @@ impl Writer {
         take(&backups)?;
         let path = dir.join(LEDGER);
         let at = BackupError::disk(&path);
-        let mut ledger = OpenOptions::new().create(true).read(true).append(true).open(&path).map_err(&at)?;
+        let mut ledger =
+            OpenOptions::new().create(true).mode(0o600).read(true).append(true).open(&path).map_err(&at)?;
         let busy = |claim| BackupError::Busy { directory: dir.to_owned(), claim };
         let claim = match ledger.try_lock() {
             Ok(()) => None,
@@ -152,7 +155,7 @@ fn refused(failed: PathError) -> BackupError {
 fn take(backups: &Backups) -> Result<(), BackupError> {
     let dir = &backups.dir;
     // A new directory is as private as the data root whose files it gets.
-    have_directory(&mut HostDisk::with_folder_mode(0o700), dir).map_err(BackupError::disk(dir))?;
+    have_directory(&mut HostDisk::default(), dir).map_err(BackupError::disk(dir))?;
     // The names are looked at before the mark, which another first run writes before it uses them.
     let used = [FILES, DOCUMENTS, LEDGER].into_iter().find(|name| is_used(&dir.join(name)));
     if !dir.join(MARK).exists() {
@@ -166,7 +169,14 @@ fn take(backups: &Backups) -> Result<(), BackupError> {
     if backups.mark().version > VERSION {
         return Err(BackupError::unusable(&dir.join(MARK), NEWER));
     }
-    let create = |folder: PathBuf| fs::create_dir_all(&folder).map_err(BackupError::disk(&folder));
+    let create = |folder: PathBuf| {
+        let made = HostDisk::default().have_folders(&folder).and_then(|()| fs::metadata(&folder));
+        // Earlier versions left these folders, and the files in them, open.
+        if made.map_err(BackupError::disk(&folder))?.mode() & 0o077 != 0 {
+            close_folder(&folder);
+        }
+        Ok(())
+    };
     create(dir.join(DOCUMENTS)).and_then(|()| create(dir.join(FILES)))
 }
 
@@ -188,7 +198,12 @@ fn is_of_older_version(backups: &Backups) -> bool {
 
 fn write_mark(dir: &Path, last: u64) -> Result<(), BackupError> {
     let path = dir.join(MARK);
-    File::create(&path)
+    OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&path)
         .and_then(|file| write_json(&file, &Mark { version: VERSION, last }).and_then(|()| file.sync_all()))
         .map_err(BackupError::disk(&path))
 }

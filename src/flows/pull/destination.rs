@@ -1,7 +1,7 @@
 //! The destination of a pull: its store, and how the files in it compare with the source's list.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::{fmt, fs};
@@ -20,8 +20,9 @@ use crate::flows::pull::archive::entry::{Entries, Entry, ROOT, STICKY, folders_a
 use crate::flows::pull::archive::record::Record;
 use crate::flows::pull::archive::tree::Tree;
 use crate::store::blocking::digests::kernel;
+use crate::store::blocking::new_file::close_folder;
 use crate::store::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want};
-use crate::uring::{FirstName, WriteScheduler};
+use crate::uring::{Acl, FirstName, WriteScheduler};
 
 /// A place of the destination, compared with the list.
 pub(crate) struct Destination {
@@ -192,14 +193,25 @@ fn umask() -> u32 {
 }
 
 /// Returns the path of the destination without links. A missing one is created, as a copy of a folder with this mode.
+/// An empty one is closed if that folder is private, because its files may rely on that.
 pub(crate) fn resolve(dest: &Path, mode: Option<u32>) -> Result<PathBuf, PullError> {
     let create = |path: &Path, mode| fs::DirBuilder::new().recursive(true).mode(mode).create(path);
-    let created = dest.parent().map_or(Ok(()), |above| create(above, 0o777));
-    let created = created.and_then(|()| create(dest, mode.unwrap_or(0o777) | 0o700));
-    created.and_then(|()| fs::canonicalize(dest)).map_err(|error| match error.raw_os_error() {
+    if mode.is_some_and(|mode| mode & 0o011 == 0) && is_open_by_default(dest) {
+        close_folder(dest);
+    }
+    create(dest, mode.unwrap_or(0) | 0o700).and_then(|()| fs::canonicalize(dest)).map_err(|error| match error
+        .raw_os_error()
+    {
         Some(libc::ENOSPC | libc::EDQUOT) => PullError::DiskFull,
         _ => PullError::Dest { why: format!("{}: {error}", dest.display()) },
     })
+}
+
+/// Returns whether a folder is empty, and admits other users although neither a setgid bit nor an ACL asks for that.
+fn is_open_by_default(folder: &Path) -> bool {
+    fs::metadata(folder).is_ok_and(|facts| facts.mode() & 0o011 != 0 && facts.mode() & 0o3000 == 0)
+        && fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+        && Acl::at(folder).is_ok_and(|acl| acl.is_none())
 }
 
 /// Opens the store of a place. Files of a replica that was moved, restored or copied are recognised by their content.

@@ -66,7 +66,7 @@ pub(super) fn save(table: &[KnownFile], path: &Path, magic: Magic) -> io::Result
     if let Some(parent) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
-    replace_flushed(path, &path.with_extension("new"), 0o666, |file| {
+    replace_flushed(path, &path.with_extension("new"), 0o600, |file| {
         let mut file = BufWriter::new(file);
         let mut checksum = crc32fast::Hasher::new();
         let mut bytes = Vec::new();

@@ -10,8 +10,7 @@ use super::selection::TrashSelection;
 use super::shapes::{deleted_shapes, is_outline, place_shapes};
 use crate::base::ids::{Digest, SegmentId, ShardId};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
-use crate::store::blocking::host_disk::HostDisk;
-use crate::store::blocking::landing::have_directory;
+use crate::store::blocking::new_file::have_private_directory;
 use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed, Wanted};
 use crate::store::blocking::staging::Staged;
 use crate::store::segment::Attributes;
@@ -75,6 +74,8 @@ pub trait TrashSource {
     /// Copies the selected files of a shard to a directory, which is created if there are any. Each file is verified
     /// before it gets its name. The call goes on after a file that fails, and may be repeated.
     ///
+    /// A new or empty directory gets mode 0700. Files and folders without a recorded mode get 0600 and 0700.
+    ///
     /// # Errors
     /// The errors of `trash_page`, or the directory cannot be used.
     fn restore_trashed_to(
@@ -95,8 +96,7 @@ pub trait TrashSource {
             return Ok(done);
         }
         let refused = |error: io::Error| TrashError::failed(format!("{}: {error}", directory.display()));
-        let opened =
-            have_directory(&mut HostDisk::default(), directory).and_then(|()| FilePlacer::open(directory));
+        let opened = have_private_directory(directory).and_then(|()| FilePlacer::open_for_copies(directory));
         let mut placer = opened.map_err(refused)?;
         place_shapes(&mut placer, directory, &shapes, files.is_empty(), &mut done);
         for file in &files {

@@ -1,4 +1,5 @@
 //! Disk of this host for the blocking landing, by ordinary paths. A `mode` is that of open(2), so the umask applies.
+//! New folders are closed to other users, because they hold copies.
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
@@ -18,19 +19,12 @@ use crate::store::segment::Attributes;
 use crate::uring::{DESCRIPTORS, open_files_max, sync_each};
 
 /// File systems of this host. The links in the folders of a path are followed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct HostDisk {
     /// Most folders that share a flush. `None` stands for `group_files_max`.
     folders_max: Option<usize>,
-    folder_mode: u32,
     /// File on the file system that is flushed as a whole.
     whole: Option<Arc<File>>,
-}
-
-impl Default for HostDisk {
-    fn default() -> Self {
-        Self { folders_max: None, folder_mode: 0o777, whole: None }
-    }
 }
 
 impl HostDisk {
@@ -38,12 +32,6 @@ impl HostDisk {
     #[must_use]
     pub fn with_groups_of(folders_max: usize) -> Self {
         Self { folders_max: Some(folders_max), ..Self::default() }
-    }
-
-    /// Returns a disk whose new folders have this mode.
-    #[must_use]
-    pub fn with_folder_mode(folder_mode: u32) -> Self {
-        Self { folder_mode, ..Self::default() }
     }
 
     /// Returns a disk that flushes the file system of this file as a whole. The file is open before the first write,
@@ -77,7 +65,7 @@ impl StagingDisk for HostDisk {
     }
 
     fn have_folders(&mut self, path: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(self.folder_mode).create(path)
+        DirBuilder::new().recursive(true).mode(0o700).create(path)
     }
 
     fn list(&mut self, folder: &Path) -> io::Result<Vec<OsString>> {

@@ -2,11 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 use super::host_disk::HostDisk;
-use super::landing::replace_file;
+use super::landing::{have_directory, replace_file};
+use crate::base::log_target;
 
 /// Creates an empty file. A file that has the name loses it, and keeps its content: after a power cut, the name may be
 /// a link to another file (kernel-notes/fsync-and-rename.md).
@@ -48,6 +49,26 @@ pub fn replace_flushed(
     write: impl FnOnce(&mut File) -> io::Result<()>,
 ) -> io::Result<()> {
     replace_file(&mut HostDisk::default(), path, temporary, mode, write).map(drop)
+}
+
+/// Creates a directory for copies whose own directory may have been private. An empty one that exists is closed to
+/// other users too, where its owner and its file system allow that. A directory with entries is as its user wants it.
+pub fn have_private_directory(directory: &Path) -> io::Result<()> {
+    have_directory(&mut HostDisk::default(), directory)?;
+    if fs::read_dir(directory)?.next().is_none() {
+        close_folder(directory);
+    }
+    Ok(())
+}
+
+/// Takes the rights of other users to a folder away, where its owner and its file system allow that.
+pub(crate) fn close_folder(folder: &Path) {
+    let closed = |facts: fs::Metadata| fs::Permissions::from_mode(facts.permissions().mode() & !0o077);
+    if let Err(error) = fs::metadata(folder).and_then(|facts| fs::set_permissions(folder, closed(facts))) {
+        tracing::warn!(
+            target: log_target::COPY, %error, folder = %folder.display(), "the folder stays open to other users"
+        );
+    }
 }
 
 /// Makes the names in a folder durable.

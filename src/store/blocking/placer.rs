@@ -103,6 +103,13 @@ impl FilePlacer {
         Ok(Self { files: Placer::open(PlacerDisk::open(directory)?), quarantine: None })
     }
 
+    /// Opens a directory that is no shard's. Only its owner gets the entries that have no recorded mode.
+    pub(crate) fn open_for_copies(directory: &Path) -> io::Result<Self> {
+        let mut disk = PlacerDisk::open(directory)?;
+        disk.is_for_group = false;
+        Ok(Self { files: Placer::open(disk), quarantine: None })
+    }
+
     /// Gives `path` the content, whose digest tree must have this root. The content is not read if the path has it.
     ///
     /// # Errors

@@ -31,6 +31,8 @@ const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLO
 pub(crate) struct PlacerDisk {
     pub(super) top: Arc<File>,
     pub(super) facts: Arc<Metadata>,
+    /// Whether the directory's group gets the entries without a recorded mode. No other user ever does.
+    pub(super) is_for_group: bool,
     /// Folder of the staged files.
     private: Option<Arc<File>>,
     /// Other folder that was opened last, with its path. The files of a group are mostly in the same folder.
@@ -42,7 +44,9 @@ impl PlacerDisk {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let top = File::from(rustix::fs::open(directory, flags, Mode::empty())?);
         let facts = Arc::new(top.metadata()?);
-        Ok(Self { top: Arc::new(top), facts, private: None, last: None })
+        // An engine of another user works in the directory through its group.
+        let is_for_group = facts.mode() & 0o020 != 0;
+        Ok(Self { top: Arc::new(top), facts, is_for_group, private: None, last: None })
     }
 
     /// Opens a folder below the directory.
@@ -57,7 +61,7 @@ impl PlacerDisk {
     /// Opens a folder, and creates it if it is missing.
     pub(super) fn make_folder(&self, above: &File, name: impl AsRef<OsStr>) -> io::Result<File> {
         let name = name.as_ref();
-        let mode = if name == CUTS_FOLDER { 0o700 } else { self.facts.mode() & 0o3777 };
+        let mode = if name == CUTS_FOLDER { 0o700 } else { self.unrecorded_mode() };
         let is_new = match mkdirat(above, name, Mode::from_raw_mode(mode)) {
             Ok(()) => true,
             Err(Errno::EXIST) => false,
@@ -77,6 +81,11 @@ impl PlacerDisk {
         let group = Some(self.facts.gid());
         let _refused = fchown(file, user, group).or_else(|_| fchown(file, None, group));
         let _refused = file.set_permissions(Permissions::from_mode(mode));
+    }
+
+    /// Returns the mode of a new folder whose own mode is not recorded. It may have been private.
+    fn unrecorded_mode(&self) -> u32 {
+        0o700 | (self.facts.mode() & if self.is_for_group { 0o3070 } else { 0o2000 })
     }
 
     /// Opens whatever has a path, for reading.
@@ -184,7 +193,7 @@ impl PlacingDisk for PlacerDisk {
     }
 
     fn mode_of(&self, attributes: Option<Attributes>) -> u32 {
-        attributes.map_or(self.facts.mode() & 0o664, Attributes::mode_of_copy)
+        attributes.map_or(self.unrecorded_mode() & 0o660, Attributes::mode_of_copy)
     }
 
     fn give_attributes(&self, file: &File, attributes: Option<Attributes>) -> io::Result<()> {

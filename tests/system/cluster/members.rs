@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::processes::{Cluster, Place, admin, ask, run_at, segments_of, setting, start};
+use crate::processes::{Cluster, Place, admin, ask_at, run_at, segments_of, setting, start};
 use support::binary::{errors, exited, refused, reported, run, succeeded};
 use support::ports;
 use support::wait::until;
@@ -47,7 +47,7 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     assert!(lines.lines().count() == 2 && lines.contains("shard 1: up to date with log entry"), "{lines}");
     refused(&run_at(root, 1, &["sync", "--to", "9", "--shard", "0"]), 1, "node 9 is no member");
     until("its record says so too", || {
-        let members = crate::processes::ask_at(root, 3, &["members"]);
+        let members = ask_at(root, 3, &["members"]);
         let member = &members["members"][3];
         assert_eq!(member["node"], 4, "{members}");
         member["role"] == "voter" && member["seats"].as_array().map(Vec::len) == Some(3)
@@ -55,7 +55,7 @@ fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
 
     succeeded(&run_at(root, 4, &["members", "remove", "--yes", "--node", "4"]));
     until("three are left", || {
-        let members = crate::processes::ask_at(root, 1, &["members"]);
+        let members = ask_at(root, 1, &["members"]);
         members["members"].as_array().map(Vec::len) == Some(3)
     });
     let again = run_at(root, 3, &["members", "remove", "--yes", "--node", "4"]);

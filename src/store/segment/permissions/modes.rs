@@ -1,7 +1,7 @@
 //! Permissions of the files that a store gives a final name.
 //!
-//! A node's segments without attributes have mode 0600, and `staging/` has 0700. The destination of a pull is for
-//! other users too, and follows cp(1):
+//! A node's segments without attributes have mode 0600, objects 0400, and `staging/` has 0700.
+//! The destination of a pull is for other users too, and follows cp(1):
 //! - A new file or folder has the mode of its original, less the umask. It inherits from its folder.
 //! - An update keeps the mode, the owner, the group and the ACL of the older file.
 //!
@@ -48,8 +48,8 @@ impl Permissions {
         });
     }
 
-    /// Sets the functions that return the modes of the originals of new files and folders. The defaults are 0666 and
-    /// 0777. The call has no effect before `follow_umask`.
+    /// Sets the functions that return the modes of the originals of new files and folders. The defaults are 0600 and
+    /// 0700. The call has no effect before `follow_umask`.
     pub fn find_modes_by(
         &self,
         of_file: impl Fn(SegmentId) -> Option<u32> + 'static,
@@ -122,13 +122,13 @@ impl Permissions {
         let name = path.rsplit_once('/').map_or(path, |(_, name)| name);
         let Some(modes) = self.modes.get() else { return above.make_dir(name).await };
         let original = modes.originals.borrow().as_ref().and_then(|(_, of_folder)| of_folder(path));
-        above.make_dir_with_mode(name, original.unwrap_or(0o777) | 0o700).await
+        above.make_dir_with_mode(name, original.unwrap_or(0) | 0o700).await
     }
 }
 
 impl Modes {
     fn of_file(&self, id: SegmentId) -> u32 {
-        self.originals.borrow().as_ref().and_then(|(of_file, _)| of_file(id)).unwrap_or(0o666) & 0o777
+        self.originals.borrow().as_ref().and_then(|(of_file, _)| of_file(id)).unwrap_or(0o600) & 0o777
     }
 
     /// Returns what a folder passes on. A missing folder is going to pass on the same as the folder above it.

@@ -56,22 +56,27 @@ impl Permissions {
 
     /// Returns whether a path has an object that the configured owner is to get.
     pub(in crate::store::segment) fn is_for_owner(&self, path: &RelativePath) -> bool {
-        self.owner.get() != (None, None)
-            && self.is_plain_object.borrow().as_ref().is_some_and(|lookup| lookup(path.as_str()))
+        self.gives_files_away() && self.has_plain_object(path)
     }
 
-    /// Gives the file of such an object to the owner.
+    /// Returns whether a path has an object without attributes.
+    pub(in crate::store::segment) fn has_plain_object(&self, path: &RelativePath) -> bool {
+        self.is_plain_object.borrow().as_ref().is_some_and(|lookup| lookup(path.as_str()))
+    }
+
+    /// Gives the file of an object its mode, and the owner if one is configured.
     pub(in crate::store::segment) async fn give_object(
         &self,
         file: &File,
         path: &RelativePath,
     ) -> Result<(), DiskError> {
         let given = file.give_to(self.owner.get(), self.object_mode()).await;
-        given.map_err(failed(Doing::SetAttributes, path))
+        self.accept_unsupported(given).map_err(failed(Doing::SetAttributes, path))
     }
 
+    /// Returns the mode of objects. Equal objects may be one file, so a write to one would change all of them.
     pub(in crate::store::segment) fn object_mode(&self) -> u32 {
         let (_, group) = self.owner.get();
-        if group.is_some() { 0o640 } else { 0o600 }
+        if group.is_some() { 0o440 } else { 0o400 }
     }
 }

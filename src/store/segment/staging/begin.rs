@@ -234,8 +234,11 @@ impl StagingArea {
             Box::pin(self.create_inheriting(want)).await.map_err(refused)?;
             return Ok(Box::pin(self.open_staged(want)).await?);
         }
-        // Other cores open the file again to write to it.
-        let mode = self.permissions.staged_mode(want.id) | 0o600;
+        // Other cores open the file again to write to it. None does so for a small object, which saves a chmod.
+        let mode = match len <= INLINE_FILE_BYTES_MAX && self.permissions.has_plain_object(&want.path) {
+            true => 0o400,
+            false => self.permissions.staged_mode(want.id) | 0o600,
+        };
         if self.disk.goes_direct(len) {
             match folder.create_with_mode(&name, true, room, mode).await {
                 Err(Errno::INVALID) => self.disk.note_direct_refused(),

@@ -44,7 +44,15 @@ pub fn appending(path: impl AsRef<Path>) -> File {
 /// Writes over a part of a file, and gives the file its time back, as `rsync --inplace --times` does.
 #[track_caller]
 pub fn overwrite(path: &Path, at: u64, bytes: &[u8]) {
-    let file = File::options().write(true).open(path).expect("there");
+    // The file of an object is read-only.
+    let mode = fs::metadata(path).expect("there").permissions().mode();
+    let open = || File::options().write(true).open(path);
+    let file = open().unwrap_or_else(|_| {
+        chmod(path, mode | 0o200);
+        let file = open().expect("ours");
+        chmod(path, mode);
+        file
+    });
     let time = file.metadata().and_then(|facts| facts.modified()).expect("it has one");
     file.write_all_at(bytes, at).and_then(|()| file.set_modified(time)).expect("written");
 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Seek, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process;
 
@@ -60,7 +61,7 @@ impl<'a> Target<'a> {
 
     fn open(&self) -> io::Result<Opened> {
         let mut options = OpenOptions::new();
-        options.create(true).write(true).append(self.appends).truncate(!self.appends);
+        options.create(true).mode(0o600).write(true).append(self.appends).truncate(!self.appends);
         let is_special = fs::metadata(self.path).is_ok_and(|facts| !facts.is_file());
         let Some(path) = resolve(self.path).filter(|_| !self.appends && !is_special) else {
             return options.open(self.path).map(Opened::Itself);
@@ -103,9 +104,8 @@ impl Replacement {
     fn new(path: PathBuf, former: Option<File>) -> io::Result<Self> {
         let random = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), process::id());
         let temporary = path.with_file_name(format!(".ringway-fetch-{random:016x}"));
-        // Nobody else may read the content before it has the access rights of the former file.
-        let mode = if former.is_some() { 0o600 } else { 0o666 };
-        let staging = UnnamedFile::create(&mut HostDisk::default(), temporary, mode)?;
+        // Nobody else may read the content, unless it gets the access rights of a former file.
+        let staging = UnnamedFile::create(&mut HostDisk::default(), temporary, 0o600)?;
         Ok(Self { staging, path, former })
     }
 

@@ -1,9 +1,11 @@
 //! `ringway support`: collects what a person needs who helps from afar. No answer of a node has a secret in it.
 
-use std::fs;
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
 use clap::Args;
+use ringway::internal::write_anew;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -37,11 +39,11 @@ struct Collected {
 
 pub(crate) fn run(args: &Support, output: Output) -> Result<(), Failure> {
     let endpoint = read_client(&args.node)?;
-    fs::create_dir(&args.dir).map_err(at(&args.dir))?;
+    DirBuilder::new().mode(0o700).create(&args.dir).map_err(at(&args.dir))?;
     let mut collected = Collected { files: Vec::new() };
     let mut keep = |name: &str, text: &str| -> Result<(), Failure> {
         let path = args.dir.join(name);
-        fs::write(&path, text).map_err(at(&path))?;
+        write_anew(&path, text.as_bytes(), 0o600).map_err(at(&path))?;
         collected.files.push(path.display().to_string());
         Ok(())
     };

@@ -43,7 +43,7 @@ impl Copier {
         let mut unflushed = Vec::new();
         for (index, (item, to)) in group.iter().enumerate() {
             // A leftover with this name gives way to a new inode. An interrupted import may have left a list for it.
-            let created = StagingFile::create(&mut disk, staging.join(index.to_string()), 0o666);
+            let created = StagingFile::create(&mut disk, staging.join(index.to_string()), 0o600);
             let new = created.map_err(|error| Failure::from(error).at(&item.path))?;
             self.write(item, &new.file, to).map_err(|failure| failure.at(&item.path))?;
             unflushed.push(new);

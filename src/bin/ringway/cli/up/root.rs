@@ -40,5 +40,5 @@ impl Root {
 
 /// Writes a file atomically: after a power cut, it has its whole content or does not exist.
 pub(super) fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    replace_durably(path, bytes, 0o666).map_err(at(path))
+    replace_durably(path, bytes, 0o600).map_err(at(path))
 }

@@ -113,7 +113,7 @@ impl Mounts {
             replace_durably(
                 &self.record,
                 &serde_json::to_vec(&accepted).expect("plain values serialise"),
-                0o666,
+                0o600,
             )?;
             self.is_unstored = false;
         }
