@@ -47,6 +47,21 @@ fn is_root(rig: &Rig) -> bool {
     is_root
 }
 
+/// A file of mode 0644 relied on its private directory, and arrived in one that `mkdir` had left open.
+#[test]
+fn a_private_directory_closes_an_empty_destination_and_an_open_one_does_not() {
+    for (served, expected) in [("700", "700"), ("755", "755")] {
+        let rig = Rig::new();
+        write(&rig.source, "file", b"content");
+        fs::create_dir(&rig.dest).expect("made");
+        sh(rig.dir.path(), &format!("chmod {served} source"));
+        sh(&rig.dest, "chmod 755 .");
+        let (_server, address) = rig.serve();
+        succeeded(&rig.pull_after("exec", address, &[]));
+        assert_eq!(sh(&rig.dest, "stat -c %a ."), expected);
+    }
+}
+
 /// Regression test: files got the group and the ACL of the staging folder, and new folders lost the setgid bit.
 #[test]
 fn new_files_and_folders_inherit_as_those_of_cp_do_also_for_no_member_of_the_group() {
