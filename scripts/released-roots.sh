@@ -17,10 +17,10 @@ sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 git archive "$1" | tar -x -C "$sources"
 mkdir -p "$out" "$sources/tests/make_roots/released"
-cp tests/system/released/{archive,make,make_buckets,make_store}.rs "$sources/tests/make_roots/released/"
+cp tests/system/released/{archive,make,make_buckets,make_store,make_teams}.rs "$sources/tests/make_roots/released/"
 # Older commits lack this feature.
 sed -i '/cfg(feature = "all-tests")/d' "$sources/tests/make_roots/released/make.rs"
-printf '%s\n' '//! Makes the data of a release.' '#[allow(deprecated)]' 'mod released { mod archive; mod make; mod make_buckets; mod make_store; }' > "$sources/tests/make_roots/main.rs"
+printf '%s\n' '//! Makes the data of a release.' '#[allow(deprecated)]' 'mod released { mod archive; mod make; mod make_buckets; mod make_store; mod make_teams; }' > "$sources/tests/make_roots/main.rs"
 cd "$sources"
 RELEASED_OUT=$out CARGO_TARGET_DIR=$target \
     cargo test --profile dev --package ringway --test make_roots -- --ignored --exact --nocapture released::make::make_all

@@ -1,7 +1,7 @@
 //! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
 //! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, 13 is a1e0b5a6, 14 is 473b00ed, 15 is 5f2e76a0, 16 is 871a7be5, and 17 is
-//! 24cb590d. Level 18 is from version 0.1.18, which has no commit on the main branch. Every root opens with all of its
-//! content, and its nodes continue from their last state.
+//! 24cb590d. Level 18 is from version 0.1.18, which has no commit on the main branch, and 19 is f0f0598d. Every root
+//! opens with all of its content, and its nodes continue from their last state.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -24,8 +24,8 @@ use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
 /// Levels of the roots in `ONE`.
-const LEVELS: [u32; 14] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18];
-const ONE: [&[u8]; 14] = [
+const LEVELS: [u32; 15] = [1, 5, 6, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19];
+const ONE: [&[u8]; 15] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
@@ -40,8 +40,9 @@ const ONE: [&[u8]; 14] = [
     include_bytes!("roots/16/one.roots"),
     include_bytes!("roots/17/one.roots"),
     include_bytes!("roots/18/one.roots"),
+    include_bytes!("roots/19/one.roots"),
 ];
-const THREE: [&[u8]; 14] = [
+const THREE: [&[u8]; 15] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
@@ -56,8 +57,9 @@ const THREE: [&[u8]; 14] = [
     include_bytes!("roots/16/three.roots"),
     include_bytes!("roots/17/three.roots"),
     include_bytes!("roots/18/three.roots"),
+    include_bytes!("roots/19/three.roots"),
 ];
-const PULL: [&[u8]; 14] = [
+const PULL: [&[u8]; 15] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
@@ -72,8 +74,9 @@ const PULL: [&[u8]; 14] = [
     include_bytes!("roots/16/pull.roots"),
     include_bytes!("roots/17/pull.roots"),
     include_bytes!("roots/18/pull.roots"),
+    include_bytes!("roots/19/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 11] = [
+const UNFLUSHED: [&[u8]; 12] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
@@ -85,6 +88,7 @@ const UNFLUSHED: [&[u8]; 11] = [
     include_bytes!("roots/16/unflushed.roots"),
     include_bytes!("roots/17/unflushed.roots"),
     include_bytes!("roots/18/unflushed.roots"),
+    include_bytes!("roots/19/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.

@@ -26,6 +26,7 @@ use ringway::ids::{ClusterId, NodeId, ShardId};
 use super::archive::pack;
 use super::make_buckets::buckets;
 use super::make_store::store;
+use super::make_teams::teams;
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 pub const PATIENCE: Duration = Duration::from_secs(120);
@@ -40,13 +41,14 @@ pub const GROWING: &str = "wal/1.log";
 pub const APPEND_BYTES: usize = 100;
 
 type Scene = (&'static str, fn(&Path));
-const SCENES: [Scene; 6] = [
+const SCENES: [Scene; 7] = [
     ("one", one),
     ("three", three),
     ("pull", pulled),
     ("unflushed", unflushed),
     ("store", store),
     ("buckets", buckets),
+    ("teams", teams),
 ];
 /// Environment variable that tells the child process the name of its scene and its folder.
 const SCENE: &str = "RELEASED_SCENE";

@@ -148,6 +148,12 @@ fn objects_and_log(dir: &Path) {
     fs::write(dir.join("position"), starts[0].to_string()).expect("written");
     engines.iter().for_each(|engine| _ = shard(engine, 0).sync(PATIENCE).wait().expect("it has all"));
     fs::write(dir.join("manifest-0"), manifest(&first)).expect("written");
+    // If a node stops before it has removed the file, its trash may get the file without the path.
+    let has_note = |node| {
+        let notes = fs::read(dir.join(format!("node-{node}/shard-0000/.ringway/trash/notes")));
+        String::from_utf8_lossy(&notes.unwrap_or_default()).contains(TRASHED.0)
+    };
+    until("each trash has noted the deleted object", || (1..=3).all(has_note));
     drop(log);
     engines.into_iter().for_each(Engine::shut_down);
 }

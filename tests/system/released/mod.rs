@@ -1,4 +1,4 @@
-//! Checks that this build opens all data that earlier releases have written.
+//! Checks that this build opens all data that earlier releases have written, and runs the programs of the last manual.
 //!
 //! Files of a release are written once and never changed. For a release with new formats, add these to a file
 //! `make*.rs`. Then `scripts/released-roots.sh COMMIT LEVEL` writes `released/roots/LEVEL`.
@@ -10,5 +10,7 @@ mod levels;
 mod make;
 mod make_buckets;
 mod make_store;
+mod make_teams;
 mod store;
+mod teams;
 mod unpacked;

@@ -1,4 +1,4 @@
-//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 to 18 have stored.
+//! Opens the objects, the `Log`, the cuts, the trash and the backup that levels 13 to 19 have stored.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,6 +21,10 @@ use support::wait::{PATIENCE, until};
 
 fn scene() -> Unpacked {
     Unpacked::new(include_bytes!("roots/13/store.roots"), 3)
+}
+
+fn last_scene() -> Unpacked {
+    Unpacked::new(include_bytes!("roots/19/store.roots"), 3)
 }
 
 #[track_caller]
@@ -116,6 +120,26 @@ fn slow_those_of_level_18_go_on_too() {
     objects_go_on(&Unpacked::new(include_bytes!("roots/18/store.roots"), 3));
 }
 
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_those_of_level_19_go_on_too_and_the_log_takes_appends_once_the_level_has_risen() {
+    let scene = last_scene();
+    let engines = objects_go_on(&scene);
+    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
+    let log = has_records(&scene, &shard(&engines[0], 0), RECORDS + 1);
+    log.append(&record(RECORDS + 2)).wait().expect("it goes on");
+    has_records(&scene, &shard(&engines[1], 0), RECORDS + 2);
+}
+
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_so_do_the_engine_the_trash_and_the_backup_of_level_19() {
+    engine_and_trash_go_on(&last_scene());
+    backup_is_restored(&last_scene());
+}
+
 fn objects_go_on(scene: &Unpacked) -> [Engine; 3] {
     let engines = embed(scene.path());
     let shards = engines.each_ref().map(|engine| shard(engine, 0).within(PATIENCE));
@@ -135,7 +159,10 @@ fn objects_go_on(scene: &Unpacked) -> [Engine; 3] {
 
 #[test]
 fn the_engine_goes_on_from_its_last_cut_and_the_trash_gives_its_object_back() {
-    let scene = scene();
+    engine_and_trash_go_on(&scene());
+}
+
+fn engine_and_trash_go_on(scene: &Unpacked) {
     let (dir, _daemons) = (scene.path(), daemons(scene.path()));
     succeeds(dir, &["cuts", "wait", "--shard", "1"]);
     assert!(is_engines(&directory(dir, 1), COMMITS));
@@ -149,7 +176,10 @@ fn the_engine_goes_on_from_its_last_cut_and_the_trash_gives_its_object_back() {
 
 #[test]
 fn the_backup_gives_the_engines_directory_and_a_cluster_with_the_objects_and_the_log() {
-    let scene = scene();
+    backup_is_restored(&scene());
+}
+
+fn backup_is_restored(scene: &Unpacked) {
     succeeds(scene.path(), &["backup", "check", "backups"]);
     let backups = Backups::open(scene.path().join("backups")).expect("it has a backup");
     backups.restore_to(scene.path().join("plain"), &RestoreOptions::default()).expect("restored");
@@ -158,7 +188,7 @@ fn the_backup_gives_the_engines_directory_and_a_cluster_with_the_objects_and_the
     let (nodes, options) = (TestCluster::new(2), RestoreOptions::default().shards([ShardId(0)]));
     backups.restore(nodes.engine(1), &options).expect("restored");
     has_objects(&nodes.shard(2));
-    has_records(&scene, &nodes.shard(2), RECORDS);
+    has_records(scene, &nodes.shard(2), RECORDS);
 }
 
 #[cfg(feature = "all-tests")]
