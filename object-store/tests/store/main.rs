@@ -5,6 +5,7 @@
 mod conformance;
 mod faults;
 mod keys;
+mod manual;
 mod races;
 mod reads;
 mod rotating;

@@ -26,7 +26,7 @@ fn run_c(source: impl AsRef<Path>, include: &str, args: &[String]) -> String {
     told(&Command::new(program).args(args).current_dir(dir.path()).output().expect("it runs"))
 }
 
-fn replicates(folder: &str, include: &str) -> String {
+fn replicates(folder: &str, include: &str) {
     let dir = tempfile::tempdir().expect("made");
     let told =
         run_c(format!("{folder}/replicate.c"), include, &[dir.path().join("root").display().to_string()]);
@@ -34,32 +34,41 @@ fn replicates(folder: &str, include: &str) -> String {
         "event: registered 000017.seg",
         "segment: 000017.seg, 22 bytes",
         "content: content of the segment",
+        "HEAD ends with: e 2\n",
         "ready: yes",
     ] {
         assert!(told.contains(line), "{line} is missing in {told}");
     }
-    told
+}
+
+fn replicates_in_python(folder: &str) {
+    let (dir, script) = (tempfile::tempdir().expect("made"), format!("{ROOT}/{folder}/replicate.py"));
+    let done =
+        Command::new("python3").arg(script).arg(built(LIBRARY)).arg(dir.path().join("python")).output();
+    let told = told(&done.expect("python3 runs"));
+    assert!(told.contains("segment: points, 5 bytes") && told.contains("node 1"), "{told}");
+    assert!(told.contains("HEAD ends with: e 1\n"), "{told}");
 }
 
 #[test]
 fn the_examples_in_c_and_python_register_a_file_put_an_object_and_read_both() {
-    let (library, dir) = (built(LIBRARY), tempfile::tempdir().expect("made"));
     if has_program("cc") {
-        assert!(replicates("examples/c", "include").contains("HEAD ends with: e 2\n"));
+        replicates("examples/c", "include");
     }
     if has_program("python3") {
-        let script = Path::new(ROOT).join("examples/python/replicate.py");
-        let done = Command::new("python3").arg(script).arg(library).arg(dir.path().join("python")).output();
-        let told = told(&done.expect("python3 runs"));
-        assert!(told.contains("segment: points, 5 bytes") && told.contains("node 1"), "{told}");
-        assert!(told.contains("HEAD ends with: e 1\n"), "{told}");
+        replicates_in_python("examples/python");
     }
 }
 
+/// The programs and the header are those of 0.1.19. They change only by an upgrade step of CHANGELOG.md.
 #[test]
-fn a_program_with_the_released_header_works_with_this_library() {
+fn the_released_programs_work_with_this_library_and_with_either_header() {
     if has_program("cc") {
         replicates(RELEASED, RELEASED);
+        replicates(RELEASED, "include");
+    }
+    if has_program("python3") {
+        replicates_in_python(RELEASED);
     }
 }
 

@@ -11,6 +11,7 @@ mod make;
 mod make_buckets;
 mod make_store;
 mod make_teams;
+mod manual;
 mod store;
 mod teams;
 mod unpacked;
