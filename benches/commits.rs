@@ -21,7 +21,9 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Engine, NewSegment, SegmentStatus, Shard, block_on};
+use ringway::engine::{
+    Change, ChangeOptions, Durability, Engine, NewSegment, SegmentStatus, Shard, block_on,
+};
 use ringway::ids::{Nanos, ShardId};
 
 mod cluster;
@@ -176,7 +178,10 @@ fn one_client(files: &mut Files<'_>, time: Duration) -> Result<Sample, Failure> 
         }
         for path in paths {
             let begun = Instant::now();
-            files.shard.register(NewSegment::at(path), ChangeOptions::default()).wait()?;
+            files
+                .shard
+                .register(NewSegment::at(path), ChangeOptions::durable(Durability::Committed))
+                .wait()?;
             sample.push(begun.elapsed());
             spent += begun.elapsed();
         }
@@ -218,7 +223,9 @@ fn in_flight(files: &mut Files<'_>, time: Duration) -> Result<(), Failure> {
         if begun.elapsed() >= time {
             break;
         }
-        waiting.push_back(files.shard.register(NewSegment::at(path), ChangeOptions::default()));
+        waiting.push_back(
+            files.shard.register(NewSegment::at(path), ChangeOptions::durable(Durability::Committed)),
+        );
     }
     for reply in waiting {
         settle(reply)?;
@@ -245,7 +252,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
     let synced = std::process::Command::new("sync").arg("-f").arg(origin.directory()).status()?;
     assert!(synced.success(), "sync");
     let register = async |path| {
-        let done = origin.register(NewSegment::at(path), ChangeOptions::default()).await;
+        let done = origin.register(NewSegment::at(path), ChangeOptions::durable(Durability::Committed)).await;
         done.map(|_| ()).map_err(Failure::from)
     };
     let queue = async |path| {
@@ -254,7 +261,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
     };
     // No file exists under the path, so that the log entry causes no work on files.
     let delete = async |path: String| {
-        let done = origin.delete(path, "", ChangeOptions::default()).await;
+        let done = origin.delete(path, "", ChangeOptions::durable(Durability::Committed)).await;
         done.map(|_| ()).map_err(Failure::from)
     };
     let run = |paths: Vec<String>| match way {
@@ -368,7 +375,13 @@ impl Bulk<'_> {
         let begun = Instant::now();
         let changes = (0..count).map(|number| Change::register(format!("{name}/{number}"))).collect();
         self.origin
-            .batch(changes, ChangeOptions { timeout: Nanos::from_secs(120), ..ChangeOptions::default() })
+            .batch(
+                changes,
+                ChangeOptions {
+                    timeout: Nanos::from_secs(120),
+                    ..ChangeOptions::durable(Durability::Committed)
+                },
+            )
             .wait()?;
         println!(
             "bulk {name}: {} MiB hashed and registered in {:.1} s",

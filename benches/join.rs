@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Engine, MemberRole, NewSegment, Shard};
+use ringway::engine::{Change, ChangeOptions, Durability, Engine, MemberRole, NewSegment, Shard};
 use ringway::ids::{Nanos, NodeId, ShardId};
 
 mod cluster;
@@ -114,10 +114,8 @@ fn fill(shard: &Shard, mib: usize) -> Result<usize, Failure> {
         std::fs::write(folder.join(number.to_string()), content)?;
     }
     for number in 0..count {
-        let options = ChangeOptions {
-            timeout: PATIENCE,
-            ..ChangeOptions::durable(ringway::engine::Durability::Landed(MEMBERS as u32))
-        };
+        let options =
+            ChangeOptions { timeout: PATIENCE, ..ChangeOptions::durable(Durability::Landed(MEMBERS as u32)) };
         shard.batch(vec![Change::register(format!("bulk/{number}"))], options).wait()?;
     }
     Ok(count)
@@ -150,7 +148,10 @@ fn write(shard: &Shard, client: usize, stop: &AtomicBool) -> Result<Vec<Sample>,
         std::fs::write(folder.join(number.to_string()), content)?;
         let asked = Instant::now();
         shard
-            .register(NewSegment::at(format!("client-{client}/{number}")), ChangeOptions::default())
+            .register(
+                NewSegment::at(format!("client-{client}/{number}")),
+                ChangeOptions::durable(Durability::Committed),
+            )
             .wait()?;
         samples.push((asked, asked.elapsed()));
     }

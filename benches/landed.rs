@@ -19,7 +19,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ringway::Batch;
-use ringway::engine::{Change, ChangeOptions, Engine, Shard, block_on};
+use ringway::engine::{Change, ChangeOptions, Durability, Engine, Shard, block_on};
 use ringway::ids::{Nanos, ShardId};
 
 mod cluster;
@@ -66,7 +66,7 @@ fn main() -> Result<(), Failure> {
     let content = puts.then(|| cluster::noise(1, kib << 10));
     write(&sealed, 0..files.min(wave), kib << 10)?;
     let limit = copy(&sealed.join("0"), &dir)? / files.min(wave).min(COPIED) as f64;
-    origin.delete("wakes the shard", "", ChangeOptions::default()).wait()?;
+    origin.delete("wakes the shard", "", ChangeOptions::durable(Durability::Committed)).wait()?;
 
     let (mut meter, mut each) = (taken::Meter::begin(&dir)?, Vec::new());
     let (time, done, step) = (Duration::from_secs(seconds), Cell::new(0), Cell::new(Duration::ZERO));
@@ -108,7 +108,7 @@ async fn commit(shard: &Shard, numbers: Range<usize>, content: Option<&[u8]>) ->
         shard.commit(numbers.fold(Batch::new(), put)).await?;
     } else {
         let changes = numbers.map(|number| Change::register(path(number))).collect();
-        shard.batch(changes, ChangeOptions::default().within(TIMEOUT)).await?;
+        shard.batch(changes, ChangeOptions::durable(Durability::Committed).within(TIMEOUT)).await?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Engine, NewSegment, Shard};
+use ringway::engine::{Change, ChangeOptions, Durability, Engine, NewSegment, Shard};
 use ringway::ids::{Nanos, ShardId};
 
 #[allow(dead_code, reason = "the benchmarks of segments use the rest")]
@@ -77,7 +77,7 @@ fn path(number: usize) -> String {
 }
 
 fn options() -> ChangeOptions {
-    ChangeOptions { timeout: PATIENCE, ..ChangeOptions::default() }
+    ChangeOptions { timeout: PATIENCE, ..ChangeOptions::durable(Durability::Committed) }
 }
 
 /// Founds the node and registers its files. Prints time and memory after each tenth of them.

@@ -219,7 +219,8 @@ impl Shard {
     }
 
     /// Replaces segments by their compaction: registers the new files and deletes the sources, as one log entry. The
-    /// reason of the deletions is `compaction:` and the job. The call answers after the commit.
+    /// reason of the deletions is `compaction:` and the job. Unless the options ask for less, a majority gets the new
+    /// files before that entry.
     ///
     /// While the compactor lease is on, only its holder may compact.
     #[doc(hidden)]

@@ -155,6 +155,7 @@ impl Engine {
             presence,
             timeout: OBJECT_TIMEOUT,
             is_stale: false,
+            is_patient: true,
         })
     }
 

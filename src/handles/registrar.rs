@@ -14,7 +14,7 @@ use crate::uring::Core;
 impl Shard {
     /// Queues a change, and answers when it is durable on this node. The change is registered later and once, in the
     /// order of the queue. Neither a missing leader nor a crash or a power cut prevents this. Waiting changes are
-    /// registered together, up to 256 in one log entry.
+    /// registered together, up to 256 in one log entry. Only [`ShardAdmin::drain`] says that a majority has them.
     ///
     /// The change's file must stay as it is until the change has left the queue ([`ShardAdmin::drain`]). Only
     /// then is the file digested, and checked against `NewSegment::flat` and `NewSegment::facts` if they were given.
@@ -69,14 +69,14 @@ impl ShardAdmin<'_> {
         })
     }
 
-    /// Waits until the queue is empty, at most for this time, and returns the number of changes that are left. These
-    /// changes stay queued on this disk, for later or for the next start. A node that shuts down does the same by
-    /// itself for up to two seconds.
+    /// Waits until the queue is empty and a majority has its files, at most for this time. Returns 0 then, and
+    /// otherwise the number of changes that are still queued or copied. Queued changes stay on this disk, for later or
+    /// for the next start. A node that shuts down proposes them for up to two seconds.
     ///
-    /// Within the same time, the call also waits until this node's manifest shows the changes that this process has
-    /// settled. Only [`sync`](Self::sync) tells whether a node has caught up.
+    /// After 0, this node's manifest shows the changes, also those of an earlier process. Only [`sync`](Self::sync)
+    /// tells whether a node has caught up with the others.
     pub fn drain(self, within: impl Into<Nanos>) -> Reply<u64> {
         let within = within.into();
-        self.shard.ask(async move |shard| Ok(shard.registrar().drain(from_now(within)).await))
+        self.shard.ask(async move |shard| Ok(shard.registrar().drain_to_majority(from_now(within)).await))
     }
 }

@@ -142,7 +142,7 @@ impl Repeatable for ChangeError {
             Cause::Lasting
         } else if matches!(self, Self::TooMany | Self::Elsewhere(_)) {
             Cause::Busy
-        } else if *self == Self::OutcomeUnknown {
+        } else if matches!(self, Self::OutcomeUnknown | Self::NotOnMajority { .. }) {
             Cause::Unknown
         } else {
             Cause::Late
@@ -150,7 +150,7 @@ impl Repeatable for ChangeError {
     }
 
     fn after_unknown(self) -> Self {
-        Self::OutcomeUnknown
+        if matches!(self, Self::NotOnMajority { .. }) { self } else { Self::OutcomeUnknown }
     }
 }
 

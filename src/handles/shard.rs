@@ -45,6 +45,8 @@ pub struct Shard {
     pub(crate) timeout: Nanos,
     /// Whether reads go without a read barrier.
     pub(super) is_stale: bool,
+    /// Whether a registration waits for its copies beyond its time-out, while bytes move.
+    pub(super) is_patient: bool,
 }
 
 /// Segment whose verified file is stored on this node.
@@ -104,6 +106,13 @@ impl Shard {
     #[must_use]
     pub fn within(&self, timeout: impl Into<Nanos>) -> Self {
         Self { timeout: timeout.into(), ..self.clone() }
+    }
+
+    /// Returns a handle whose registrations end with their time-outs, also while bytes move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn impatient(&self) -> Self {
+        Self { is_patient: false, ..self.clone() }
     }
 
     /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
@@ -405,6 +414,7 @@ impl Shard {
     /// Applies a batch, at most once for a token.
     pub(super) fn change(&self, batch: BatchRequest, token: Option<String>) -> Reply<Committed, ChangeError> {
         let watch = self.presence.watch();
+        let batch = BatchRequest { is_patient: self.is_patient, ..batch };
         ask(&self.core, |replier| Request::Change(self.id, batch, token, replier)).of_shard(watch)
     }
 

@@ -82,8 +82,8 @@ impl Shard {
             let replication = Replication::new(&replica, &proposals, &tails, options, on_event);
             let events = Rc::new(Events::new(&replica, &replication, files, log));
             let health = Rc::new(Health::new(&replica, &replication, &events, health, times));
-            let commits = Rc::new(Commits::new(&replica, &proposals, &replication));
             let copies = Rc::new(Copies::new(&replica, &tails, &replication, &health));
+            let commits = Rc::new(Commits::new(&replica, &proposals, &replication, &copies));
             let readers = Rc::new(Readers::new(&replica, &replication, &health, versions, chunk_cache));
             let joiner = Rc::new(Joiner::new(&replica, &replication, &readers));
             let streams = Rc::new(Streams::new(&replica, &joiner, replication.stats(), &receiving, &serving));

@@ -123,7 +123,7 @@ impl Client<'_> {
             // SAFETY: the call takes no pointers.
             assert_eq!(unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) }, 0);
         }
-        let options = ChangeOptions::default().within(TIMEOUT);
+        let options = ChangeOptions::durable(Durability::Committed).within(TIMEOUT);
         let call = |swap: &Swap| shard.batch(vec![Change::register(path(swap.key, swap.to))], options);
         for (reply, swap) in Vec::from_iter(swaps.iter().map(call)).into_iter().zip(swaps) {
             match reply.wait() {
@@ -154,7 +154,7 @@ impl Client<'_> {
                 true => shard.apply_once(&new, conditions(), changes(), options).wait(),
                 false => shard.apply_if(conditions(), changes(), options).wait(),
             };
-            match answer {
+            match answer.or_else(ChangeError::into_committed) {
                 Ok(done) => {
                     self.node.has_receipts.fetch_or(has_token, Relaxed);
                     return Some(Some(done));

@@ -8,7 +8,7 @@ use crate::base::config::NodeConfig;
 use crate::base::ids::{Digest, Nanos, ShardId};
 use crate::handles::engine::Engine;
 use crate::handles::restore::RestoredFiles;
-use crate::shard::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::shard::types::duties::ClusterReport;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::shard::types::placement::PlacementReport;
@@ -137,7 +137,8 @@ impl RestoreTarget for Engine {
 
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
         let shard = self.shard(shard).map_err(unavailable)?;
-        let options = ChangeOptions::default().within(REGISTER_TIME);
+        // `finish_restore` waits for a majority.
+        let options = ChangeOptions::durable(Durability::Committed).within(REGISTER_TIME);
         let applied = shard.apply(files.iter().cloned().map(Change::Register), options).wait();
         applied.map(drop).map_err(|error| node_error(error, &|at| files.get(at).map(|file| &*file.path)))
     }

@@ -17,7 +17,7 @@ use super::keeper::{Keeper, TICK};
 use super::tenure::{Flight, Tenure};
 use super::trouble::Trouble;
 use crate::base::ids::Nanos;
-use crate::shard::types::change::{Change, ChangeOptions, Durability};
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability};
 use crate::shard::types::error::LocateError;
 use crate::uring::open_files_max;
 
@@ -89,7 +89,7 @@ impl<H: Host> Keeper<H> {
                 continue;
             };
             let Flight { paths, spoilt, .. } = flights.pop_front().expect("it was awaited");
-            match sent {
+            match sent.or_else(ChangeError::into_committed) {
                 Ok(done) => {
                     paths.iter().filter(|_| done.reached).for_each(|path| _ = draft.unsent.remove(path))
                 }

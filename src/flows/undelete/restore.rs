@@ -17,7 +17,7 @@ use crate::handles::engine::Engine;
 use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::handles::shard::Shard;
 use crate::node::root::layout::beside;
-use crate::shard::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 use crate::store::blocking::placer::{FilePlacer, Placed};
@@ -175,13 +175,13 @@ impl Restore<'_> {
         }
         let (objects, _until_put): (Vec<_>, Vec<_>) = staged.into_iter().unzip();
         self.put(&objects)?;
+        present.extend(self.wait_for_returned(returned));
         let registered = changes.iter().map(|(file, _)| file.path.clone()).chain(present).collect();
         self.shard.finish_restore(&RestoredFiles {
             shard: self.shard.id().0,
             objects: Vec::new(),
             registered,
         })?;
-        self.wait_for_returned(returned);
         Ok(())
     }
 
@@ -253,15 +253,19 @@ impl Restore<'_> {
         Ok(())
     }
 
-    fn wait_for_returned(&mut self, returned: Vec<&TrashedFile>) {
+    /// Waits until this node has taken the files of lost segments. Returns the paths of those that it has.
+    fn wait_for_returned(&mut self, returned: Vec<&TrashedFile>) -> Vec<String> {
+        let mut taken = Vec::new();
         let until = Instant::now() + Duration::from(WITHIN);
         for file in returned {
             match self.shard.open_within(&*file.path, until.saturating_duration_since(Instant::now())).wait()
             {
-                Ok(_) => self.done.restored += 1,
+                Ok(_) => taken.push(file.path.clone()),
                 Err(error) => self.done.fail(file.name(), format!("the node has not taken it yet: {error}")),
             }
         }
+        self.done.restored += taken.len() as u64;
+        taken
     }
 
     /// Returns the way to bring a file back. `now` is the segment that has the path. Files that need no way, or have
@@ -314,7 +318,9 @@ impl Restore<'_> {
         changes: &[(&TrashedFile, Change)],
     ) -> Result<Result<(), ChangeError>, TrashError> {
         let batch = changes.iter().map(|(_, change)| change.clone()).collect();
-        let Err(error) = self.shard.batch(batch, ChangeOptions::default().within(WITHIN)).wait() else {
+        // `finish_restore` waits for a majority.
+        let options = ChangeOptions::durable(Durability::Committed).within(WITHIN);
+        let Err(error) = self.shard.batch(batch, options).wait() else {
             self.done.restored += changes.len() as u64;
             return Ok(Ok(()));
         };

@@ -28,7 +28,10 @@ pub(crate) fn perform(
         Ok((shard, guards)) => shard.clone().spawn_call(async move {
             let _until_answered = guards;
             let recognition = recognition(token, &batch.conditions, &replier);
-            replier.answer(shard.commits.register(batch, recognition).await);
+            replier.answer(match batch.compacts {
+                true => Box::pin(shard.objects.compact(batch, recognition)).await,
+                false => shard.commits.register(batch, recognition).await,
+            });
         }),
         Err(error) => replier.answer(Err(error)),
     }

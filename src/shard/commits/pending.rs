@@ -8,13 +8,14 @@ use std::pin::pin;
 use futures_util::future::{join, join_all};
 
 use super::digest::{Drafts, FileError, FileSource};
+use super::durable::Patience;
 use super::state::Commits;
 use crate::base::ids::{Nanos, SegmentId};
 use crate::base::limits::{CHUNK_LEAVES, INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
 use crate::shard::replica::{
     CONDITIONS_LEVEL, Decision, FileIdentity, Performed, Prepared, Preparing, Recognition, Rules,
 };
-use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::state::cluster::Level;
 use crate::state::manifest::{Operation, Refusal, is_hidden};
 use crate::store::records::Change;
@@ -35,6 +36,8 @@ pub(crate) struct Pending<'a> {
     pub(crate) batch: Prepared,
     /// Whether each operation makes an object. Empty if none does.
     pub(crate) is_object: Vec<bool>,
+    /// Whether the wait for copies goes on while bytes move.
+    pub(super) is_patient: bool,
     drafts: Drafts,
     /// Work that still gives the small files their second names.
     keeping: Vec<Keeping>,
@@ -61,7 +64,7 @@ impl<'a> Pending<'a> {
         let rights_lost = proposals.rights_lost();
         let preparing = Some(proposals.begin_preparing().await);
         let (is_object, drafts, keeping) = Default::default();
-        Ok(Self { commits, batch, is_object, drafts, keeping, preparing, rights_lost })
+        Ok(Self { commits, batch, is_object, is_patient: true, drafts, keeping, preparing, rights_lost })
     }
 
     /// Adds changes of an engine's files. The small files of a short batch travel in its entry.
@@ -122,16 +125,25 @@ impl<'a> Pending<'a> {
                 return Err(error);
             }
         };
-        let _in_time = self.commits.replica.has_applied(performed.index, until).await;
+        let Performed { index, unchanged, .. } = performed;
+        let is_applied = self.commits.replica.has_applied(index, until).await;
         let segments = self.applied_segments(asked, performed);
         if !self.drafts.is_empty() {
             Box::pin(self.commits.drop_unclaimed(&self.drafts)).await;
         }
-        Ok(Ok(self
-            .commits
-            .replication
-            .wait_landed(performed.index, segments, options.durability, until)
-            .await))
+        if options.durability == Durability::Committed || segments.is_empty() {
+            return Ok(Ok(self.commits.replication.outcome(index, segments, true)));
+        }
+        // Only the manifest knows the ids of files that were registered before. No node lacks an id without a segment.
+        if unchanged > 0 && !is_applied {
+            let committed = self.commits.replication.outcome(index, segments, false);
+            return Err(self.commits.not_on_majority(Committed { landed: 1, ..committed }));
+        }
+        let patience = match self.is_patient {
+            true => Patience::WhileBytesMove(options.timeout),
+            false => Patience::Until(until),
+        };
+        Box::pin(self.commits.wait_durable(index, segments, options.durability, patience)).await.map(Ok)
     }
 
     /// Releases the digested files of a batch that has failed. If the outcome is unknown, the files stay: the manifest

@@ -15,9 +15,10 @@ impl Commits {
         request: BatchRequest,
         recognition: Recognition,
     ) -> Result<Committed, ChangeError> {
-        let BatchRequest { conditions, changes, options, compacts } = request;
+        let BatchRequest { conditions, changes, options, compacts, is_patient } = request;
         let batch = Prepared { conditions, compacts, recognition, ..Prepared::default() };
         let mut pending = Pending::begin(self, batch).await?;
+        pending.is_patient = is_patient;
         let added = pending.add_files(&changes).await;
         pending.finish(added, &changes, options).await?.map_err(ChangeError::refused)
     }

@@ -304,6 +304,7 @@ impl Tails {
             | ChangeError::Elsewhere(_)
             | ChangeError::NotFound { .. }
             | ChangeError::NoMajority { .. }
+            | ChangeError::NotOnMajority { .. }
             | ChangeError::NeedsLevel { .. } => self.no_leader(),
         }
     }

@@ -10,7 +10,7 @@ use crate::base::ids::Nanos;
 use crate::shard::commits::{FileError, FileSource, Pending};
 use crate::shard::replica::{FullDisks, Prepared, Rules, disk_failure};
 use crate::shard::types::batch::{Batch, Step};
-use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::shard::types::content::{Arrival, PutContent};
 use crate::state::cluster::Level;
 use crate::state::manifest::Entry;
@@ -19,7 +19,7 @@ use crate::store::segment::DigestError;
 use crate::uring;
 
 /// Files of one batch that are written and registered at a time.
-const UPLOADS_MAX: usize = 16;
+pub(crate) const UPLOADS_MAX: usize = 16;
 /// Bytes in memory that are summed before other tasks get the core, in less than a millisecond.
 const SUMMED_BYTES_MAX: usize = 4 << 20;
 
@@ -65,6 +65,19 @@ impl Hidden {
             PutContent::File(mut file) => (file.arrival.take(), file.into_name()),
             PutContent::Streamed(_) => return Err(ChangeError::NeedsLevel { level: Level::STREAMS.0 }),
         };
+        self.upload_private(name, arrival, path, hidden, compacts, timeout).await
+    }
+
+    /// Registers a private file with the content for `path` under a hidden path, and removes its private name.
+    pub(crate) async fn upload_private(
+        &self,
+        name: String,
+        arrival: Option<Arrival>,
+        path: &str,
+        hidden: String,
+        compacts: bool,
+        timeout: Nanos,
+    ) -> Result<Rc<Entry>, ChangeError> {
         let registered = self.register_hidden(&name, arrival, path, &hidden, compacts, timeout).await;
         self.replica.store.private_files.remove_private(&name).await;
         let entry = self.replica.manifest().by_path(&hidden).cloned();
@@ -105,7 +118,8 @@ impl Hidden {
                 };
             }
         }
-        let finished = pending.finish(added, &changes, ChangeOptions::default().within(timeout)).await;
+        let options = ChangeOptions::durable(Durability::Committed).within(timeout);
+        let finished = pending.finish(added, &changes, options).await;
         finished.map_err(|error| cause.unwrap_or(error))?.map_err(ChangeError::refused)
     }
 }

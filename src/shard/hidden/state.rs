@@ -59,7 +59,7 @@ impl<'a> HiddenPaths<'a> {
     }
 
     /// Returns a new hidden path, which this node does not sweep while the guard exists.
-    pub(super) fn hide(&mut self) -> String {
+    pub(crate) fn hide(&mut self) -> String {
         let path = hidden_path(Core::current().random());
         self.hidden.claimed.borrow_mut().insert(path.clone());
         self.paths.push(path.clone());

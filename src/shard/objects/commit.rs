@@ -2,18 +2,19 @@
 
 use std::mem::take;
 
+use super::compaction::Results;
 use super::plan::{Plan, Uploaded, check_batch};
 use super::state::{Claim, Objects};
 use super::streamed::BatchStreams;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
-use crate::shard::commits::Pending;
+use crate::shard::commits::{Patience, Pending};
 use crate::shard::hidden::HiddenPaths;
 use crate::shard::replica::{Prepared, Recognition, Rules};
 use crate::shard::replication::Replication;
 use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::caller::LATER_ATTEMPT;
-use crate::shard::types::change::{ChangeError, ChangeOptions, Committed};
+use crate::shard::types::change::{ChangeError, ChangeOptions, Committed, Durability};
 use crate::shard::types::content::{Damage, PutContent};
 use crate::state::cluster::Level;
 use crate::state::manifest::{self, Outcome, Reason, Refusal};
@@ -22,7 +23,8 @@ use crate::uring::Core;
 impl Objects {
     /// Commits a batch. The time-out limits each wait for a leader, and each wait in which no bytes move.
     pub(crate) async fn commit(&self, mut batch: Batch, timeout: Nanos) -> Result<Committed, ChangeError> {
-        let committed = match self.upload_and_propose(&mut batch, timeout).await {
+        let mut results = HiddenPaths::new(&self.hidden);
+        let committed = match self.upload_and_propose(&mut batch, &mut results, timeout).await {
             // These errors say that nothing was changed, which is wrong for a repetition.
             Err(
                 error @ (ChangeError::NoMajority { .. }
@@ -39,7 +41,12 @@ impl Objects {
         self.wait_durable(&batch, committed?, timeout).await
     }
 
-    async fn upload_and_propose(&self, batch: &mut Batch, timeout: Nanos) -> Result<Committed, ChangeError> {
+    async fn upload_and_propose(
+        &self,
+        batch: &mut Batch,
+        results: &mut HiddenPaths<'_>,
+        timeout: Nanos,
+    ) -> Result<Committed, ChangeError> {
         check_batch(batch)?;
         self.check_private(batch)?;
         let bytes = batch.contents.iter().map(PutContent::memory_bytes).sum();
@@ -49,6 +56,13 @@ impl Objects {
         // The rare steps are boxed, to keep the future of a small put small.
         if batch.has_files() && self.replica.level() < Level::OBJECTS {
             Box::pin(self.wait_for_level(timeout)).await?;
+        }
+        if batch.compacts {
+            let registered = batch.steps.iter().filter(|step| matches!(step, Step::Register(_)));
+            let paths = registered.map(Step::path).collect();
+            let durability = batch.durability.unwrap_or_default();
+            let files = Results { paths, changes: batch.steps.len(), durability };
+            Box::pin(self.secure_results(files, results, timeout, Patience::WhileBytesMove(timeout))).await?;
         }
         if !batch.contents.is_empty() {
             self.wait_for_landings(Replication::waiting_in_log, timeout).await?;
@@ -160,7 +174,9 @@ impl Objects {
         // From here on, a batch that is dropped leaves its drafts to a sweep.
         streams.note_proposed().await?;
         let added = plan.prepare(&mut pending).await;
-        let finished = pending.finish(added, &plan.changes, ChangeOptions::default().within(timeout)).await;
+        // `wait_durable` waits for the files that no majority has yet.
+        let options = ChangeOptions::durable(Durability::Committed).within(timeout);
+        let finished = pending.finish(added, &plan.changes, options).await;
         streams.note_finished(&finished);
         match finished? {
             Err(Refusal::BelowFloor { .. }) => Ok(None),

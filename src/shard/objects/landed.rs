@@ -6,9 +6,11 @@ use futures_util::future::{Either, select};
 
 use super::plan::Plan;
 use super::state::Objects;
-use crate::base::ids::{Nanos, SegmentId};
+use crate::base::ids::Nanos;
 use crate::base::limits::INLINE_CHANGES_MAX;
+use crate::shard::commits::Patience;
 use crate::shard::replica::FullDisks;
+use crate::shard::replication::time_to_hash;
 use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::change::{ChangeError, Committed, Durability};
 use crate::uring;
@@ -17,8 +19,6 @@ use crate::uring;
 const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
 /// Time for which the other voters have to be full before a put that waits for them fails.
 const FULL_FOR: Nanos = Nanos::from_millis(500);
-/// Rate at which a slow disk is read.
-const HASHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
 
 impl Objects {
     /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
@@ -38,17 +38,20 @@ impl Objects {
         let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
         // Announcements go by log entries, so a file that stays missing hides the others of its entry.
         if plan.sources.values().any(|source| !source.is_hidden()) && timeout > ANNOUNCED_WITHIN {
-            let announced =
-                self.wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN).await;
+            let announced = self
+                .replication
+                .wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN)
+                .await;
             if announced.is_ok() || self.copies.has_majority(&ids).await {
                 return Ok(());
             }
         }
         // A node that has equal bytes hashes them, and fetches nothing.
         let bytes: u64 = plan.sources.values().map(|source| source.bytes).sum();
-        let timeout = timeout.plus(Nanos::from_secs(bytes / HASHED_BYTES_A_SECOND_MIN));
+        let timeout = timeout.plus(time_to_hash(bytes));
         let landed = {
-            let landed = pin!(self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout));
+            let landed =
+                pin!(self.replication.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout));
             match select(landed, pin!(self.until_full(plan))).await {
                 Either::Left((landed, _)) => landed,
                 Either::Right(_) => Err(0),
@@ -85,7 +88,7 @@ impl Objects {
         let machine = self.replica.group().machine();
         let listed = paths.iter().filter_map(|path| Some((machine.borrow().by_path(path)?.id, path)));
         let (ids, paths): (Vec<_>, Vec<_>) = listed.unzip();
-        match self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await {
+        match self.replication.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await {
             // Announcements go by log entries, so a file that stays missing hides the others of its entry.
             Err(at) if !self.copies.has_majority(&ids).await => {
                 Err(ChangeError::NoMajority { path: paths[at].clone() })
@@ -111,57 +114,13 @@ impl Objects {
             let majority = u32::try_from(voters / 2 + 1).unwrap_or(u32::MAX);
             return Ok(Committed { landed: committed.landed.max(majority), ..committed });
         }
-        let durability = batch.durability.unwrap_or(Durability::LandedQuorum);
-        let reached = Box::pin(self.wait_while_bytes_move(&ids, durability, timeout)).await;
+        let durability = batch.durability.unwrap_or_default();
+        let patience = Patience::WhileBytesMove(timeout);
+        let reached = Box::pin(self.commits.wait_for_copies(&ids, durability, patience)).await;
         reached.map_err(|_| ChangeError::OutcomeUnknown)?;
         Ok(Committed {
             landed: self.replication.landed_on(&self.replica.members(), &ids).max(1),
             ..committed
         })
-    }
-
-    /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
-    /// time-out without progress. A member that works through earlier entries makes progress too.
-    async fn wait_while_bytes_move(
-        &self,
-        ids: &[SegmentId],
-        durability: Durability,
-        timeout: Nanos,
-    ) -> Result<(), usize> {
-        let _impatience = self.replication.hurry_for(ids, durability);
-        let stats = self.replication.stats();
-        let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
-        let mut done = 0;
-        let mut most = None;
-        let first = moved();
-        let index = ids.iter().map(|id| id.index).max().unwrap_or_default();
-        loop {
-            let before = (done, moved());
-            let behind = self.replication.behind(index);
-            let all = self.replica.changed.until(|| {
-                done += ids[done..]
-                    .iter()
-                    .take_while(|id| self.replication.has_reached(durability, &[**id]))
-                    .count();
-                (done == ids.len()).then_some(())
-            });
-            if uring::timeout(timeout, all).await.is_ok() {
-                return Ok(());
-            }
-            // The counters include other files, whose traffic must not prolong the wait for ever.
-            let most = *most.get_or_insert_with(|| moved() - first + self.bytes_to_move(ids));
-            let catches_up = (self.replication.behind(index).iter())
-                .any(|(node, installed)| behind.get(node).is_some_and(|then| then < installed));
-            if done == before.0 && !catches_up && (moved() == before.1 || moved() - first > most) {
-                return Err(done);
-            }
-        }
-    }
-
-    /// Returns the bytes that bring these segments, and the hidden ones beside them, to all members.
-    fn bytes_to_move(&self, ids: &[SegmentId]) -> u64 {
-        let state = self.replica.manifest();
-        let entries = ids.iter().filter_map(|id| state.entry(id)).chain(state.hidden());
-        entries.map(|entry| entry.bytes).sum::<u64>() * self.replica.members().len() as u64
     }
 }

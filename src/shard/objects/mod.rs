@@ -4,10 +4,11 @@
 //!    confirmed its drafts.
 //! 3. `plan` prepares the operations, and `commits` finishes the batch as any other.
 //!
-//! `clock` has the time of new objects.
+//! `clock` has the time of new objects, and `compaction` brings the results of a compaction to a majority first.
 
 mod clock;
 mod commit;
+mod compaction;
 mod landed;
 mod plan;
 mod state;

@@ -12,12 +12,13 @@ use futures_util::{StreamExt, stream};
 
 use super::state::{Item, Registrar};
 use crate::base::broken::{self, Broken};
-use crate::base::ids::{Digest, Nanos, NodeId, SessionId, UnixNanos};
+use crate::base::ids::{Digest, LogIndex, Nanos, NodeId, SessionId, UnixNanos};
 use crate::base::limits::{
     BACKOFF_MAX, FETCH_ATTEMPTS_MAX, QUEUE_WAITERS_MAX, REFUSAL_BYTES_MAX, REGISTRAR_BACKOFF_FIRST,
     REGISTRAR_BATCH_MAX, REGISTRAR_DIGESTS_MAX, REGISTRAR_READY_MAX,
 };
-use crate::shard::commits::{FileError, FileSource, check_path};
+use crate::shard::commits::{FileError, FileSource, Patience, check_path};
+use crate::shard::types::change::Durability;
 use crate::shard::types::registrar::{EnqueueError, RegistrarStatus};
 use crate::state::manifest::{Batch, Command, Label, Operation, Refusal, Registration, Tier};
 use crate::store::records::{Change, Held, Refused, decode_change, encode_change};
@@ -158,6 +159,27 @@ impl Registrar {
             let _in_time = deadline(until, self.replica.changed.until(is_here)).await;
         }
         depth()
+    }
+
+    /// Drains the queue, and waits until a majority has the files that this node has registered, or until `until`.
+    /// Returns the number of changes that are left in the queue, and of files that are left to copy.
+    pub async fn drain_to_majority(&self, until: Nanos) -> u64 {
+        let queued = self.drain(until).await;
+        if queued > 0 || self.queue.done() == 0 || broken::is(Broken::DrainEarly) {
+            return queued;
+        }
+        // The entries of an earlier process are not known, but they are committed.
+        let due = match self.settled_at.get() {
+            LogIndex(0) => self.replica.become_current(until).await,
+            due => Some(due).filter(|due| self.replication.watermarks().applied >= *due),
+        };
+        // This node cannot tell what has become of the last change.
+        let Some(due) = due else { return 1 };
+        let files = self.replication.own_without_majority(due);
+        let patience = Patience::Until(until);
+        let _counted_below = self.commits.wait_for_copies(&files, Durability::LandedQuorum, patience).await;
+        files.iter().filter(|id| !self.replication.has_reached(Durability::LandedQuorum, &[**id])).count()
+            as u64
     }
 
     /// Prepares the changes in the queue, in their order and ahead of the proposals.

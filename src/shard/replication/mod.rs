@@ -47,6 +47,7 @@ mod trash_notes;
 mod watermark;
 
 pub use delete_files::{LeftPins, Pin};
+pub(crate) use durability::time_to_hash;
 pub(crate) use space::Grants;
 pub use state::Replication;
 pub(crate) use state::{ReplicationEvent, ReplicationOptions};

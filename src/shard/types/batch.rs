@@ -171,6 +171,7 @@ impl Batch {
     }
 
     /// Marks the batch as a compaction. While the compactor lease is on, the batch needs that lease and no other.
+    /// A majority gets the content of its registered files before the commit deletes their sources.
     pub fn compaction(mut self) -> Self {
         self.compacts = true;
         self

@@ -15,12 +15,12 @@ pub use crate::store::records::{Change, NewSegment};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Durability {
     /// The entry is committed: a majority has it in its log. The bytes may still exist on the origin only.
-    #[default]
     Committed,
     /// This many nodes store the bytes, verified and durable. The origin counts. With fewer replicas, all of them
     /// suffice.
     Landed(u32),
     /// A majority of the shard's voters stores the bytes, verified and durable.
+    #[default]
     LandedQuorum,
 }
 
@@ -36,7 +36,7 @@ pub struct Committed {
     pub landed: u32,
     /// Number of replicas of the shard.
     pub replicas: u32,
-    /// Whether the requested durability was reached. If not, the change is committed all the same: do not repeat it.
+    /// Whether the requested durability was reached. A call that succeeds without it has reached a majority.
     pub reached: bool,
 }
 
@@ -51,14 +51,17 @@ pub struct BatchRequest {
     pub options: ChangeOptions,
     /// Whether the batch is a compaction, which needs no right to write.
     pub compacts: bool,
+    /// Whether the wait for copies goes on while bytes move. Otherwise it ends with the time-out.
+    pub is_patient: bool,
 }
 
 /// Options of a change: its durability and its time-out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ChangeOptions {
-    /// Durability at which the change counts as done.
+    /// Durability at which the change counts as done. The default is a majority.
     pub durability: Durability,
-    /// Time-out for reaching that durability. It begins when the files have been read.
+    /// Time-out of the commit, which begins when the files have been read, and of each wait for copies in which no
+    /// bytes move. So a large file may take longer.
     pub timeout: Nanos,
 }
 
@@ -77,13 +80,13 @@ impl ChangeOptions {
 
     /// Returns a batch with these options.
     pub(crate) fn batch(self, conditions: Vec<Condition>, changes: Vec<Change>) -> BatchRequest {
-        BatchRequest { conditions, changes, options: self, compacts: false }
+        BatchRequest { conditions, changes, options: self, compacts: false, is_patient: true }
     }
 }
 
 impl Default for ChangeOptions {
     fn default() -> Self {
-        Self { durability: Durability::Committed, timeout: PROPOSE_TIMEOUT }
+        Self { durability: Durability::default(), timeout: PROPOSE_TIMEOUT }
     }
 }
 
@@ -123,7 +126,7 @@ impl From<String> for NewSegment {
     }
 }
 
-/// Error of a change. The change did not happen, or its outcome is unknown.
+/// Error of a change. The change did not happen, except after `NotOnMajority`, `OutcomeUnknown` and `Stopped`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
@@ -226,7 +229,8 @@ pub enum ChangeError {
         /// Path of the source.
         path: String,
     },
-    /// The content of a put, a copy or a rename did not reach a majority. None of the batch's changes happened.
+    /// The content of a put, a copy, a rename or a compaction did not reach a majority. None of the batch's changes
+    /// happened.
     #[error("no majority of the nodes has got the content of {path}; nothing was changed, try again")]
     NoMajority {
         /// Path that was to get the content.
@@ -246,6 +250,24 @@ pub enum ChangeError {
     DiskFull {
         /// Disks that are full.
         why: String,
+    },
+    /// The change is committed, but no majority has got its files in time. The loss of this node may lose them, so keep
+    /// them. Copying goes on, and a repetition of the change waits again.
+    #[error(
+        "the change is committed (log entry {}), but its files are not on a majority yet: copied to {} of {} nodes; {}",
+        committed.index,
+        committed.landed,
+        committed.replicas,
+        match is_full {
+            true => "the disks of other nodes are full; delete files, or add space",
+            false => "keep the files, and repeat the change to wait again",
+        }
+    )]
+    NotOnMajority {
+        /// Outcome of the commit.
+        committed: Box<Committed>,
+        /// Whether too few nodes have room for new files.
+        is_full: bool,
     },
 }
 
@@ -283,10 +305,20 @@ impl ChangeError {
         *self == Self::refused(Refusal::Superseded)
     }
 
+    /// Returns the outcome of a change that is committed in spite of this error. `result.or_else(into_committed)`
+    /// suits a caller that goes on without a majority.
+    ///
+    /// # Errors
+    /// Every error but `NotOnMajority` is returned as it is.
+    pub fn into_committed(self) -> Result<Committed, Self> {
+        if let Self::NotOnMajority { committed, .. } = self { Ok(*committed) } else { Err(self) }
+    }
+
     /// Returns whether the same change may succeed later without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::TooMany | Self::NoMajority { .. })
+            || matches!(self, Self::NotOnMajority { .. })
             || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }

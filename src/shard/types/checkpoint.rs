@@ -115,6 +115,7 @@ impl From<ChangeError> for CheckpointError {
             | ChangeError::LevelTooLow
             | ChangeError::NotFound { .. }
             | ChangeError::NoMajority { .. }
+            | ChangeError::NotOnMajority { .. }
             | ChangeError::NeedsLevel { .. }
             | ChangeError::Elsewhere(_)
             | ChangeError::NotHolder { .. }

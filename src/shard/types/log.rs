@@ -235,7 +235,9 @@ impl From<ChangeError> for LogError {
     fn from(error: ChangeError) -> Self {
         match error {
             ChangeError::NotHolder { holder, .. } => Self::NotWriter { why: TailError::NotHolder { holder } },
-            ChangeError::NoLeader { .. } | ChangeError::OutcomeUnknown => Self::TimedOut,
+            ChangeError::NoLeader { .. }
+            | ChangeError::OutcomeUnknown
+            | ChangeError::NotOnMajority { .. } => Self::TimedOut,
             ChangeError::Elsewhere(holders) => Self::Elsewhere(holders),
             ChangeError::TooMany => Self::Busy,
             ChangeError::DiskFull { .. } => Self::DiskFull,

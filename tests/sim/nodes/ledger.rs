@@ -167,7 +167,8 @@ impl Cluster {
             task.attempts += 1;
             return false;
         };
-        match poll(reply) {
+        let answer = poll(reply).map(|answer| answer.or_else(ChangeError::into_committed));
+        match answer {
             None => false,
             Some(Ok(committed)) => {
                 self.acknowledged(task, &committed);

@@ -136,7 +136,7 @@ fn slow_many_proposals_at_once_from_every_node_happen_once_each() {
 }
 
 #[test]
-fn durability_is_waited_for_and_an_unreached_one_is_no_error() {
+fn durability_is_waited_for_and_an_unreached_one_is_no_error_if_a_majority_has_the_file() {
     let mut nodes = TestCluster::new(3);
     let shard = nodes.shard(1);
     let land = |path: &str, durability, within: Duration| {

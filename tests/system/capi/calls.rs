@@ -9,7 +9,7 @@ use ringway::limits::PAGE_ENTRIES_MAX;
 use ringway::testing::TestCluster;
 
 use crate::nodes::{CLUSTER, FETCHED_BYTES, SECRET, seal_in};
-use support::wait::{PATIENCE, until};
+use support::wait::{PATIENCE, until, until_some};
 
 pub const MILLIS: u64 = PATIENCE.as_millis() as u64;
 pub const ALL: i32 = RingwayDurability::All as i32;
@@ -52,6 +52,28 @@ pub fn opened(config: *mut RingwayConfig) -> *mut RingwayEngine {
 pub fn seal(nodes: &TestCluster, path: &str, bytes: usize) -> CString {
     seal_in(&nodes.root(1).join("shard-0000/segments"), path, &vec![7; bytes]);
     text(path)
+}
+
+/// Regression test: the durability 0 asked for no copy.
+#[test]
+fn a_zero_for_the_durability_asks_for_a_majority() {
+    let mut nodes = TestCluster::unfounded(2, 1);
+    nodes.open(2);
+    let engine = opened(described(&nodes, 2));
+    // A folder under its name keeps the file from the other node.
+    seal_in(nodes.shard(2).directory(), "file/stray", b"stray");
+    let path = seal(&nodes, "file", FETCHED_BYTES);
+    let register = |durability, millis| unsafe {
+        ringway_register(engine, 0, path.as_ptr(), durability, millis, null_mut())
+    };
+    assert_eq!(register(RingwayDurability::Committed as i32, MILLIS), Done);
+    assert_eq!(
+        until_some("it is answered", || Some(register(0, 300)).filter(|it| *it != RingwayResult::Retry)),
+        NotReached
+    );
+    std::fs::remove_file(nodes.shard(2).directory().join("file/stray")).expect("removed");
+    assert_eq!(register(0, MILLIS), Done);
+    unsafe { ringway_shut_down(engine) };
 }
 
 /// Regression test: the call returned OK when its time ended, while one node lacked the content.

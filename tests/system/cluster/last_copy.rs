@@ -5,7 +5,7 @@ use std::fs;
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::Fleet;
 use crate::processes::setting;
-use support::binary::{Running, content, json, printed, succeeded, write};
+use support::binary::{Running, content, errors, json, printed, succeeded, write};
 use support::wait::PATIENCE;
 
 const PATH: &str = "only";
@@ -48,6 +48,29 @@ fn unblock(fleet: &Fleet, node: u64) {
 
 fn has_file(fleet: &Fleet, node: u64) -> bool {
     fs::read(fleet.segments(node).join(PATH)).is_ok_and(|found| found == content(1, BYTES))
+}
+
+/// `register`, `repair --update` and `compact` exited with 0 while one node had the file.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_no_command_succeeds_with_one_copy_unless_it_is_told_to() {
+    let fleet = with_only_copy();
+    let compact = ["compact", "--job", "1", "--source", "none", PATH];
+    for command in [&["register", PATH][..], &["repair", "--update", PATH], &compact] {
+        fleet.wait("it says that the change is committed", |fleet| {
+            let done = fleet.run(3, &[command, &["--timeout", "1"]].concat());
+            assert_eq!(done.status.code(), Some(6), "{command:?}: {}", errors(&done));
+            errors(&done).contains("is committed") && errors(&done).contains("copied to 1 of 3 nodes")
+        });
+    }
+    let body = format!(r#"{{"shard":0,"kind":"register","paths":["{PATH}"],"timeout_millis":300}}"#);
+    assert_eq!(fleet.ask(3, "POST /v1/change", &body, PATIENCE).expect("it answers").0, 503);
+    succeeded(&fleet.run(3, &["register", "--durability", "committed", PATH]));
+    unblock(&fleet, 1);
+    succeeded(&fleet.run(3, &["register", PATH]));
+    succeeded(&fleet.run(3, &compact));
+    assert!(has_file(&fleet, 1));
 }
 
 /// `drain` said "can be stopped" while the node had the only copy of an acknowledged file.

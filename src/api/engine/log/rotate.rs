@@ -16,7 +16,7 @@ use crate::base::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::base::problems::{Problem, ProblemKind};
 use crate::handles::tail::Tail;
 use crate::shard::growing::{CheckedLog, LogUnchecked};
-use crate::shard::types::change::{ChangeOptions, NewSegment};
+use crate::shard::types::change::{ChangeOptions, Durability, NewSegment};
 use crate::shard::types::log::{LogError, LogPosition};
 use crate::shard::types::presence::AbsenceWatch;
 use crate::shard::types::reply::reply;
@@ -72,8 +72,9 @@ pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, share
     shard.clone().spawn_call(async move {
         let seal = async || {
             check(&shard, &tail).await?;
-            let change_options =
-                ChangeOptions::default().within(options.call_timeout.max(ChangeOptions::default().timeout));
+            // A seal is proposed only when a majority has every byte.
+            let change_options = ChangeOptions::durable(Durability::Committed)
+                .within(options.call_timeout.max(ChangeOptions::default().timeout));
             Ok(tail.seal(NewSegment::at(tail.path()), change_options).await?)
         };
         let sealed = Box::pin(insist(&shard, &tail, "sealed", seal)).await;

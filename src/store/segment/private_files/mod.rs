@@ -3,3 +3,4 @@
 mod state;
 
 pub use state::PrivateFiles;
+pub(super) use state::private_name;

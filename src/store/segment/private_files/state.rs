@@ -206,7 +206,7 @@ impl PrivateFiles {
     }
 }
 
-fn private_name() -> String {
+pub(in crate::store::segment) fn private_name() -> String {
     // No process has the number 0, so no checkpoint has this name.
     captured_name(0, u64::from_le_bytes(Core::current().random()))
 }

@@ -11,6 +11,7 @@ use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::disk::look::look_at;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::path::RelativePath;
+use crate::store::segment::private_files::private_name;
 use crate::store::segment::private_names::taken_name;
 use crate::store::segment::want::Want;
 use crate::uring::{Errno, FileKind, OpenOptions};
@@ -31,6 +32,18 @@ impl Registration {
         with_flat: bool,
     ) -> Result<Digested, DigestError> {
         self.digest_checked(path, from, with_flat, None).await
+    }
+
+    /// Gives an engine's file a second name in `checkpoints/`, and returns that name. Returns `None` if the path has no
+    /// regular file of at least `bytes_min` bytes, or if it cannot be linked.
+    pub(crate) async fn link_as_private(&self, path: &RelativePath, bytes_min: u64) -> Option<String> {
+        let folder = self.directory.folder_of(path).await.ok()?;
+        let found = look_at(&folder, path.name(), path.as_str()).await.ok()??;
+        (found.bytes >= bytes_min).then_some(())?;
+        let name = private_name();
+        let linked = folder.link(path.name(), &self.private_files.folder, &name).await;
+        linked.inspect_err(|errno| tracing::warn!(%errno, %path, "a file cannot be linked")).ok()?;
+        Some(name)
     }
 
     /// Digests a file as `digest_taken` does. Fails with `EBADMSG` if the digested bytes have another CRC-32.

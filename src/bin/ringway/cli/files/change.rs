@@ -9,16 +9,17 @@ use crate::cli::client::args::{OfShard, Within, WriteArgs, value_word};
 use crate::cli::client::endpoint::{Endpoint, PAGE, cluster_client, each_segment, write_client};
 use crate::cli::process::confirm::Consent;
 use crate::cli::process::exit::Failure;
+use crate::cli::process::limit;
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow};
 
 /// When a change counts as done.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Durability {
-    /// The entry is committed.
-    #[default]
+    /// The entry is committed, and the files may be on this node only.
     Committed,
     /// The files are on a majority of the replicas.
+    #[default]
     Quorum,
     /// The files are on every replica.
     All,
@@ -78,6 +79,9 @@ pub(crate) struct Compact {
     shard: OfShard,
     #[command(flatten)]
     within: Within,
+    /// When the command succeeds. Unless it is `committed`, a majority gets the new files before the sources go.
+    #[arg(long, value_enum, default_value_t)]
+    durability: Durability,
     /// Name of the compaction job. The reason of the deletions has it.
     #[arg(long)]
     job: String,
@@ -90,8 +94,7 @@ pub(crate) struct Compact {
 
 pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
     let kind = if args.update { "update" } else { "register" };
-    let mut body = ChangeBody::new(args.shard.id, kind, args.paths.clone(), args.within.millis());
-    body.durability = value_word(args.durability);
+    let body = registration(args.shard, kind, &args.paths, args.within, args.durability);
     let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/change", &body)?;
     print(output, &report, |out| {
         let ChangeReport { index, landed, replicas, .. } = report;
@@ -99,6 +102,24 @@ pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
         let rest = if landed < replicas { "; the others fetch them" } else { "" };
         writeln!(out, "registered {files} (log entry {index}); copied to {landed} of {replicas} nodes{rest}")
     })?;
+    check_reached(&report)
+}
+
+fn registration(
+    shard: OfShard,
+    kind: &str,
+    paths: &[String],
+    within: Within,
+    durability: Durability,
+) -> ChangeBody {
+    ChangeBody {
+        durability: value_word(durability),
+        impatient: limit::end().is_some(),
+        ..ChangeBody::new(shard.id, kind, paths.to_vec(), within.millis())
+    }
+}
+
+fn check_reached(report: &ChangeReport) -> Result<(), Failure> {
     match report.reached {
         true => Ok(()),
         false => Err(Failure::failed(
@@ -169,12 +190,22 @@ pub(crate) fn compact(args: &Compact, output: Output) -> Result<(), Failure> {
         job: args.job.clone(),
         outputs: args.paths.clone(),
         sources: args.source.clone(),
+        durability: value_word(args.durability),
         timeout_millis: args.within.millis(),
+        impatient: limit::end().is_some(),
     };
-    let report: ChangeReport = write_client(&args.node)?.post_patiently("/v1/compact", &body)?;
+    let endpoint = write_client(&args.node)?;
+    let mut report: ChangeReport = endpoint.post_patiently("/v1/compact", &body)?;
+    // A node of 0.1.19 answers at the commit. It waits for the copies when the files are registered again.
+    let is_alone = report.landed == 1 && report.replicas > 1 && !args.paths.is_empty();
+    if is_alone && args.durability != Durability::Committed {
+        let again = registration(args.shard, "register", &args.paths, args.within, args.durability);
+        report = ChangeReport { index: report.index, ..endpoint.post_patiently("/v1/change", &again)? };
+    }
     print(output, &report, |out| {
         let new = args.paths.len() as u64;
         let old = args.source.len() as u64;
         writeln!(out, "{} replaced by {}", count(old, "segment"), count(new, "segment"))
-    })
+    })?;
+    check_reached(&report)
 }

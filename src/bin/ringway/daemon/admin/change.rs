@@ -21,8 +21,12 @@ pub(crate) struct ChangeBody {
     #[serde(default)]
     pub(crate) reason: String,
     /// Required durability: `committed`, `quorum` or `all`.
+    #[serde(default = "quorum")]
     pub(crate) durability: String,
     pub(crate) timeout_millis: u64,
+    /// Whether the time-out also ends a wait in which bytes move.
+    #[serde(default)]
+    pub(crate) impatient: bool,
     /// Refuses to delete anything if a path is not registered.
     #[serde(default)]
     pub(crate) strict: bool,
@@ -43,7 +47,8 @@ pub(crate) struct FileFacts {
 }
 
 impl ChangeBody {
-    /// Returns a batch that counts as done when it is committed.
+    /// Returns a batch that counts as done when it is committed. Its sender waits for the copies by itself, or sets
+    /// another durability.
     pub(crate) fn new(shard: u32, kind: &str, paths: Vec<String>, timeout_millis: u64) -> Self {
         let kind = kind.to_owned();
         let durability = "committed".to_owned();
@@ -54,6 +59,7 @@ impl ChangeBody {
             reason: String::new(),
             durability,
             timeout_millis,
+            impatient: false,
             strict: false,
             facts: Vec::new(),
         }
@@ -103,14 +109,8 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
         other => Err((400, format!("{other:?} is no kind of change"))),
     };
     let mut changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
-    let durability = match args.durability.as_str() {
-        "committed" => Durability::Committed,
-        "quorum" => Durability::LandedQuorum,
-        "all" => Durability::Landed(u32::MAX),
-        other => return Err((400, format!("{other:?} is no durability"))),
-    };
-    let options = ChangeOptions { durability, timeout: Nanos::from_millis(args.timeout_millis) };
-    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
+    let options = options(&args.durability, args.timeout_millis)?;
+    let shard = shard_for(engine, args.shard, args.impatient)?;
     if watch::is_watched(args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
     }
@@ -130,6 +130,28 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     }
     let committed = shard.batch(changes, options).wait().map_err(refused)?;
     Ok(ChangeReport::new(&committed, absent))
+}
+
+/// Returns the durability of a request that names none.
+pub(super) fn quorum() -> String {
+    "quorum".to_owned()
+}
+
+/// Returns the options that a request names.
+pub(super) fn options(durability: &str, timeout_millis: u64) -> Result<ChangeOptions, Refusal> {
+    let durability = match durability {
+        "committed" => Durability::Committed,
+        "quorum" => Durability::LandedQuorum,
+        "all" => Durability::Landed(u32::MAX),
+        other => return Err((400, format!("{other:?} is no durability"))),
+    };
+    Ok(ChangeOptions { durability, timeout: Nanos::from_millis(timeout_millis) })
+}
+
+/// Returns the handle for a change of a shard.
+pub(super) fn shard_for(engine: &Engine, shard: u32, is_impatient: bool) -> Result<Shard, Refusal> {
+    let shard = engine.shard(ShardId(shard)).map_err(not_found)?;
+    Ok(if is_impatient { shard.impatient() } else { shard })
 }
 
 /// Puts the objects of a restore, and waits until a majority has all of its files.

@@ -1,16 +1,15 @@
 //! Requests about duties, leases and compaction at the admin endpoint.
 
 use ringway::engine::{
-    ChangeOptions, ClusterReport, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment,
-    PlanChange, block_on,
+    ClusterReport, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlanChange, block_on,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::internal::invite_with;
 use serde::{Deserialize, Serialize};
 
 use super::access::AdminAccess;
-use super::change::{ChangeReport, refusal_in};
-use crate::daemon::http::{Refusal, declined, not_found, parse, unavailable};
+use super::change::{ChangeReport, options, quorum, refusal_in, shard_for};
+use crate::daemon::http::{Refusal, declined, parse, unavailable};
 use crate::daemon::watch;
 
 /// Request to change a duty or a lease.
@@ -73,7 +72,13 @@ pub(crate) struct CompactBody {
     pub(crate) outputs: Vec<String>,
     /// Paths of the segments that the new files replace.
     pub(crate) sources: Vec<String>,
+    /// Required durability of the new files: `committed`, `quorum` or `all`.
+    #[serde(default = "quorum")]
+    pub(crate) durability: String,
     pub(crate) timeout_millis: u64,
+    /// Whether the time-out also ends a wait in which bytes move.
+    #[serde(default)]
+    pub(crate) impatient: bool,
 }
 
 /// Request of a new node that has a join token.
@@ -180,10 +185,9 @@ fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
 }
 
 pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport, Refusal> {
-    let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
+    let shard = shard_for(engine, args.shard, args.impatient)?;
     let outputs = args.outputs.into_iter().map(NewSegment::at).collect();
-    let timeout = Nanos::from_millis(args.timeout_millis);
-    let options = ChangeOptions { timeout, ..ChangeOptions::default() };
+    let options = options(&args.durability, args.timeout_millis)?;
     let done = shard.compact(&args.job, outputs, args.sources, options).wait();
     let done = done.map_err(|error| refusal_in(&shard, &error, &[]))?;
     Ok(ChangeReport::new(&done, Vec::new()))

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Durability, Engine, FilePlacer, NewSegment, new_cluster_id};
+use ringway::engine::{
+    Change, ChangeError, ChangeOptions, Durability, Engine, FilePlacer, NewSegment, new_cluster_id,
+};
 use ringway::internal::cuts::CUTS_FOLDER;
 use ringway::internal::{Outline, Shape, entries_below, folders, with_folders};
 
@@ -84,6 +86,7 @@ impl Outlines {
         let new = NewSegment::at(&path).with_attributes(0o600, 0);
         let landed = ChangeOptions::durable(Durability::LandedQuorum).within(BARRIER_TIMEOUT);
         let registered = self.shard.batch(vec![Change::Register(new)], landed).wait();
+        let registered = registered.or_else(ChangeError::into_committed);
         let deleted =
             self.shard.batch(vec![Change::delete(&path, "gone from the directory")], options).wait();
         if registered.is_err() {
@@ -151,7 +154,9 @@ impl Outlines {
             placer.flush()?;
             changes.push(Change::register(path));
         }
-        self.shard.batch(changes, ChangeOptions::default().within(COMMIT_TIMEOUT)).wait()?;
+        self.shard
+            .batch(changes, ChangeOptions::durable(Durability::Committed).within(COMMIT_TIMEOUT))
+            .wait()?;
         if next.0.is_empty() {
             // The store removes no folder of an engine's directory.
             self.own_paths().iter().for_each(|path| _ = fs::remove_file(directory.join(path)));
