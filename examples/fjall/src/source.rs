@@ -93,6 +93,8 @@ impl Source {
                 Err(CommitError::Change(error)) if error.is_retryable() && Instant::now() < until => {
                     thread::sleep(RETRY);
                 }
+                // The database is open and has just flushed, so the files have gone by its own compaction.
+                Err(CommitError::MassDeletion { .. }) => self.adapter.confirm_deletions(),
                 Err(error) => return Err(error.into()),
             }
         }

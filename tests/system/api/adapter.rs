@@ -200,6 +200,8 @@ fn slow_a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() 
     fs::remove_dir_all(&file).expect("removed");
     shard.sync(PATIENCE).wait().expect("the file comes");
     fs::remove_file(&file).expect("the engine removes it");
+    assert!(matches!(block_on(adapter.commit(&shard, options)), Err(CommitError::MassDeletion { .. })));
+    adapter.confirm_deletions();
     block_on(adapter.commit(&shard, options)).expect("committed").expect("news");
     assert!(adapter.spared().is_empty());
     assert!(paths(&shard).is_empty());
@@ -220,9 +222,14 @@ fn restarted_after(change: impl FnOnce(&mut TestCluster, &Path)) -> TestCluster 
     nodes
 }
 
+/// Commits a cut of a new adapter, and confirms whatever it deletes.
 fn commit_anew(shard: &Shard, durability: Durability) {
     let mut adapter = block_on(DirectoryAdapter::of(shard, SealRule::All)).expect("it runs");
-    block_on(adapter.commit(shard, patient(durability))).expect("no error");
+    if let Err(error) = block_on(adapter.commit(shard, patient(durability))) {
+        assert!(matches!(error, CommitError::MassDeletion { .. }), "{error}");
+        adapter.confirm_deletions();
+        block_on(adapter.commit(shard, patient(durability))).expect("no error");
+    }
 }
 
 /// Returns the paths that the second node names as removed and back.

@@ -16,6 +16,7 @@ use std::{fmt, fs, io};
 use crate::base::ids::{LogIndex, Nanos};
 use crate::base::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
 use crate::base::log_target;
+use crate::flows::cuts::{EarlierSizes, Observed, RecentDeletions, Weight};
 use crate::flows::pull::walk::{Facts, Skipped, Walk, walk};
 use crate::handles::custody::{adapt_files, expect_adapter, removed_files};
 use crate::handles::shard::Shard;
@@ -44,6 +45,12 @@ pub struct DirectoryAdapter {
     growing: BTreeSet<String>,
     /// Generation of the shard that `known` describes. `None` before the adapter has seen the shard.
     generation: Option<LogIndex>,
+    recent: RecentDeletions,
+    earlier: EarlierSizes,
+    /// Paths of the last mass deletion, which `commit` has refused.
+    held: BTreeSet<String>,
+    /// Paths of mass deletions that the caller wants.
+    confirmed: BTreeSet<String>,
 }
 
 /// Path that the manifest has.
@@ -65,6 +72,8 @@ pub struct DirectoryDiff {
     /// Entries that are never replicated, such as links.
     pub skipped: Vec<Skipped>,
     after: BTreeMap<String, Known>,
+    /// Unsealed files that the manifest does not have.
+    coming: BTreeMap<String, Facts>,
 }
 
 /// Error of taking a cut.
@@ -115,6 +124,10 @@ impl DirectoryAdapter {
             spared: BTreeSet::new(),
             growing: BTreeSet::new(),
             generation: None,
+            recent: RecentDeletions::default(),
+            earlier: EarlierSizes::default(),
+            held: BTreeSet::new(),
+            confirmed: BTreeSet::new(),
         }
     }
 
@@ -134,7 +147,7 @@ impl DirectoryAdapter {
 
     /// Takes a cut. Collect its changes into a `Batch`, commit that, and call `committed`. The next cut repeats the
     /// changes of a cut that was not committed. Where shards move, disks are replaced or files grow, call
-    /// [`spare_awaited`](Self::spare_awaited) before the commit.
+    /// [`spare_awaited`](Self::spare_awaited) before the commit. Only [`commit`](Self::commit) refuses a mass deletion.
     ///
     /// # Errors
     /// The directory cannot be read, changes during every scan, or has more changes than one batch can hold.
@@ -154,8 +167,8 @@ impl DirectoryAdapter {
     /// After a recovery of the shard, the cut is compared with the recovered manifest.
     ///
     /// # Errors
-    /// No cut could be taken, or its batch did not happen or has an unknown outcome. The next call starts from the last
-    /// committed state.
+    /// No cut could be taken, the cut is a [mass deletion](CommitError::MassDeletion), or its batch has failed. The
+    /// next call starts from the last committed state, and waits again for the files that no majority had.
     pub async fn commit(
         &mut self,
         shard: &Shard,
@@ -171,14 +184,32 @@ impl DirectoryAdapter {
         note_removed(shard, &mut self.known).await;
         let mut diff = self.cut().map_err(CommitError::Cut)?;
         self.spare_awaited(shard, &mut diff, options.timeout).await.map_err(CommitError::Change)?;
+        let now = i128::try_from(wall_clock()).unwrap_or(i128::MAX);
+        let gone = self.judge_deletions(shard, &diff, now).await?;
         if diff.changes.is_empty() {
             self.committed(diff);
             return Ok(None);
         }
-        let changes = std::mem::take(&mut diff.changes);
-        let committed = shard.batch(changes, options).await.map_err(CommitError::Change)?;
-        self.committed(diff);
-        Ok(Some(committed))
+        let answer = shard.batch(diff.changes.clone(), options).await;
+        if matches!(answer, Ok(_) | Err(ChangeError::NotOnMajority { .. })) {
+            gone.into_iter().for_each(|file| self.recent.deleted(file, now));
+            self.recent.grown(self.growth(&diff));
+            self.confirmed.clear();
+            if answer.is_err() {
+                // The next cut updates these files, and so waits for their copies again.
+                let files = diff.changes.iter().filter(|change| !matches!(change, Change::Delete { .. }));
+                diff.after.extend(files.map(|change| (change.path().to_owned(), Known::Here(None))));
+            }
+            self.committed(diff);
+        }
+        answer.map(Some).map_err(CommitError::Change)
+    }
+
+    /// Lets the next commit delete the paths of the last [`CommitError::MassDeletion`]. Files that have vanished since
+    /// are judged anew.
+    pub fn confirm_deletions(&mut self) {
+        self.confirmed.append(&mut self.held);
+        self.recent = RecentDeletions::default();
     }
 
     /// Takes the deletions out of a cut whose files this node is still fetching. A node removes the files that it had
@@ -247,6 +278,64 @@ impl DirectoryAdapter {
         self.known = diff.after;
     }
 
+    /// Refuses a cut that is a mass deletion, by the rule of watched directories. Returns its unconfirmed deletions.
+    async fn judge_deletions(
+        &mut self,
+        shard: &Shard,
+        diff: &DirectoryDiff,
+        now: i128,
+    ) -> Result<Vec<Weight>, CommitError> {
+        self.earlier.note(diff.coming.iter().map(|(path, facts)| (path, facts.bytes)), now);
+        let deleted = diff.changes.iter().filter(|change| matches!(change, Change::Delete { .. }));
+        let deleted: BTreeSet<&str> = deleted.map(Change::path).collect();
+        self.held.retain(|path| deleted.contains(path.as_str()));
+        self.confirmed.retain(|path| deleted.contains(path.as_str()));
+        if deleted.len() == self.confirmed.len() {
+            return Ok(Vec::new());
+        }
+        let listed = listed_files(shard).await.map_err(|why| CommitError::Change(why.into()))?;
+        let weight = |known: Option<&Known>, path: &String| match known {
+            Some(Known::Here(Some(facts))) => Weight { bytes: facts.bytes, modified: facts.modified },
+            Some(Known::Here(None) | Known::Expected) | None => {
+                Weight { bytes: listed.get(path).map_or(0, |file| file.bytes), modified: 0 }
+            }
+        };
+        let is_gone = |path: &&String| deleted.contains(path.as_str()) && !self.confirmed.contains(*path);
+        let gone = Vec::from_iter(listed.keys().filter(is_gone));
+        let (staying, new): (Vec<_>, Vec<_>) = diff.after.keys().partition(|path| listed.contains_key(*path));
+        let gained = |(path, facts): (&String, &Facts)| Weight {
+            bytes: self.earlier.gained(path, facts.bytes),
+            modified: facts.modified,
+        };
+        let present = |path: &&String| weight(diff.after.get(*path), path);
+        let mut observed = Observed {
+            gone: gone.iter().map(|path| weight(self.known.get(*path), path)).collect(),
+            registered: staying.iter().map(present).collect(),
+            new: new.iter().map(present).chain(diff.coming.iter().map(gained)).collect(),
+            ..Observed::default()
+        };
+        observed.note_folders(gone.iter().copied(), staying.into_iter());
+        // Later writes end no refusal. An engine that starts anew in an emptied directory would confirm the deletion.
+        if self.held.is_empty() && !self.recent.is_mass_deletion(&observed, now) {
+            return Ok(observed.gone);
+        }
+        self.held = gone.iter().copied().cloned().collect();
+        let bytes = observed.gone.iter().map(|file| file.bytes).sum();
+        Err(CommitError::MassDeletion { paths: self.held.iter().cloned().collect(), bytes })
+    }
+
+    /// Returns the bytes by which the new and the changed files of a cut have grown.
+    fn growth(&self, diff: &DirectoryDiff) -> u64 {
+        let grown = |change: &Change| match (self.known.get(change.path()), diff.after.get(change.path())) {
+            (None, Some(Known::Here(Some(now)))) => now.bytes,
+            (Some(Known::Here(Some(was))), Some(Known::Here(Some(now)))) => {
+                now.bytes.saturating_sub(was.bytes)
+            }
+            _ => 0,
+        };
+        diff.changes.iter().map(grown).sum()
+    }
+
     /// Takes the changes of growing files out of a cut. The manifest has no segment under their paths.
     fn leave_growing(&self, diff: &mut DirectoryDiff) {
         for change in diff.changes.extract_if(.., |change| self.growing.contains(change.path())) {
@@ -275,9 +364,8 @@ impl DirectoryAdapter {
             SealRule::All => true,
             SealRule::Named(says) => says(path),
             SealRule::Quiet(length) => {
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                 let quiet_since = u128::try_from(facts.modified).unwrap_or_default() + length.as_nanos();
-                now.as_nanos() >= quiet_since
+                wall_clock() >= quiet_since
             }
         }
     }
@@ -310,23 +398,42 @@ impl DirectoryAdapter {
         if changes.len() > BATCH_OPERATIONS_MAX {
             return Err(DirectoryScanError::TooLarge { changes: changes.len() });
         }
-        Ok(DirectoryDiff { changes, unsealed, skipped: walk.skipped, after })
+        let is_coming =
+            |path: &String| !after.contains_key(path) && !self.growing.contains(path) && !is_log_file(path);
+        let coming = walk.files.into_iter().filter(|found| is_coming(&found.path));
+        let coming = coming.map(|found| (found.path, found.facts)).collect();
+        Ok(DirectoryDiff { changes, unsealed, skipped: walk.skipped, after, coming })
     }
+}
+
+/// Segment of the manifest.
+struct Listed {
+    bytes: u64,
+    is_here: bool,
+}
+
+/// Returns the nanoseconds since 1970.
+fn wall_clock() -> u128 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos()
 }
 
 /// Returns the paths of the manifest.
 async fn known_paths(shard: &Shard) -> Result<BTreeMap<String, Known>, NoAnswer> {
-    let mut known = BTreeMap::new();
+    let known = |file: Listed| if file.is_here { Known::Here(None) } else { Known::Expected };
+    Ok(listed_files(shard).await?.into_iter().map(|(path, file)| (path, known(file))).collect())
+}
+
+/// Returns the segments of the manifest by their paths.
+async fn listed_files(shard: &Shard) -> Result<BTreeMap<String, Listed>, NoAnswer> {
+    let mut listed = BTreeMap::new();
     let mut after = None;
     loop {
         let page = shard.segments(after, PAGE_ENTRIES_MAX).await?;
-        known.extend(page.segments.into_iter().map(|segment| match segment.here {
-            true => (segment.path, Known::Here(None)),
-            false => (segment.path, Known::Expected),
-        }));
+        let files = page.segments.into_iter();
+        listed.extend(files.map(|file| (file.path, Listed { bytes: file.bytes, is_here: file.here })));
         after = page.next;
         if after.is_none() {
-            return Ok(known);
+            return Ok(listed);
         }
     }
 }
@@ -367,9 +474,23 @@ pub enum CommitError {
     /// No cut could be taken.
     #[error(transparent)]
     Cut(DirectoryScanError),
-    /// The batch did not happen, or its outcome is unknown.
+    /// The batch has failed.
     #[error(transparent)]
     Change(ChangeError),
+    /// More than half of the bytes have vanished, and no compaction explains that. Nothing was committed, and the other
+    /// nodes keep the files. Call [`DirectoryAdapter::confirm_deletions`] if they are to go, or
+    /// [`ShardAdmin::restore_missing_files`](crate::api::engine::ShardAdmin::restore_missing_files) to get them back.
+    #[error(
+        "most of the directory has vanished, so nothing was committed: {} files with {bytes} bytes; call \
+         `DirectoryAdapter::confirm_deletions` to delete them, or `ShardAdmin::restore_missing_files` to get them back",
+        paths.len()
+    )]
+    MassDeletion {
+        /// Paths of the vanished files.
+        paths: Vec<String>,
+        /// Sum of their sizes.
+        bytes: u64,
+    },
 }
 
 #[cfg(test)]
