@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use super::holdings::{HoldingAnswer, HoldingQuestion, ROUND_TRIP};
-use super::question::{CopyQuestion, CopyVerdict, Departure, Obstacle};
+use super::question::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
 use super::state::Copies;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, NodeId};
@@ -229,7 +229,14 @@ impl Copies {
                 None => _ = verdict.obstacle.get_or_insert(Obstacle::NoMajority(Vec::new())),
             }
         }
-        paths.iter().for_each(|(path, good)| verdict.growing.add(path, *good));
+        // A node with the writer lease hands it over, which ends its appends.
+        let has_lease = self.replica.manifest().fence().writer.holder != NodeId(0);
+        let mut named = paths.clone();
+        if question.departure == Departure::Leave && !has_lease {
+            let written = self.tails.written_on(question.node).await;
+            named.extend(written.into_iter().map(|path| (path, FileList::WRITTEN)));
+        }
+        named.iter().for_each(|(path, good)| verdict.growing.add(path, *good));
         if is_removed && question.accepts_loss && !paths.is_empty() {
             self.tails.accept_loss(&paths.into_keys().collect::<Vec<_>>()).await;
         }

@@ -97,6 +97,9 @@ impl CopyVerdict {
 }
 
 impl FileList {
+    /// Number of good copies that marks a growing file to which an engine on the leaving node still appends.
+    pub(crate) const WRITTEN: u32 = u32::MAX;
+
     pub(super) fn add(&mut self, path: &str, good: u32) {
         self.count += 1;
         self.without_copy += u64::from(good == 0);

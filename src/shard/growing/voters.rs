@@ -125,6 +125,15 @@ impl Tails {
         only_here.map(|(path, _)| path.clone()).collect()
     }
 
+    /// Returns the growing files to which an engine on a node appends.
+    pub(crate) async fn written_on(&self, node: NodeId) -> Vec<String> {
+        if self.replica.manifest().all_growing().next().is_none() {
+            return Vec::new();
+        }
+        let files = self.survey(&BTreeSet::from([node])).await.files;
+        files.into_iter().filter(|(_, copies)| copies.has_engine).map(|(path, _)| path).collect()
+    }
+
     /// Returns those of the learners that have to stay members, because growing files still count on their copies. A
     /// promotion that was called off leaves such files. They are moved back to the voters meanwhile.
     pub(crate) async fn needed_learners(self: &Rc<Self>, mut learners: BTreeSet<NodeId>) -> BTreeSet<NodeId> {

@@ -56,6 +56,9 @@ pub struct FileAtRisk {
     pub good_copies: u32,
     /// Whether the file is a growing one.
     pub growing: bool,
+    /// Whether an engine on the node still appends to the file.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub written: bool,
 }
 
 impl CopyReport {
@@ -97,6 +100,7 @@ impl fmt::Display for FileAtRisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "shard {}, {:?}: ", self.shard, self.path)?;
         match (self.growing, self.good_copies) {
+            _ if self.written => f.write_str("an engine on the node still appends to this growing file"),
             (true, 0) => f.write_str("no other node has all bytes of this growing file"),
             (true, _) => {
                 f.write_str("too few nodes have all bytes of this growing file yet; below level 10, open it")

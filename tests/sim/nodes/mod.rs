@@ -37,6 +37,8 @@ mod linked;
 mod load;
 mod losing;
 mod losses;
+#[cfg(feature = "all-tests")]
+mod majority;
 mod markers;
 mod moving;
 mod object_bursts;

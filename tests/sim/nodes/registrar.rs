@@ -132,7 +132,7 @@ fn slow_a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile(
         let node = NodeId(1 + leader.0 % 3);
         ends_after_its_change(seed, cluster, node, |cluster| {
             let engine = cluster.host(leader).engine().expect("it is up").clone();
-            cluster.answer_of(engine.remove_member(node, secs(20)))?.expect("a majority runs");
+            cluster.answer_of(engine.remove_member(node, secs(38)))?.expect("a majority runs");
             cluster.go_on(millis(500))?;
             let address = cluster.config(node).listen;
             let added = engine.add_member(node, address, MemberRole::Voter, secs(30));

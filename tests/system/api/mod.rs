@@ -19,6 +19,7 @@ mod healing;
 mod leaving;
 mod lend;
 mod life;
+mod majority;
 mod members;
 mod object_files;
 mod objects;

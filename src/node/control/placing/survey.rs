@@ -175,7 +175,10 @@ impl Survey<'_> {
 fn name(list: &mut Vec<FileAtRisk>, shard: ShardId, files: FileList, growing: bool) -> u64 {
     let before = list.len();
     let count = files.count;
-    let file = |(path, good_copies)| FileAtRisk { shard: shard.0, path, good_copies, growing };
+    let file = |(path, good)| {
+        let written = good == FileList::WRITTEN;
+        FileAtRisk { shard: shard.0, path, good_copies: if written { 1 } else { good }, growing, written }
+    };
     list.extend(files.named.into_iter().take(NAMED_MAX - before).map(file));
     count.saturating_sub((list.len() - before) as u64)
 }

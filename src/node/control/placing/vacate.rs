@@ -23,8 +23,8 @@ const MAJORITY_PATIENCE: Nanos = Nanos::from_secs(5);
 /// Waits until a node can be removed without leaving a file with too few good copies. Returns the files that are lost,
 /// and with `accept_loss` those that the removal puts at risk.
 ///
-/// A node that does not answer may only be restarting, or be cut off from this one. If files may depend on it, it is
-/// asked again until the cluster takes it for dead.
+/// A node that does not answer may only be restarting, or be cut off from this one. It may take changes meanwhile, so
+/// it is asked again until the cluster takes it for dead.
 pub(crate) async fn vacate(
     control: &Control,
     leaving: NodeId,
@@ -34,9 +34,7 @@ pub(crate) async fn vacate(
     let end = options.wait.map_or(until, |wait| until.min(Core::current().now().plus(wait)));
     loop {
         let (mut report, is_silent) = Box::pin(ask_shards(control, leaving, options, until)).await?;
-        let is_departing = control.group.machine().borrow().departing().any(|id| id == leaving);
-        let lost = report.lost.len() as u64 + report.more_lost;
-        let is_doubted = is_silent && !options.accept_loss && (lost > 0 || is_departing);
+        let is_doubted = is_silent && !options.accept_loss;
         if !is_doubted || Box::pin(is_dead(control, leaving)).await {
             return Ok(report);
         }
@@ -82,6 +80,7 @@ async fn ask_shards(
     check(&group.machine().borrow(), leaving, moving() > 0 && !options.accept_loss)?;
     if is_alive && !options.accept_loss {
         check_sections(&group.machine().borrow(), leaving)?;
+        Box::pin(check_writers(control, leaving)).await?;
     }
     let writing = || if is_alive { group.machine().borrow().cut_by(leaving).count() } else { 0 };
     let mut question = CopyQuestion::new(leaving, if is_alive { Departure::Leave } else { Departure::Dead });
@@ -226,6 +225,23 @@ fn check_sections(state: &ClusterState, leaving: NodeId) -> Result<(), MemberErr
         "the node writes shard {shard}, and no other node has a section for it; give another node the section, or \
          start this one without it"
     );
+    Err(MemberError::Refused { why })
+}
+
+/// Checks that no engine on the node appends to a growing file. It could not seal the file once the removal has begun.
+async fn check_writers(control: &Control, leaving: NodeId) -> Result<(), MemberError> {
+    if control.group.machine().borrow().departing().any(|id| id == leaving) {
+        return Ok(());
+    }
+    let survey = Survey { control, question: CopyQuestion::new(leaving, Departure::Leave) };
+    let report = survey.report(survey.run(|_| true).await?);
+    let mut written = report.at_risk.iter().filter(|file| file.written);
+    let Some(first) = written.next() else { return Ok(()) };
+    let more = match written.count() {
+        0 => String::new(),
+        more => format!(", and to {more} more"),
+    };
+    let why = format!("{first}{more}; close or seal such files first, or accept the loss (`--accept-loss`)");
     Err(MemberError::Refused { why })
 }
 
