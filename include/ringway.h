@@ -229,6 +229,10 @@ enum RingwayResult ringway_config_tls(struct RingwayConfig *config,
                                       const char *certificate,
                                       const char *key);
 
+// Permits connections without TLS beyond loopback, for a trusted network. `ringway_open` refuses a node with an
+// address beyond loopback that has neither this nor certificates, unless its root has level 19. Since interface 4.
+enum RingwayResult ringway_config_plain_beyond_loopback(struct RingwayConfig *config);
+
 // Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
 // `ringway_config_tls`. A certificate that peers would refuse gives `RINGWAY_RESULT_INVALID`, and the node keeps its
 // settings. Since interface 2.

@@ -130,7 +130,7 @@ missing=()
 has() { [ -n "$(type -P "$1")" ] || { missing+=("$2"); return 1; }; }
 serve_up() {
     "$RINGWAY" secret new "$DIR/secret"
-    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cache" -o json -q >"$DIR/serve" &
+    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cache" --plain -o json -q >"$DIR/serve" &
     server=$!
     started+=("$server")
     ADDRESS=$(listening "$DIR/serve")
@@ -199,13 +199,13 @@ END
 durable() { find "$TARGET" -type f -print0 | xargs -0 -P4 -n64 sync -d && sync -f "$TARGET"; }
 checked() { digests "$TARGET" | cmp - "$DIR/manifest"; }
 rsync_one() { rsync -r -t -W --fsync --checksum-choice=xxh128 "$@" "rsync://$FAR:$RSYNC_PORT/source/" "$TARGET/"; }
-mover_ringway() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" -q; }
-mover_ringway-1() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" -q --cores 1; }
+mover_ringway() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" --plain -q; }
+mover_ringway-1() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" --plain -q --cores 1; }
 mover_ringway-cold() {
     rm -rf "$DIR/cold" "$DIR/cold-serve"
-    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cold" -o json -q >"$DIR/cold-serve" &
+    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cold" --plain -o json -q >"$DIR/cold-serve" &
     local server=$! status=0
-    "$RINGWAY" pull "$(listening "$DIR/cold-serve")" "$TARGET" --secret-file "$DIR/secret" -q ||
+    "$RINGWAY" pull "$(listening "$DIR/cold-serve")" "$TARGET" --secret-file "$DIR/secret" --plain -q ||
         status=$?
     kill $server
     return $status

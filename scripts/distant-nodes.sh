@@ -28,6 +28,7 @@ root = "$dir/$node"
 listen = "10.9.0.1:740$node"
 admin = "127.0.0.1:750$node"
 secret_file = "secret"
+plain_beyond_loopback = true
 shards = 1
 members = { 1 = "10.9.0.2:7401", 2 = "10.9.0.2:7402", 3 = "10.9.0.2:7403" }
 END

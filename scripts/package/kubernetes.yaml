@@ -8,6 +8,9 @@
 # Change the namespaces too: `default` in `admin_names` is that of these pods, and `monitoring` that of Prometheus.
 # scripts/observe/README.md has the configuration of Prometheus.
 #
+# The nodes have no TLS, so whoever can read the pods' network reads the files. The NetworkPolicy closes their port to
+# other pods, if the cluster's network enforces policies. docs/reference/security.md has the steps for certificates.
+#
 # S3 is off. To serve it at http://ringway-s3:7402, create its key, uncomment `[s3]` below, and apply this file:
 #
 #   kubectl create secret generic ringway-s3 --from-literal=access-key=admin \
@@ -50,7 +53,11 @@ spec:
     matchLabels: {app: ringway}
   policyTypes: [Ingress]
   ingress:
+    # The links between the nodes are plain, so only the nodes reach their port.
     - ports: [{port: 7400}]
+      from:
+        - podSelector:
+            matchLabels: {app: ringway}
     # S3 has no TLS here, so only the pods of this namespace reach it. The nodes need it too, to pass requests on.
     - ports: [{port: 7402}]
       from:
@@ -70,6 +77,7 @@ data:
     cluster = "00000000000000000000000000000001"
     node = 1
     listen = "0.0.0.0:7400"
+    plain_beyond_loopback = true
     admin = "0.0.0.0:7500"
     admin_beyond_loopback = true
     admin_names = ["ringway-1.ringway.default.svc", "ringway-2.ringway.default.svc", "ringway-3.ringway.default.svc"]

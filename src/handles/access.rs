@@ -11,6 +11,7 @@ impl EngineAdmin<'_> {
     /// do plain connections if TLS is required from now on. They are dialled again at once.
     ///
     /// An access without [`Access::with_tls`] switches TLS off. A node that has used TLS reports that as a problem.
+    /// Its links beyond loopback end, unless it has the permission of [`Access::with_plain_beyond_loopback`].
     ///
     /// # Errors
     /// The node has stopped, or is busy. A part of its cores may have the new access then.

@@ -7,6 +7,7 @@ use crate::base::ids::{Nanos, NodeId};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::net::auth::{CertificateRole, SecretSet, Tls};
 use crate::net::transport::Transport;
+use crate::node::root::plain_links;
 use crate::node::state::core_node::CoreNode;
 use crate::shard::types::access::{AccessStatus, PlainConnection};
 use crate::store::records::{open_existing, read_start, replace};
@@ -31,14 +32,15 @@ pub(crate) fn set_secrets(node: &CoreNode, secrets: &SecretSet) {
 
 /// Returns the state of the access to a core.
 pub(crate) fn access_status(node: &CoreNode) -> AccessStatus {
-    let Some(tls) = node.transport.tls() else { return AccessStatus::default() };
+    let secrets = node.transport.secrets();
+    let Some((tls, mode)) = secrets.tls().zip(secrets.tls_mode()) else { return AccessStatus::default() };
     let connections = node.transport.connections().into_iter();
     let plain = connections.filter(|connection| !connection.is_encrypted).map(|connection| PlainConnection {
         node: connection.peer.node.map(|node| node.0),
         address: connection.address.to_string(),
         dialled: connection.peer.dialled,
     });
-    let mode = match tls.mode {
+    let mode = match mode {
         TlsMode::Accept => "accept",
         TlsMode::Require => "require",
     };
@@ -54,6 +56,11 @@ pub(crate) fn access_status(node: &CoreNode) -> AccessStatus {
 pub(super) fn certificate_problem(node: &CoreNode) -> Option<Problem> {
     let role = CertificateRole::Node(node.parts.config.node);
     node.transport.tls()?.certificates.problem(role, Core::current().wall().0 / Nanos::SECOND.0)
+}
+
+/// Returns the problems of links that have neither TLS nor the permission to be plain.
+pub(super) fn unpermitted_links(node: &CoreNode) -> Vec<Problem> {
+    plain_links::problems(&node.parts.config, &node.addresses.borrow(), &node.transport.secrets())
 }
 
 /// Remembers the peers that had used TLS before this start, so that the node never dials them without it.

@@ -28,6 +28,7 @@ use crate::node::host::capabilities;
 use crate::node::offline::generation::join::enter;
 use crate::node::root::identity::{Identity, IdentityError};
 use crate::node::root::layout::text;
+use crate::node::root::plain_links::KEEPING_LEVEL;
 use crate::node::shards::follow::follow_placement;
 use crate::node::shards::open::{Shared, open_shards, release_after_large_start};
 use crate::node::shards::place::{confirm_placement, place};
@@ -132,6 +133,9 @@ async fn open(
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
     let lock = lock_root(&parts, &root).await?;
+    if parts.index == 0 {
+        parts.secrets.plain.keep(identity.level == KEEPING_LEVEL);
+    }
     let (identity, lineage, unanswered) =
         Box::pin(follow_recovery(&parts, &root, identity, lineage, is_root_new)).await?;
     let addresses: Addresses = Rc::new(RefCell::new(config.members.clone()));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::access::certificate_problem;
+use super::access::{certificate_problem, unpermitted_links};
 use super::one_way::undialled;
 use super::status_report::other_shards;
 use crate::base::ids::{GroupId, Incarnation, Nanos, NodeId};
@@ -38,6 +38,9 @@ pub(crate) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
         of_members(control, &mut problems);
         problems.extend(other_shards(node).map(|what| Problem::new(ProblemKind::ConfigNotInForce, what, "")));
         of_cluster(node, &mut problems);
+    }
+    if node.control.is_some() {
+        problems.extend(unpermitted_links(node));
     }
     problems.extend(undialled(node));
     node.shards.values().for_each(|shard| of_shard(node, &shard, &mut problems));

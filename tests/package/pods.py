@@ -168,7 +168,15 @@ def check_readiness(pods):
     s3(1, "DELETE", "/demo/lost")
 
 
+def check_policy():
+    """Only the nodes reach the port of their plain links. No plugin enforces the policy here, so it is read."""
+    rules = MANIFEST["NetworkPolicy"]["spec"]["ingress"]
+    sources = [rule.get("from") for rule in rules if {"port": port_of("nodes")} in rule["ports"]]
+    assert sources == [[{"podSelector": MANIFEST["StatefulSet"]["spec"]["selector"]}]], sources
+
+
 def main():
+    check_policy()
     hosts = WORK / "hosts"
     hosts.touch()
     run("mount", "--bind", hosts, "/etc/hosts")

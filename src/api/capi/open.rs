@@ -186,7 +186,10 @@ pub unsafe extern "C" fn ringway_open(
         let node = builder.open().map_err(|error| {
             let is_invalid = matches!(
                 error,
-                OpenError::Config(_) | OpenError::Certificate { .. } | OpenError::FoundsAlone
+                OpenError::Config(_)
+                    | OpenError::Certificate { .. }
+                    | OpenError::Plain { .. }
+                    | OpenError::FoundsAlone
             );
             Fault::new(if is_invalid { RingwayResult::Invalid } else { RingwayResult::Failed }, error)
         })?;

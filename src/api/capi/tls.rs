@@ -1,4 +1,4 @@
-//! Certificates of a node.
+//! Certificates of a node, and the permission to do without them.
 
 use std::ffi::c_char;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -35,6 +35,13 @@ pub unsafe extern "C" fn ringway_config_tls(
         let certificates = certificates(authority, certificate, key)?;
         change(config, |builder| builder.tls(mode, certificates))
     })
+}
+
+/// Permits connections without TLS beyond loopback, for a trusted network. `ringway_open` refuses a node with an
+/// address beyond loopback that has neither this nor certificates, unless its root has level 19. Since interface 4.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_config_plain_beyond_loopback(config: *mut RingwayConfig) -> RingwayResult {
+    call(|| change(config, |builder| builder.plain_beyond_loopback(true)))
 }
 
 /// Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of

@@ -14,12 +14,13 @@ use crate::base::ids::{ClusterId, Nanos, NodeId, ShardId};
 use crate::base::limits::{BOOTSTRAP_TIMEOUT, CHUNK_BYTES, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER};
 use crate::base::log_target;
 use crate::handles::engine::{Engine, Hosts};
-use crate::net::auth::{Certificates, Secret, SecretSet, Tls};
+use crate::net::auth::{Certificates, PlainRule, Secret, SecretSet, Tls, UnstatedLinks};
 use crate::net::transfer::Resolver;
 use crate::node::host::file_owners::FileOwners;
 use crate::node::open::{self, Opened};
 use crate::node::root::boot_id::boot_id;
 use crate::node::root::permit::Permit;
+use crate::node::root::plain_links;
 use crate::node::root::running::Running;
 use crate::node::state::core_parts::CoreParts;
 use crate::node::state::founding::Founding;
@@ -58,6 +59,7 @@ pub struct Builder {
     founding: Founding,
     trash: TrashRules,
     tls: Option<Tls>,
+    plain: PlainRule,
 }
 
 impl Engine {
@@ -104,6 +106,7 @@ impl Default for Builder {
             founding: Founding::Together,
             trash: TrashRules::default(),
             tls: None,
+            plain: PlainRule::default(),
         }
     }
 }
@@ -251,6 +254,22 @@ impl Builder {
     #[must_use]
     pub fn tls(self, mode: TlsMode, certificates: Certificates) -> Self {
         Self { tls: Some(Tls::new(mode, certificates)), ..self }
+    }
+
+    /// Permits links without TLS beyond loopback, for a trusted network. They can send files without copying them. A
+    /// node with an address beyond loopback needs this or [`tls`](Self::tls), unless its root has level 19.
+    #[must_use]
+    pub fn plain_beyond_loopback(mut self, is_permitted: bool) -> Self {
+        self.plain.is_permitted = Some(is_permitted);
+        self
+    }
+
+    /// Tells what the configuration file leaves unsaid about its links. A root of level 19 may then hold the level.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unstated_links(mut self, unstated: UnstatedLinks) -> Self {
+        self.plain.unstated = unstated;
+        self
     }
 
     /// Sets the period in which every segment is read again from the disk and compared with its digests. It is 14 days
@@ -404,7 +423,10 @@ impl Builder {
         }
         let missing = || OpenError::Secret { why: "there is none; no node starts without".to_owned() };
         let secret = self.secret.ok_or_else(missing)?;
-        let secrets = SecretSet::new(secret, self.previous).with_tls(self.tls);
+        let mut secrets = SecretSet::new(secret, self.previous).with_tls(self.tls);
+        secrets.plain.is_permitted = self.plain.is_permitted;
+        secrets.plain.unstated = self.plain.unstated;
+        plain_links::check(&self.config, &secrets)?;
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)
         {

@@ -20,6 +20,7 @@ use crate::flows::pull::live_listing::scan_when_asked;
 use crate::flows::pull::report::{PullError, PullOutcome, PullProgress, PullRequest};
 use crate::flows::pull::run::run;
 use crate::flows::pull::serve::{self, ServeError, Serving};
+use crate::net::auth::is_remote;
 use crate::node::host::capabilities;
 use crate::node::host::doctor::{CheckStatus, DoctorError, HostCheck, examine};
 use crate::node::host::run_core::{core, drive, until_done};
@@ -49,7 +50,8 @@ pub struct ServeOptions {
 }
 
 /// Digests a directory, then serves it until `stop` is set, with TLS if `access` has certificates. `ready` is called
-/// with the address, which has the actual port.
+/// with the address, which has the actual port. Beyond loopback, `access` needs certificates or
+/// [the permission](Access::with_plain_beyond_loopback) for plain links.
 ///
 /// Each access from `renewals` replaces the earlier one within a second. Connections that rely on a removed secret or
 /// authority end.
@@ -77,6 +79,9 @@ fn serve_boxed(
     ready: Box<dyn FnOnce(SocketAddr)>,
 ) -> Result<(), ServeError> {
     let secrets = access.secrets_without_numbers();
+    if !secrets.may_leave_loopback() && !options.listen.ip().to_canonical().is_loopback() {
+        return Err(ServeError::Plain { address: options.listen });
+    }
     // The ring is made first, so that an error does not come only after an hour of digesting.
     let core = core().map_err(|error| ServeError::Ring { why: error.to_string() })?;
     capabilities::tell(&core.probe(), 0, Some(endpoint::CONGESTION));
@@ -98,7 +103,8 @@ fn serve_boxed(
     })
 }
 
-/// Pulls a served directory, with TLS if `access` has certificates.
+/// Pulls a served directory, with TLS if `access` has certificates. Beyond loopback, it needs them or
+/// [the permission](Access::with_plain_beyond_loopback) for plain links.
 ///
 /// # Errors
 /// The reason why the pull failed. The next pull goes on from the chunks that this one verified.
@@ -119,6 +125,10 @@ fn pull_boxed(
     tell: Rc<dyn Fn(PullProgress)>,
 ) -> Result<PullOutcome, PullError> {
     let secrets = access.secrets_without_numbers();
+    let address = request.options.address;
+    if !secrets.may_leave_loopback() && is_remote(address.ip()) {
+        return Err(PullError::Plain { address });
+    }
     let cores = request.options.cores;
     let core = core().map_err(|error| PullError::Ring { why: error.to_string() })?;
     capabilities::tell(&core.probe(), 0, Some(endpoint::CONGESTION));

@@ -21,6 +21,7 @@ pub use crate::handles::serving::{fitness, hand_leads_over};
 pub use crate::handles::upload::upload_for_parts;
 pub use crate::handles::uploads::{Joined, Uploads};
 pub use crate::handles::view::{append_segments, cached_segments};
+pub use crate::net::auth::UnstatedLinks;
 pub use crate::net::auth::{signer, signer_of};
 pub use crate::node::fitness::Fitness;
 #[cfg(feature = "sim")]
@@ -28,6 +29,7 @@ pub use crate::node::open::Opened;
 pub use crate::node::root::identity::check_root;
 pub use crate::node::root::layout::ELSEWHERE;
 pub use crate::node::root::permit::Permit;
+pub use crate::node::root::plain_links::{check_links, keeps_plain_links};
 pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 pub use crate::node::state::test_hooks::{CoreProbe, Watch};

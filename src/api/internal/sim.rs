@@ -48,7 +48,8 @@ impl Opening {
         config.check().map_err(OpenError::Config)?;
         let secret = Secret::parse(secret.as_bytes());
         let secret = secret.map_err(|error| OpenError::Secret { why: error.to_string() })?;
-        let (defaults, mailboxes) = CoreParts::new(config, SecretSet::new(secret, None), boot, SLEEP_AFTER)?;
+        let secrets = SecretSet::new(secret, None).with_plain_beyond_loopback(true);
+        let (defaults, mailboxes) = CoreParts::new(config, secrets, boot, SLEEP_AFTER)?;
         let parts = CoreParts { duties: Arc::new(DutyBoard::simulated()), host: HOST_SIMULATOR, ..defaults };
         Ok(Self { parts, mailboxes: mailboxes.into_iter(), hooks: Hooks { watch: Some(watch) }, next: 0 })
     }
@@ -116,5 +117,6 @@ pub async fn seal_here(config: &NodeConfig, take: bool) -> Result<Incarnation, S
 pub async fn recover_here(request: RecoverRequest, secret: &str) -> Result<Recovery, RecoverError> {
     let secret = Secret::parse(secret.as_bytes());
     let secret = secret.map_err(|error| RecoverError::Secret { why: error.to_string() })?;
-    recover_root(request, SecretSet::new(secret, None), Disks::Simulated).await
+    recover_root(request, SecretSet::new(secret, None).with_plain_beyond_loopback(true), Disks::Simulated)
+        .await
 }

@@ -143,7 +143,7 @@ kinds! {
     FilesSetAside = "files_set_aside" Notice after 0,
     /// The trash cannot keep what the node deletes.
     TrashFailing = "trash_failing" Notice after 0,
-    /// Traffic is plain although certificates are configured.
+    /// Traffic is plain beside certificates or without a permission, or a link is refused because it would be.
     TlsUnused = "tls_unused" Degraded after 0,
     /// Peers refuse the node's certificate for another reason than its end.
     CertificateRefused = "certificate_refused" Degraded after 0,

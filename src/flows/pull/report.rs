@@ -162,6 +162,12 @@ pub enum PullError {
         /// Why. Never the secret.
         why: String,
     },
+    /// The source is beyond loopback, and the access has neither TLS nor the permission for plain links.
+    #[error("{address} is beyond loopback, and files would cross the network unencrypted")]
+    Plain {
+        /// The source.
+        address: SocketAddr,
+    },
     /// The source refuses the connection, or it failed to authenticate.
     #[error("{why}")]
     Refused {

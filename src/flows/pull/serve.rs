@@ -69,6 +69,12 @@ pub enum ServeError {
         /// Explanation.
         why: String,
     },
+    /// The address is beyond loopback, and the access has neither TLS nor the permission for plain links.
+    #[error("{address} is beyond loopback, and files would cross the network unencrypted")]
+    Plain {
+        /// The address.
+        address: SocketAddr,
+    },
     /// The kernel refuses an io_uring.
     #[error("{why}")]
     Ring {

@@ -27,13 +27,14 @@
 //! With certificates, TLS 1.3 runs below this handshake and encrypts everything. `certificates` reads them with `pem`,
 //! and verifies them with `chain`. `tls_handshake` runs both sides of the TLS handshake. `record` protects the bytes
 //! after it, and `late_messages` reads the handshake messages among them. The secret is still proven. The configuration
-//! chooses TLS (`tls`), and nothing is negotiated down.
+//! chooses TLS (`tls`), and nothing is negotiated down. `plain` says where a link may be without it.
 
 mod certificates;
 mod chain;
 mod handshake;
 mod late_messages;
 mod pem;
+mod plain;
 mod record;
 mod refusal;
 mod secret;
@@ -46,6 +47,8 @@ pub use certificates::{
     CertificateFacts, CertificateRole, Certificates, CertificatesError, signer, signer_of,
 };
 pub use handshake::{Expected, Hello, Initiator, Responder, Session, Welcome};
+pub(crate) use plain::is_remote;
+pub use plain::{PlainRule, UnstatedLinks};
 pub use record::{RECORD_AROUND_BYTES, RECORD_BYTES_MAX, RECORD_TEXT_BYTES_MAX, RecordOpener, RecordSealer};
 pub use refusal::{HandshakeError, Role};
 pub use secret::{KeyId, KeyIds, Secret, SecretError, SecretSet};

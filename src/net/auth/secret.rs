@@ -5,13 +5,16 @@
 //! drawn.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::hkdf;
 use zeroize::{Zeroize, Zeroizing};
 
+use super::plain::{PlainRule, is_remote};
 use super::tls::Tls;
+use crate::base::config::TlsMode;
 
 /// Bytes of a secret, equal to the strength of HMAC-SHA256.
 pub const SECRET_BYTES: usize = 32;
@@ -181,6 +184,7 @@ pub struct SecretSet {
     previous: Option<Secret>,
     ids: KeyIds,
     tls: Option<Tls>,
+    pub(crate) plain: PlainRule,
 }
 
 impl SecretSet {
@@ -188,7 +192,7 @@ impl SecretSet {
     #[must_use]
     pub fn new(current: Secret, previous: Option<Secret>) -> Self {
         let ids = KeyIds { current: current.id(), previous: previous.as_ref().unwrap_or(&current).id() };
-        Self { current, previous, ids, tls: None }
+        Self { current, previous, ids, tls: None, plain: PlainRule::default() }
     }
 
     /// Adds certificates, or removes them. Without certificates, a node neither dials nor accepts TLS.
@@ -197,18 +201,45 @@ impl SecretSet {
         Self { tls, ..self }
     }
 
+    /// Gives or withdraws the permission for plain links beyond loopback.
+    #[must_use]
+    pub fn with_plain_beyond_loopback(mut self, is_permitted: bool) -> Self {
+        self.plain.is_permitted = Some(is_permitted);
+        self
+    }
+
+    /// Returns the mode of TLS that is in force, or `None` without certificates.
+    pub(crate) fn tls_mode(&self) -> Option<TlsMode> {
+        self.tls.as_ref().map(|tls| if self.plain.is_trying_tls() { TlsMode::Accept } else { tls.mode })
+    }
+
+    /// Returns whether the user has decided how links beyond loopback are protected: by TLS, or not at all.
+    pub(crate) fn may_leave_loopback(&self) -> bool {
+        self.tls.is_some() || self.plain.is_permitted == Some(true)
+    }
+
+    /// Returns whether a link with this peer may be without TLS.
+    pub(crate) fn allows_plain(&self, peer: IpAddr) -> bool {
+        match self.tls_mode() {
+            Some(TlsMode::Require) => false,
+            Some(TlsMode::Accept) => true,
+            None => !is_remote(peer) || self.may_leave_loopback() || self.plain.is_kept(),
+        }
+    }
+
     /// Returns the node's certificates and its rule for plain connections.
     #[must_use]
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 
-    /// Continues with the earlier set's memory of the peers that have used TLS.
+    /// Continues with the earlier set's memory of the peers that have used TLS, and with its rule for plain links.
     #[must_use]
     pub fn after(mut self, earlier: &Self) -> Self {
         if let (Some(tls), Some(earlier)) = (&mut self.tls, &earlier.tls) {
             tls.remember(earlier);
         }
+        self.plain.remember(&earlier.plain);
         self
     }
 

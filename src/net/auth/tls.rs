@@ -58,6 +58,13 @@ impl Tls {
         seen.addresses.extend(address);
     }
 
+    /// Forgets that a peer has used TLS.
+    pub(crate) fn forget(&self, node: Option<NodeId>, address: &SocketAddr) {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.nodes.retain(|known| Some(*known) != node);
+        seen.addresses.remove(address);
+    }
+
     /// Returns the nodes that have used TLS.
     #[must_use]
     pub fn seen_nodes(&self) -> BTreeSet<NodeId> {

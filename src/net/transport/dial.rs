@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::base::broken::{self, Broken};
-use crate::base::config::{TlsMode, UNKNOWN_HOST};
+use crate::base::config::UNKNOWN_HOST;
 use crate::base::ids::{GroupId, Nanos, NodeId};
 use crate::base::limits::{DIAL_BACKOFF_FIRST, DIAL_BACKOFF_MAX, DIAL_FAILURES_MAX, TLS_TRY_AGAIN};
 use crate::base::wire::Class;
@@ -279,15 +279,23 @@ impl Inner {
     /// Connects to a peer, with TLS if this node has certificates. A peer that does not speak TLS is dialled without it
     /// if this node accepts that, and if the peer has never spoken TLS.
     async fn connect_secured(&self, key: &DialKey, ours: &Ours) -> Result<Connected, DialError> {
+        let peer = key.address.ip();
+        if ours.secrets.tls().is_none() && peer != UNKNOWN_HOST && !ours.secrets.allows_plain(peer) {
+            return Err(DialError::Plain);
+        }
         let socket = self.connect(key).await?;
         let Some(tls) = ours.secrets.tls() else { return Ok(Connected::plain(socket)) };
-        let may_be_plain = || tls.mode == TlsMode::Accept && !tls.has_seen(key.node, &key.address);
+        let may_be_plain = || ours.secrets.allows_plain(peer) && !tls.has_seen(key.node, &key.address);
         if may_be_plain() && self.dials.is_plain(&key.address, Core::current().now()) {
             return Ok(Connected::plain(socket));
         }
         let secured = timeout(self.timeouts.get().handshake, tls::dial(tls, socket)).await;
         match secured.map_err(|_| DialError::TimedOut { phase: DialPhase::Handshake })? {
-            Err(DialError::Tls(TlsError::NotSpoken)) if may_be_plain() => {
+            Err(DialError::Tls(TlsError::NotSpoken))
+                if may_be_plain() || ours.secrets.plain.is_trying_tls() =>
+            {
+                // A peer that goes back to version 0.1.19 ignores its certificates again.
+                tls.forget(key.node, &key.address);
                 self.dials.note_plain(key.address, Core::current().now());
                 Ok(Connected::plain(self.connect(key).await?))
             }

@@ -141,6 +141,11 @@ pub enum DialError {
     /// The connection cannot be encrypted.
     #[error(transparent)]
     Tls(TlsError),
+    /// The peer is beyond loopback, and this node has neither certificates nor the permission for plain links.
+    #[error(
+        "the link would be plain beyond loopback; give the dialling node `tls`, or `plain_beyond_loopback`"
+    )]
+    Plain,
     /// The peer refused this node.
     #[error("{}", if text.is_empty() || *text == code.to_string() {
         format!("the peer refused: {code}")
@@ -200,7 +205,11 @@ impl DialError {
             Self::Refused { code: RefusedCode::Busy | RefusedCode::Stopping, .. } => false,
             // The peer may only be about to restart.
             Self::Tls(TlsError::NotSpoken | TlsError::Ended) => false,
-            Self::Handshake(_) | Self::Tls(_) | Self::Refused { .. } | Self::NotAdmitted { .. } => true,
+            Self::Handshake(_)
+            | Self::Tls(_)
+            | Self::Plain
+            | Self::Refused { .. }
+            | Self::NotAdmitted { .. } => true,
             Self::BackingOff { last, .. } => last.is_refusal(),
             Self::Socket { .. }
             | Self::TimedOut { .. }
@@ -235,6 +244,7 @@ impl DialError {
             | Self::Ended
             | Self::Handshake(_)
             | Self::Tls(_)
+            | Self::Plain
             | Self::NotAdmitted { .. }
             | Self::Protocol(_)
             | Self::TooManyStreams { .. }
@@ -290,7 +300,7 @@ pub enum Disconnect {
     /// The peer refused this side, or a record cannot be decrypted.
     #[error(transparent)]
     Tls(TlsError),
-    /// The connection is plain, and this node now requires TLS or knows that the peer speaks it.
+    /// The connection is plain, and this node now forbids that or knows that the peer speaks it.
     #[error("a new connection with TLS takes its place")]
     Plain,
     /// The frame's tag is wrong: the frame is not the peer's next one.

@@ -4,6 +4,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "all other frames are out of place in a handshake")]
 
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use crate::base::ids::{ClusterId, GroupId, NodeId};
@@ -130,8 +131,13 @@ async fn stands(intake: &mut FrameReader, session: &mut Session) -> Result<(), D
 
 /// Performs the handshake of the accepting side. The caller decides what the authenticated peer may do.
 /// `first` was received before.
-pub(super) async fn answer(ours: &Ours, socket: Socket, first: Vec<u8>) -> Result<Proven, Refusal> {
-    let Connected { socket, tls, ahead } = tls::accept(ours.secrets.tls(), socket, first).await?;
+pub(super) async fn answer(
+    ours: &Ours,
+    socket: Socket,
+    from: IpAddr,
+    first: Vec<u8>,
+) -> Result<Proven, Refusal> {
+    let Connected { socket, tls, ahead } = tls::accept(&ours.secrets, socket, from, first).await?;
     let certificate = tls.as_ref().map(|tls| tls.certificate);
     let (inbound, mut outbound) = halves(&socket, tls, CONTROL_RECORDS);
     let mut intake = FrameReader::new(inbound, READ_AHEAD_UNPROVEN_BYTES, &ahead, Rc::default());

@@ -128,7 +128,7 @@ impl Inner {
                         Ok(None)
                     }
                     (Opening::Dial | Opening::Short, first) => {
-                        handshake::answer(&ours, socket, first).await.map(Some)
+                        handshake::answer(&ours, socket, from.ip(), first).await.map(Some)
                     }
                 }
             };

@@ -1,10 +1,11 @@
 //! TLS on a new connection, before the handshake of the cluster's secret. The side that was dialled recognises TLS by
 //! its first byte.
 
-use crate::base::config::TlsMode;
+use std::net::IpAddr;
+
 use crate::base::ids::NodeId;
 use crate::base::limits::{READ_AHEAD_UNPROVEN_BYTES, TLS_HANDSHAKE_BYTES_MAX, TLS_LINGER};
-use crate::net::auth::{CertificateFacts, Tls, TlsError, TlsHandshake, TlsProgress};
+use crate::net::auth::{CertificateFacts, SecretSet, Tls, TlsError, TlsHandshake, TlsProgress};
 use crate::uring::{Buffer, Errno, Socket, timeout};
 
 use super::error::{DialError, DialPhase, Disconnect, RefusedCode};
@@ -30,16 +31,20 @@ pub(super) async fn dial(tls: &Tls, socket: Socket) -> Result<Connected, DialErr
     })
 }
 
-/// Begins TLS on an accepted connection if the peer does, and refuses a plain connection where TLS is required.
-pub(super) async fn accept(tls: Option<&Tls>, socket: Socket, first: Vec<u8>) -> Result<Connected, Refusal> {
-    let Some(tls) = tls else { return Ok(Connected { ahead: first, ..Connected::plain(socket) }) };
-    if first.first() == Some(&FIRST_BYTE) {
+/// Begins TLS on an accepted connection if the peer does, and refuses a plain connection where none is allowed.
+pub(super) async fn accept(
+    secrets: &SecretSet,
+    socket: Socket,
+    from: IpAddr,
+    first: Vec<u8>,
+) -> Result<Connected, Refusal> {
+    if let Some(tls) = secrets.tls().filter(|_| first.first() == Some(&FIRST_BYTE)) {
         let handshake = TlsHandshake::accept(tls).map_err(Refusal::Tls)?;
         return shake(handshake, socket, &first).await;
     }
-    match tls.mode {
-        TlsMode::Accept => Ok(Connected { ahead: first, ..Connected::plain(socket) }),
-        TlsMode::Require => Err(refuse(&mut halves(&socket, None, 0).1, RefusedCode::Plain).await),
+    match secrets.allows_plain(from) {
+        true => Ok(Connected { ahead: first, ..Connected::plain(socket) }),
+        false => Err(refuse(&mut halves(&socket, None, 0).1, RefusedCode::Plain).await),
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
-use crate::base::config::{ConnectionTimeouts, TlsMode};
+use crate::base::config::ConnectionTimeouts;
 use crate::base::ids::{GroupId, Incarnation, LogIndex, Nanos, NodeId};
 use crate::base::limits::INCOMING_MAX;
 use crate::base::log_target;
@@ -188,7 +188,7 @@ impl Transport {
     }
 
     /// Replaces the secrets and certificates for new handshakes. Open connections are not affected, except for plain
-    /// ones: all of them end if TLS is required from now on, and those that this node dialled end if it has TLS now.
+    /// ones: those end that are forbidden from now on, and those that this node dialled end if it has TLS now.
     /// They are dialled again, and show the peer that this node has TLS.
     pub fn set_secrets(&self, secrets: SecretSet) {
         let secrets = secrets.after(&self.0.secrets.borrow());
@@ -296,19 +296,20 @@ impl Inner {
         self.secrets.borrow().tls().cloned()
     }
 
-    /// Ends the plain connections that must not exist any more: all of them if TLS is required, otherwise those that
+    /// Ends the plain connections that must not exist any more: those that the rule forbids, and those that
     /// this node dialled to peers that speak TLS. The next dial uses TLS.
     fn end_plain(&self) {
-        let Some(tls) = self.tls() else { return };
+        let secrets = self.secrets.borrow();
         let connections = self.connections.borrow();
         let plain = connections.values().filter(|connection| !connection.is_encrypted());
         let is_over = |connection: &&Rc<Connection>| {
             let facts = &connection.facts;
-            let is_known = || tls.has_seen(facts.peer.node, &facts.address);
-            tls.mode == TlsMode::Require || (facts.dialled.is_some() && is_known())
+            let is_known = || secrets.tls().is_some_and(|tls| tls.has_seen(facts.peer.node, &facts.address));
+            !secrets.allows_plain(facts.address.ip()) || (facts.dialled.is_some() && is_known())
         };
         let over: Vec<_> = plain.filter(is_over).cloned().collect();
         drop(connections);
+        drop(secrets);
         over.iter().for_each(|connection| connection.disconnect(Disconnect::Plain));
     }
 

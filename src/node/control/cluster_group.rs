@@ -19,7 +19,7 @@ use crate::node::state::control::{Control, HeardDirectory};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::resolver;
 use crate::node::state::facts::FactsHeard;
-use crate::node::state::level_keeper::LevelKeeper;
+use crate::node::state::level_keeper::{LevelKeeper, Links};
 use crate::node::state::placement::Placement;
 use crate::node::state::placing_board::PlacingBoard;
 use crate::node::state::request::Request;
@@ -69,7 +69,10 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
     let placing = Rc::<PlacingBoard>::default();
     drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Rc::clone(parts), Rc::clone(&placing))));
-    let levels = LevelKeeper::new(root.clone(), *identity, hooks.supported_level(), hooks.raises_new_level());
+    let links =
+        Links { config: Arc::clone(config), addresses: Rc::clone(addresses), transport: transport.clone() };
+    let levels =
+        LevelKeeper::new(root.clone(), *identity, links, hooks.supported_level(), hooks.raises_new_level());
     levels.begin(&group, admission, parts.problems.reporter());
     let facts = FactsHeard::begin(&group, root.clone(), parts.is_simulated());
     let duties = begin_keeper(parts, Rc::clone(&placing), group.clone(), root.clone(), identity.incarnation);

@@ -39,7 +39,7 @@ pub(crate) async fn change_key(control: &Control, change: KeyChange, within: Nan
 
 /// Returns whether this node may send the cluster's log in plain beyond loopback, to a member or to a newcomer.
 pub(crate) fn has_plain_links(control: &Control, newcomer: Option<SocketAddr>) -> bool {
-    let requires_tls = control.transport.tls().is_some_and(|tls| tls.mode == TlsMode::Require);
+    let requires_tls = control.transport.secrets().tls_mode() == Some(TlsMode::Require);
     let addresses = control.addresses.borrow();
     let mut all = addresses.values().chain(&newcomer);
     let has_peers = addresses.len() > 1 || newcomer.is_some();

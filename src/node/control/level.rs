@@ -91,8 +91,10 @@ pub(super) async fn check_newcomer(control: &Control, node: NodeId, member: &Mem
         return Ok(());
     }
     match control.group.level_of(node, member, level, ANSWER_TIMEOUT).await {
-        Ok(MemberLevel { supported, .. }) if supported < level => {
-            Err(format!("its build has level {supported} and the cluster {level}; upgrade it first"))
+        Ok(MemberLevel { supported, obstacle, .. }) if supported < level => {
+            Err(obstacle.unwrap_or_else(|| {
+                format!("its build has level {supported} and the cluster {level}; upgrade it first")
+            }))
         }
         Ok(_) => Ok(()),
         Err(error) => Err(error.to_string()),

@@ -250,18 +250,31 @@ impl Identity {
 /// # Errors
 /// `InvalidData` with the reason if a node would refuse the root, or the error of reading the identity.
 pub fn check_root(config: &NodeConfig) -> io::Result<()> {
-    let mut file = match File::open(config.root.join(NAME)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        file => file?,
-    };
-    let inode = file.metadata()?.ino();
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    let refused = |error: IdentityError| io::Error::new(io::ErrorKind::InvalidData, error);
+    let Some((bytes, inode)) = read_blocking(config)? else { return Ok(()) };
     let (identity, own_inode) = decode(&bytes).map_err(refused)?;
     let is_copy = own_inode != inode || birth::proves_copy(&config.root, &encode(&identity, own_inode))?;
     let identity = Found { identity, is_copy, without_birth: None }.original().map_err(refused)?;
     identity.expect(config.cluster, config.node, config.shards).map(drop).map_err(refused)
+}
+
+/// Returns the level that a data root has promised, or `None` if the root was never used.
+pub(super) fn stored_level(config: &NodeConfig) -> io::Result<Option<Level>> {
+    read_blocking(config)?.map(|(bytes, _)| Ok(decode(&bytes).map_err(refused)?.0.level)).transpose()
+}
+
+/// Returns the bytes and the inode of the file, if it exists.
+fn read_blocking(config: &NodeConfig) -> io::Result<Option<(Vec<u8>, u64)>> {
+    let mut file = match File::open(config.root.join(NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(Some((bytes, file.metadata()?.ino())))
+}
+
+fn refused(error: IdentityError) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 /// Identity as it was found in a root.

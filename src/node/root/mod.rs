@@ -8,5 +8,6 @@ pub(crate) mod identity;
 pub(crate) mod layout;
 pub(crate) mod other_founding;
 pub(crate) mod permit;
+pub(crate) mod plain_links;
 pub(crate) mod running;
 pub(crate) mod shard_generation;

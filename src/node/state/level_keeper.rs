@@ -4,16 +4,20 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::admission::PeerAdmission;
 use super::placement::members_of;
 use crate::base::broken::{self, Broken};
+use crate::base::config::NodeConfig;
 use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::base::limits::PROPOSE_TIMEOUT;
 use crate::base::problems::{Problem, ProblemReporter};
+use crate::net::transport::Transport;
 use crate::node::root::identity::Identity;
+use crate::node::root::plain_links::{self, KEEPING_LEVEL};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole, Member, MemberLevel};
-use crate::shard::replica::Attempt;
+use crate::shard::replica::{Addresses, Attempt};
 use crate::shard::types::members::{ClusterLevel, LowMember};
 use crate::state::cluster::{ClusterState, CommandV2, Level};
 use crate::uring::{Core, Dir, Priority, Semaphore, sleep};
@@ -26,10 +30,18 @@ pub(crate) const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// operator may go back to the old build.
 const REST: Nanos = Nanos::from_secs(24 * 60 * 60);
 
+/// Links of this node, which may hold the level back.
+pub(crate) struct Links {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) addresses: Addresses,
+    pub(crate) transport: Transport,
+}
+
 /// Level that this node has promised, and what it last heard of the others.
 pub(crate) struct LevelKeeper {
     root: Dir,
     identity: Cell<Identity>,
+    links: Links,
     /// Highest level that this node takes part in. It is lower than `Level::BUILD` only in simulations.
     pub(crate) supported: Level,
     /// Whether this node raises the level of a cluster that it founds. False only in simulations.
@@ -41,11 +53,17 @@ pub(crate) struct LevelKeeper {
 }
 
 impl LevelKeeper {
-    pub(crate) fn new(root: Dir, identity: Identity, supported: Level, raises_new: bool) -> Rc<Self> {
+    pub(crate) fn new(
+        root: Dir,
+        identity: Identity,
+        links: Links,
+        supported: Level,
+        raises_new: bool,
+    ) -> Rc<Self> {
         let identity = Cell::new(identity);
         let writing = Semaphore::new(1);
         let (is_raising, heard) = Default::default();
-        Rc::new(Self { root, identity, supported, raises_new, is_raising, heard, writing })
+        Rc::new(Self { root, identity, links, supported, raises_new, is_raising, heard, writing })
     }
 
     pub(crate) fn raises_new(&self) -> bool {
@@ -77,6 +95,10 @@ impl LevelKeeper {
         }
         self.writing.room().await;
         let _writing = self.writing.take();
+        let obstacle = self.obstacle();
+        if let Some(why) = obstacle.as_ref().filter(|_| level > KEEPING_LEVEL) {
+            return Err(why.clone());
+        }
         let before = self.identity.get();
         let identity = before.promise(&self.root, level).await.map_err(|error| error.to_string())?;
         if identity.level > before.level {
@@ -85,7 +107,16 @@ impl LevelKeeper {
             tracing::info!(%level, "this node has promised the level: builds of level {before} refuse its root");
         }
         self.identity.set(identity);
-        Ok(MemberLevel { supported: self.supported, promised: identity.level })
+        self.links.transport.secrets().plain.keep(identity.level == KEEPING_LEVEL);
+        let supported = if obstacle.is_some() { KEEPING_LEVEL } else { self.supported };
+        Ok(MemberLevel { supported, promised: identity.level, obstacle })
+    }
+
+    /// Returns why this node cannot promise a level above 19, with the remedy.
+    fn obstacle(&self) -> Option<String> {
+        let Links { config, addresses, transport } = &self.links;
+        let found = plain_links::obstacle(config, &addresses.borrow(), &transport.secrets());
+        found.filter(|_| self.supported > KEEPING_LEVEL).map(|(what, remedy)| format!("{what}; {remedy}"))
     }
 
     /// Returns the level as `status` reports it.
@@ -140,13 +171,14 @@ impl LevelKeeper {
     /// Returns the highest level that every member supports, if that is higher than the agreed one.
     async fn target(&self, group: &Group<ClusterState>, due: &Survey) -> Result<Level, HeldBack> {
         let levels = self.ask(group, due, Level::FIRST).await;
-        let lowest = levels.iter().filter_map(|(_, level)| level.as_ref().ok()).min().copied();
+        let lowest = levels.iter().filter_map(|(_, level)| Some(level.as_ref().ok()?.supported)).min();
         let lowest = lowest.unwrap_or(due.agreed).min(self.supported);
-        let is_old = levels.iter().any(|(_, level)| level.as_ref().is_ok_and(|level| *level <= due.agreed));
+        let is_old =
+            levels.iter().any(|(_, level)| level.as_ref().is_ok_and(|level| level.supported <= due.agreed));
         let low = levels.into_iter().filter_map(|(node, level)| match level {
-            Ok(level) if level > due.agreed => None,
-            Ok(level) => Some((node, format!("its build has level {level}"))),
-            Err(why) => Some((node, why)),
+            Ok(level) if level.supported > due.agreed => None,
+            Ok(MemberLevel { obstacle: Some(why), .. }) | Err(why) => Some((node, why)),
+            Ok(level) => Some((node, format!("its build has level {}", level.supported))),
         });
         let low: BTreeMap<NodeId, String> = low.collect();
         self.heard.replace(low.clone());
@@ -174,7 +206,7 @@ impl LevelKeeper {
         group: &Group<ClusterState>,
         due: &Survey,
         promise: Level,
-    ) -> Vec<(NodeId, Result<Level, String>)> {
+    ) -> Vec<(NodeId, Result<MemberLevel, String>)> {
         let core = Core::current();
         let asked: Vec<_> = due
             .members
@@ -188,7 +220,7 @@ impl LevelKeeper {
                         Ok(MemberLevel { promised, .. }) if promised < promise => {
                             (node, Err(format!("it has promised level {promised} only")))
                         }
-                        Ok(MemberLevel { supported, .. }) => (node, Ok(supported)),
+                        Ok(level) => (node, Ok(level)),
                         Err(error) => (node, Err(error.to_string())),
                     }
                 })
@@ -205,7 +237,7 @@ impl LevelKeeper {
 /// Members that hold the level back, with the reason for each.
 pub(crate) struct HeldBack {
     pub(crate) by: BTreeMap<NodeId, String>,
-    /// The build of one is too old. The others may answer a moment later.
+    /// The build of one is too old, or its links are not ready. The others may answer a moment later.
     pub(crate) is_old: bool,
 }
 

@@ -27,14 +27,18 @@ pub type OnAddress = Rc<dyn Fn(NodeId, SocketAddr)>;
 
 /// Start of the refusal of a call that a member's build does not know. It is the same since the first release.
 const UNKNOWN_CALL: &str = "there is no call ";
+/// Longest text of an obstacle.
+const OBSTACLE_BYTES_MAX: usize = 1024;
 
 /// Level of one member.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MemberLevel {
-    /// Highest level of the member's build.
+    /// Highest level that the member can promise: that of its build, unless it has an obstacle.
     pub supported: Level,
     /// Level that the member has promised: older builds refuse its data root.
     pub promised: Level,
+    /// Reason why the member stays below the level of its build, with the remedy.
+    pub obstacle: Option<String>,
 }
 
 /// Answers with this node's level, once the level given is promised durably. `Level::FIRST` asks for no promise.
@@ -105,7 +109,7 @@ impl<M: Machine> Group<M> {
         match self.call_member(node, member, Call::Level, write_level(promise), within).await {
             Ok(answer) => read_member_level(&answer).map_err(CallError::Answer),
             Err(CallError::Refused { text }) if text.starts_with(UNKNOWN_CALL) => {
-                Ok(MemberLevel { supported: Level::FIRST, promised: Level::FIRST })
+                Ok(MemberLevel { supported: Level::FIRST, promised: Level::FIRST, obstacle: None })
             }
             Err(error) => Err(error),
         }
@@ -201,7 +205,7 @@ impl NodeCalls {
     /// Answers a `Call::Level`.
     pub(in crate::raft) async fn answer_level(&self, bytes: &[u8]) -> Result<Vec<u8>, String> {
         let level = read_level(bytes).map_err(text)?;
-        self.promise_level(level).await.map(write_member_level)
+        self.promise_level(level).await.map(|level| write_member_level(&level))
     }
 
     /// Makes this node promise a level.
@@ -239,18 +243,29 @@ fn read_level(bytes: &[u8]) -> Result<Level, CodecError> {
     Ok(level)
 }
 
-fn write_member_level(level: MemberLevel) -> Vec<u8> {
+fn write_member_level(level: &MemberLevel) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out);
     writer.u32(level.supported.0);
     writer.u32(level.promised.0);
+    let obstacle = level.obstacle.as_deref().unwrap_or_default().as_bytes();
+    let clipped = &obstacle[..obstacle.len().min(OBSTACLE_BYTES_MAX)];
+    writer.bytes(clipped, OBSTACLE_BYTES_MAX).expect("the text was clipped");
     out
 }
 
 /// A newer build may append fields: they are not read.
 fn read_member_level(bytes: &[u8]) -> Result<MemberLevel, CodecError> {
     let mut reader = Reader::new(bytes);
-    Ok(MemberLevel { supported: Level(reader.u32()?), promised: Level(reader.u32()?) })
+    let supported = Level(reader.u32()?);
+    let promised = Level(reader.u32()?);
+    // The answer of a build below level 20 ends here.
+    let obstacle = reader.bytes(OBSTACLE_BYTES_MAX).ok().filter(|text| !text.is_empty());
+    Ok(MemberLevel {
+        supported,
+        promised,
+        obstacle: obstacle.map(|text| String::from_utf8_lossy(text).into_owned()),
+    })
 }
 
 fn write_facts(facts: &MemberFacts) -> Result<Vec<u8>, CodecError> {
@@ -276,11 +291,15 @@ mod tests {
     #[test]
     fn a_level_reads_back_and_later_fields_are_allowed() {
         assert_eq!(read_level(&write_level(Level(7))), Ok(Level(7)));
-        let level = MemberLevel { supported: Level(3), promised: Level(2) };
-        let mut bytes = write_member_level(level);
-        assert_eq!(read_member_level(&bytes), Ok(level));
+        let level =
+            MemberLevel { supported: Level(3), promised: Level(2), obstacle: Some("plain".to_owned()) };
+        let mut bytes = write_member_level(&level);
+        assert_eq!(read_member_level(&bytes).as_ref(), Ok(&level));
         bytes.push(9);
-        assert_eq!(read_member_level(&bytes), Ok(level));
+        assert_eq!(read_member_level(&bytes).as_ref(), Ok(&level));
+        let unhindered = MemberLevel { obstacle: None, ..level };
+        assert_eq!(read_member_level(&bytes[..8]).as_ref(), Ok(&unhindered), "an older build's answer");
+        assert_eq!(read_member_level(&write_member_level(&unhindered)), Ok(unhindered));
         assert!(read_member_level(&bytes[..7]).is_err());
     }
 

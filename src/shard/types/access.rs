@@ -3,7 +3,7 @@
 
 use super::error::OpenError;
 use crate::base::config::TlsMode;
-use crate::net::auth::{Certificates, Secret, SecretSet, Tls};
+use crate::net::auth::{Certificates, Secret, SecretSet, Tls, UnstatedLinks};
 
 /// Secrets and certificates with which a node, or an end of `serve` and `pull`, proves itself.
 #[derive(Clone, Debug)]
@@ -52,6 +52,21 @@ impl Access {
     #[must_use]
     pub fn with_tls(self, mode: TlsMode, certificates: Certificates) -> Self {
         Self(self.0.with_tls(Some(Tls::new(mode, certificates))))
+    }
+
+    /// Gives or withdraws the permission for links without TLS beyond loopback, for a trusted network. Without this
+    /// call, a running node or server keeps its permission, and a new one has none.
+    #[must_use]
+    pub fn with_plain_beyond_loopback(self, is_permitted: bool) -> Self {
+        Self(self.0.with_plain_beyond_loopback(is_permitted))
+    }
+
+    /// Tells what the configuration file leaves unsaid about its links. A root of level 19 may then hold the level.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_unstated_links(mut self, unstated: UnstatedLinks) -> Self {
+        self.0.plain.unstated = unstated;
+        self
     }
 
     pub(crate) fn secrets(self) -> SecretSet {

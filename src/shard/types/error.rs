@@ -53,6 +53,14 @@ pub enum OpenError {
         /// Node in the certificate.
         found: Option<NodeId>,
     },
+    /// An address is beyond loopback, and the node has neither TLS nor the permission for plain links.
+    #[error("{address} is beyond loopback, and files would cross the network unencrypted; {remedy}")]
+    Plain {
+        /// The node's own address, or that of a member.
+        address: std::net::SocketAddr,
+        /// Step to take.
+        remedy: String,
+    },
     /// The root belongs to another node, or is damaged.
     #[error("{root}: {why}")]
     Root {

@@ -54,7 +54,7 @@ pub struct Cluster {
 
 fn secrets() -> SecretSet {
     let mut random: [u8; 32] = std::array::from_fn(|place| place as u8 ^ 9);
-    SecretSet::new(Secret::generate(&mut random).expect("not weak"), None)
+    SecretSet::new(Secret::generate(&mut random).expect("not weak"), None).with_plain_beyond_loopback(true)
 }
 
 impl Cluster {

@@ -80,7 +80,7 @@ pub struct Target {
 
 fn secrets() -> SecretSet {
     let mut random = std::array::from_fn(|place| place as u8);
-    SecretSet::new(Secret::generate(&mut random).expect("not weak"), None)
+    SecretSet::new(Secret::generate(&mut random).expect("not weak"), None).with_plain_beyond_loopback(true)
 }
 
 /// Returns the options of the target's store.

@@ -120,6 +120,31 @@ fn secrets_change_without_a_stop() {
 }
 
 #[test]
+fn a_link_beyond_loopback_is_plain_only_while_both_sides_permit_it() {
+    let mut pair = Pair::new(1, NetOptions::default());
+    let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
+    let permitting = |is_permitted| secrets(1).with_plain_beyond_loopback(is_permitted);
+    pair.run(async move {
+        let open = async || {
+            // A failed dial delays the next one.
+            sleep(Nanos::from_secs(10)).await;
+            user.identify(peer).await.map(drop)
+        };
+        assert_eq!(open().await, Ok(()));
+        user.set_secrets(permitting(false));
+        assert_eq!(user.connections().len(), 0, "the open link ends");
+        let accepts = server.stats().accepts.get();
+        assert_eq!(open().await, Err(DialError::Plain));
+        assert_eq!(server.stats().accepts.get(), accepts, "no socket is opened");
+        user.set_secrets(permitting(true));
+        server.set_secrets(permitting(false));
+        assert_eq!(open().await.map_err(|error| error.refusal()), Err(Some(RefusedCode::Plain)));
+        server.set_secrets(permitting(true));
+        assert_eq!(open().await, Ok(()));
+    });
+}
+
+#[test]
 fn a_version_that_is_not_spoken_is_refused_with_its_code() {
     let pair = Pair::new(1, NetOptions::default());
     let (mut pair, address) = (pair.sim, pair.address);

@@ -18,7 +18,7 @@ pub const GROUP: GroupId = GroupId(1);
 
 pub fn secrets(seed: u8) -> SecretSet {
     let mut random: [u8; 32] = std::array::from_fn(|place| place as u8 ^ seed);
-    SecretSet::new(Secret::generate(&mut random).expect("not weak"), None)
+    SecretSet::new(Secret::generate(&mut random).expect("not weak"), None).with_plain_beyond_loopback(true)
 }
 
 /// Returns the options of a node of the tests' cluster.

@@ -8,6 +8,7 @@ pub mod issued;
 mod joins;
 mod markers;
 mod one_way;
+mod plain;
 mod protocols;
 mod relay;
 mod rights;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::access::fleet::{FILES, NODES, certs, replicate, set_head, start, tls};
 use crate::nodes::SECRET;
-use support::binary::{json, run};
+use support::binary::{json, run, utf8};
 use support::wait::until;
 
 /// Returns the other node of each problem `tls_unused` in a report.
@@ -21,34 +21,32 @@ fn unused(report: &Value) -> Vec<Option<u64>> {
         .collect()
 }
 
-/// Regression test: neither the check nor the node mentioned that the certificates had no effect.
+/// Regression test: certificates without a `tls` line had no effect.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_certificates_without_a_tls_line_are_a_problem_until_all_traffic_is_encrypted() {
-    let (fleet, _) = start(FILES);
-    replicate(&fleet, "file", b"the nodes still talk", &[]);
+fn slow_certificates_require_tls_unless_told_otherwise_and_plain_traffic_beside_them_is_a_problem() {
+    let (fleet, _) = start("");
+    replicate(&fleet, "file", b"the nodes talk", &[]);
     let config = fleet.config(1);
-    let check = |output| run(&["config", "check", "-o", output, "--config", config.to_str().expect("utf-8")]);
-    assert!(check("text").status.success());
-    assert!(String::from_utf8_lossy(&check("text").stdout).contains("problem: traffic is not encrypted"));
+    let check = || unused(&json(&run(&["config", "check", "-o", "json", "--config", utf8(&config)])));
     let of = |node| unused(&fleet.told(node, &["status"]));
-    assert_eq!((unused(&json(&check("json"))), of(1)), (vec![None], vec![None]));
-    until("the log names it", || fleet.log(1).contains("traffic is not encrypted"));
     let reload = |node, head: &str| {
         set_head(&fleet, node, head);
         fleet.told(node, &["reload"]);
     };
-    reload(1, "");
-    assert_eq!(of(1), []);
-    reload(1, FILES);
-    assert_eq!(of(1), [None]);
+    reload(1, "authority_file = \"../certs/authority.pem\"");
+    assert_eq!((check(), of(1)), (vec![None], vec![None]));
+    until("the log names it", || fleet.log(1).contains("traffic is not encrypted"));
     let accept = tls("accept");
     reload(1, &accept);
-    assert_eq!(unused(&json(&check("json"))), []);
+    assert_eq!(check(), []);
     until("node 1 names its plain peers", || of(1) == [Some(2), Some(3)]);
     (2..=NODES).for_each(|node| reload(node, &accept));
     until("no node has the problem", || (1..=NODES).all(|node| of(node).is_empty()));
+    reload(1, FILES);
+    assert_eq!(fleet.told(1, &["status"])["access"]["tls"], "require");
+    replicate(&fleet, "later", b"the nodes still talk", &[]);
 }
 
 /// An embedder that changes the secret can forget the certificates.

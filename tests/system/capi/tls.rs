@@ -12,6 +12,7 @@ use ringway::testing::TestCluster;
 use tempfile::TempDir;
 
 use super::calls::{ALL, MILLIS, described, last_error, opened, seal, text};
+use crate::cluster::space::Net;
 use crate::nodes::FETCHED_BYTES;
 use support::binary::{ringway, succeeded};
 use support::wait::until;
@@ -65,6 +66,30 @@ fn a_node_works_with_a_peer_that_requires_tls_and_renews_its_certificate() {
     assert!(nodes.shard(2).directory().join("file").exists());
     until("the problem has ended", || !ends_soon(engine));
     unsafe { ringway_shut_down(engine) };
+}
+
+#[test]
+fn a_member_beyond_loopback_needs_the_permission() {
+    let skip = |why| support::skip(format!("network namespaces with veth links and a bridge ({why})"));
+    let Ok((net, spaces)) = Net::new(2).map_err(skip) else { return };
+    let nodes = TestCluster::unfounded(1, 1);
+    let member = text(net.addresses()[1]);
+    spaces[0].inside(|| {
+        for (is_permitted, expected) in [(false, Invalid), (true, Done)] {
+            let config = described(&nodes, 1);
+            assert_eq!(unsafe { ringway_config_member(config, 2, member.as_ptr()) }, Done);
+            if is_permitted {
+                assert_eq!(unsafe { ringway_config_plain_beyond_loopback(config) }, Done);
+            }
+            let mut engine = null_mut();
+            assert_eq!(unsafe { ringway_open(config, &mut engine) }, expected);
+            unsafe { ringway_config_free(config) };
+            match is_permitted {
+                true => unsafe { ringway_shut_down(engine) },
+                false => assert!(last_error().contains("plain_beyond_loopback"), "{}", last_error()),
+            }
+        }
+    });
 }
 
 #[test]

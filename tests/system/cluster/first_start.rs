@@ -64,7 +64,16 @@ fn the_environment_names_the_node_and_the_endpoint() {
     let place = Place::new();
     let dir = place.root.join("made");
     let dir = dir.to_str().expect("utf-8");
-    succeeded(&run(&["config", "init", dir, "--member", "10.0.0.1:7400", "--member", "10.0.0.2:7400"]));
+    succeeded(&run(&[
+        "config",
+        "init",
+        dir,
+        "--plain",
+        "--member",
+        "10.0.0.1:7400",
+        "--member",
+        "10.0.0.2:7400",
+    ]));
     let check = |node: &str| {
         let mut command = ringway();
         command.args(["config", "check", "--config", &format!("{dir}/node-1.toml"), "-o", "json"]);

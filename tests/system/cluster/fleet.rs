@@ -60,7 +60,7 @@ impl Fleet {
     }
 
     /// Prepares nodes with a temporary root that listen at one set of addresses and know each other under another set.
-    /// If there are network namespaces, each node runs in one of them.
+    /// If there are network namespaces, each node runs in one of them, with the permission for plain links.
     pub fn known_as(listen: &[SocketAddr], known: &[SocketAddr], spaces: Vec<Space>) -> Self {
         let place = Place::new();
         let mut fleet = Self::prepare(&place.root, listen, known, spaces);
@@ -78,12 +78,13 @@ impl Fleet {
         let secret_file = secret(root, "secret");
         let members: String =
             (1..).zip(known).map(|(node, at): (u64, _)| format!("{node} = \"{at}\"\n")).collect();
+        let plain = if spaces.is_empty() { "" } else { "plain_beyond_loopback = true\n" };
         let mut admin = Vec::new();
         for (number, listen) in (1..).zip(listen) {
             let at = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port() + 1));
             let text = format!(
-                "cluster = \"{CLUSTER}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\nadmin = \"{at}\"\n\
-                 secret_file = \"../secret\"\n{ROOMY_TRASH}shards = 1\n[members]\n{members}\
+                "{plain}cluster = \"{CLUSTER}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\n\
+                 admin = \"{at}\"\nsecret_file = \"../secret\"\n{ROOMY_TRASH}shards = 1\n[members]\n{members}\
                  [cores]\nslab_buffers = 16\n"
             );
             write(root, &format!("node-{number}/node.toml"), text.as_bytes());

@@ -37,15 +37,18 @@ fn the_check_refuses_an_endpoint_that_cannot_work() {
     let text = init(dir.path(), &["[fd09::1]:7400", "[fd09::2]:7400"]);
     let check = |text: &str| check(dir.path(), text);
     assert!(printed(&check(&text)).ends_with("1 shard)\n"));
+    let own = "tls = \"require\"\nauthority_file = \"authority.pem\"\ncertificate_file = \"node-1.pem\"";
+    let without_tls = text.replace(own, "plain_beyond_loopback = true");
     for (text, flaw) in [
         (text.replace("[::]", "0.0.0.0"), "IPv4 only"),
         (text.replace(":7402", ":7400"), "another address than"),
-        (format!("{text}url = 'http://[fd09::1]:7402'"), "the other scheme"),
+        (format!("{text}url = 'http://[fd09::1]:7402'"), "would cross the network unencrypted"),
+        (format!("{text}url = 'http://[fd09::1]:7402'\nplain_beyond_loopback = true"), "the other scheme"),
         (format!("{text}domain = 'a.example, b.example'"), "not one host name"),
         (format!("{text}certificate_key_file = 'node-1.pem'"), "without `s3.certificate_file`"),
         (format!("{text}certificate_file = 'authority.pem'"), "`s3.certificate_key_file`"),
         (text.replace("tls = true", "tls = false\ncertificate_file = 'node-1.pem'"), "beside"),
-        (text.replace("tls = \"require\"", "") + "certificate_file = 'node-1.pem'", "their own authority"),
+        (without_tls + "certificate_file = 'node-1.pem'", "their own authority"),
     ] {
         refused(&check(&text), 3, flaw);
     }

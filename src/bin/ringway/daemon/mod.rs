@@ -58,6 +58,6 @@ pub(crate) use admin::views::{ViewBody, ViewPage, ViewRow};
 pub(crate) use config::changeable::{Changeable, TlsFiles, Values};
 pub(crate) use config::file::{Cores, FileError, NodeFile, Registering};
 pub(crate) use config::load::{Loaded, load, load_installed};
-pub(crate) use config::s3::{S3Part, local_s3_url};
+pub(crate) use config::s3::{S3Part, local_s3_url, plain_s3_url};
 pub(crate) use host::{Executors, Host};
 pub(crate) use http::{Document, ErrorBody};

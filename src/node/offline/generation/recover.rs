@@ -28,6 +28,7 @@ use crate::node::root::generation::{Phase, RootGeneration};
 use crate::node::root::identity::{Identity, IdentityError};
 use crate::node::root::layout::group_place;
 use crate::node::root::other_founding;
+use crate::node::root::plain_links::{self, KEEPING_LEVEL};
 use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup};
 use crate::shard::land_logged_files;
 use crate::shard::types::recovery::list;
@@ -152,6 +153,12 @@ pub(crate) async fn recover_root(
         let sealed = IdentityError::UnknownVersion { found: identity.version() };
         return Err(RootError::Identity(sealed).into());
     }
+    // Members that cannot be asked would count as lost.
+    if disks == Disks::Real {
+        plain_links::check(config, &secrets)
+            .map_err(|error| RecoverError::Plain { why: error.to_string() })?;
+    }
+    secrets.plain.keep(identity.level == KEEPING_LEVEL);
     let mut locks = lock_all(config).await?;
     let stored = RootGeneration::load(&root).await;
     let stored = stored.map_err(|error| RecoverError::Generation { why: error.to_string() })?;
@@ -614,6 +621,12 @@ pub enum RecoverError {
     /// The root cannot be used, or belongs to another node.
     #[error(transparent)]
     Root(#[from] RootError),
+    /// The members are beyond loopback, and the access has neither TLS nor the permission for plain links.
+    #[error("{why}")]
+    Plain {
+        /// Explanation, with the remedy.
+        why: String,
+    },
     /// The root's generation cannot be read.
     #[error("{why}")]
     Generation {

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use ringway::engine::{Access, CertificateRole, Certificates, Problem};
-use ringway::internal::signer_of;
+use ringway::internal::{UnstatedLinks, keeps_plain_links, signer_of};
 
 use super::{s3_certificate, secret};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::{AdminRules, Loaded, TlsFiles};
+use crate::daemon::{AdminRules, Changeable, Loaded, TlsFiles, plain_s3_url};
 use crate::s3;
 
 /// Secrets, certificates and tokens of a node, from the files that its configuration names.
@@ -16,6 +16,8 @@ pub(crate) struct ReadAccess {
     pub(crate) secret: String,
     pub(crate) previous: Option<String>,
     pub(crate) tls: Option<OwnTls>,
+    pub(crate) unstated: UnstatedLinks,
+    plain_beyond_loopback: bool,
     pub(crate) admin: AdminRules,
     pub(crate) s3: Option<s3::Rules>,
 }
@@ -33,13 +35,7 @@ pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
     let (secret, token) = secret::read_with_token(&loaded.secret_file)?;
     let previous = loaded.previous_secret_file.as_deref().map(secret::read_with_token).transpose()?;
     let (previous, earlier) = previous.unzip();
-    let role = CertificateRole::Node(loaded.node.node);
-    let tls = loaded.changeable.tls.clone().map(|files| OwnTls::read(files, role)).transpose()?;
-    if let Some(tls) = &tls
-        && tls.certificates.own().node != Some(loaded.node.node)
-    {
-        tls.check()?;
-    }
+    let tls = own_tls(loaded)?;
     let s3 = loaded
         .s3
         .clone()
@@ -51,7 +47,41 @@ pub(crate) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
         tls: tls.as_ref().filter(|_| loaded.changeable.admin_tls).map(|tls| tls.certificates.https()),
         s3: s3.as_ref().map(|rules| s3::Offer::of(rules).into()),
     };
-    Ok(ReadAccess { secret, previous, tls, admin, s3 })
+    let Changeable { implies_tls, plain_beyond_loopback, .. } = loaded.changeable;
+    let plain_url = plain_s3_url(loaded);
+    if let Some(url) = plain_url.filter(|_| !keeps_plain_links(&loaded.node)) {
+        let why = format!(
+            "s3.url: {url} is beyond loopback, and objects would cross the network unencrypted; give it https, or set \
+             `s3.plain_beyond_loopback = true` where the network is trusted"
+        );
+        return Err(Failure::new(Exit::Config, why));
+    }
+    let unstated = UnstatedLinks { implies_tls, has_plain_url: plain_url.is_some() };
+    Ok(ReadAccess { secret, previous, tls, unstated, plain_beyond_loopback, admin, s3 })
+}
+
+/// Reads the certificates of a node. Version 0.1.19 has ignored those without a `tls` line, so its root starts without
+/// them if they cannot be used.
+fn own_tls(loaded: &Loaded) -> Result<Option<OwnTls>, Failure> {
+    let Changeable { tls: Some(files), implies_tls, admin_tls, .. } = &loaded.changeable else {
+        return Ok(None);
+    };
+    let serves_https =
+        *admin_tls || loaded.s3.as_ref().is_some_and(|s3| s3.has_tls && s3.certificate.is_none());
+    let is_optional = *implies_tls && !serves_https && keeps_plain_links(&loaded.node);
+    let read = OwnTls::read(files.clone(), CertificateRole::Node(loaded.node.node)).and_then(|tls| {
+        if is_optional || tls.certificates.own().node != Some(loaded.node.node) {
+            tls.check()?;
+        }
+        Ok(tls)
+    });
+    match read {
+        Err(failure) if is_optional => {
+            tracing::warn!("the certificates are not used: {}", failure.message);
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
 }
 
 fn s3_rules(
@@ -107,7 +137,8 @@ pub(crate) fn s3_tls(files: &TlsFiles, certificates: &Certificates) -> Result<s3
 impl ReadAccess {
     /// Returns the access with which the node proves itself.
     pub(crate) fn access(&self) -> Result<Access, Failure> {
-        access(&self.secret, self.previous.as_deref(), self.tls.as_ref())
+        let access = access(&self.secret, self.previous.as_deref(), self.tls.as_ref())?;
+        Ok(access.with_plain_beyond_loopback(self.plain_beyond_loopback).with_unstated_links(self.unstated))
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Read;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{io, thread};
@@ -160,6 +161,8 @@ pub(crate) struct Endpoint {
     silence: Duration,
     /// Last time at which this client or a clone has found the node frozen.
     frozen: Arc<Mutex<Option<Instant>>>,
+    /// Whether requests would leave this machine in plain, and the node has not yet shown that it permits that.
+    needs_permission: Arc<AtomicBool>,
 }
 
 impl Endpoint {
@@ -196,7 +199,9 @@ impl Endpoint {
         let address = format!("{}://{host}", if authority.is_some() { "https" } else { "http" });
         let agent = agent(authority)?;
         let silence = limit::silence();
-        Ok(Self { address, agent, bearer: None, timeout, silence, frozen: Arc::default() })
+        let is_local = host.parse().is_ok_and(|at| local_address(at).ip().to_canonical().is_loopback());
+        let needs_permission = Arc::new(AtomicBool::new(authority.is_none() && !is_local));
+        Ok(Self { address, agent, bearer: None, timeout, silence, frozen: Arc::default(), needs_permission })
     }
 
     /// Returns the client of the node with this configuration.
@@ -282,6 +287,7 @@ impl Endpoint {
         if frozen().is_some_and(|found| found.elapsed() < FROZEN_TIME) {
             return Err(given_up(silent()));
         }
+        self.check_plain()?;
         let asking = self.clone();
         let probing = self.clone();
         let path = path.to_owned();
@@ -313,6 +319,25 @@ impl Endpoint {
         }
     }
 
+    /// Checks that a node beyond loopback answers plain HTTP, before a token or a body travels there in plain. Only a
+    /// node with `admin_beyond_loopback` does.
+    fn check_plain(&self) -> Result<(), RequestError> {
+        if !self.needs_permission.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let status = self.probe_at("/livez").map_err(|error| self.unreachable(&error))?;
+        let why = match status {
+            400 => "this address speaks TLS, so nothing was sent; give --authority-file",
+            // A port with TLS may turn a client away like this too.
+            503 => "the node is busy, and nothing was sent",
+            _ => {
+                self.needs_permission.store(false, Ordering::Relaxed);
+                return Ok(());
+            }
+        };
+        Err(RequestError { status: Some(status), ..self.failed(why) })
+    }
+
     /// Returns the content of a successful answer.
     fn content(&self, path: &str, body: Option<Vec<u8>>) -> Result<Vec<u8>, RequestError> {
         match self.ask(path, body)? {
@@ -331,7 +356,12 @@ impl Endpoint {
 
     /// Returns the status of the answer to a request that needs no token, and that the node's cores have to answer.
     fn probe(&self) -> Result<u16, ureq::Error> {
-        let request = self.agent.get(format!("{}/readyz", self.address)).config();
+        self.probe_at("/readyz")
+    }
+
+    /// Returns the status of the answer to a request without a token.
+    fn probe_at(&self, path: &str) -> Result<u16, ureq::Error> {
+        let request = self.agent.get(format!("{}{path}", self.address)).config();
         Ok(request.timeout_global(Some(self.silence + FROZEN_TIME)).build().call()?.status().as_u16())
     }
 

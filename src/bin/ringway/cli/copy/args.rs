@@ -1,6 +1,7 @@
 //! Arguments that `serve` and `pull` share.
 
 use std::env;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -35,6 +36,9 @@ pub(crate) struct TlsOfPeer {
     /// Whether the other side may be without TLS.
     #[arg(long, value_enum, default_value_t, requires = "authority_file")]
     pub(crate) tls: Tls,
+    /// Allow connections without TLS beyond loopback, in a trusted network. Others on it can read the files.
+    #[arg(long, conflicts_with = "authority_file")]
+    pub(crate) plain: bool,
 }
 
 /// Rule for connections without TLS.
@@ -63,7 +67,14 @@ pub(super) fn of_peer(
         OwnTls::read(TlsFiles { mode, authority, certificate, key }, role)
     });
     let own = own.transpose()?;
-    Ok((access(&secret, None, own.as_ref())?, own))
+    Ok((access(&secret, None, own.as_ref())?.with_plain_beyond_loopback(tls.plain), own))
+}
+
+/// Returns the failure of an end that has neither certificates nor the permission for plain connections.
+pub(super) fn plain_refused(error: &dyn Display) -> Failure {
+    let remedy = "give both ends --authority-file and --certificate-file from `ringway certs DIR --peer NAME`, or \
+                  --plain where the network is trusted";
+    Failure::new(Exit::Usage, format!("{error}; {remedy}"))
 }
 
 /// Replaces `~` at the start of a path that no shell has expanded.

@@ -113,6 +113,9 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
     let outcome = engine::pull_secured(request, access, &stop, tell);
     bar.finish_and_clear();
     let outcome = outcome.map_err(|error| {
+        if matches!(error, PullError::Plain { .. }) {
+            return args::plain_refused(&error);
+        }
         let failure = Failure::new(exit_of(&error), error);
         if failure.exit == Exit::DiskFull { failure.at(args.dest.display()) } else { failure }
     })?;

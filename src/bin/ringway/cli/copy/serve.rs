@@ -76,6 +76,9 @@ pub(crate) fn run(mut args: Serve, output: Output, quiet: bool) -> Result<(), Fa
         listens.set(true);
     };
     engine::serve_renewing(&options, access, renewals, &stop, &tell, ready).map_err(|error| {
+        if matches!(error, ServeError::Plain { .. }) {
+            return args::plain_refused(&error);
+        }
         let exit = if matches!(error, ServeError::Secret { .. }) { Exit::Config } else { Exit::Failed };
         Failure::new(exit, error)
     })?;

@@ -8,7 +8,7 @@ use std::path::{self, Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use ringway::engine::{Problem, new_cluster_id};
-use ringway::internal::{Permit, create_flushed, project_of};
+use ringway::internal::{Permit, check_links, create_flushed, project_of};
 use ringway::limits::CORES_MAX;
 use serde::Serialize;
 
@@ -50,6 +50,9 @@ pub(crate) enum ConfigCommand {
 const ONE_SHARD: &str = "With one shard, all buckets share one disk's space for good, however many hosts join.\n\
                          To let the store grow, begin again with --shards 16.";
 
+/// Line with the permission for plain links, between the nodes and in the section `[s3]`.
+pub(super) const PLAIN: &str = "plain_beyond_loopback = true\n";
+
 /// `ringway config init`.
 #[derive(Args, Debug)]
 pub(crate) struct Init {
@@ -71,10 +74,13 @@ pub(crate) struct Init {
     /// Directory of each node's own files on its host. If several nodes share a host, their numbers are appended.
     #[arg(long, default_value = "/var/lib/ringway/node")]
     root: PathBuf,
-    /// Let each node serve S3 at the port after its admin port, and write an access key. Beyond loopback, write
-    /// certificates too, for TLS towards clients and between the nodes.
+    /// Let each node serve S3 at the port after its admin port, and write an access key.
     #[arg(long)]
     s3: bool,
+    /// Write the permission for plain links in a trusted network, and no certificates. Others on the network can read
+    /// the files. Without it, the nodes and S3 use TLS if a member is beyond loopback.
+    #[arg(long)]
+    plain: bool,
 }
 
 #[derive(Serialize)]
@@ -93,7 +99,8 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
     let secret_file = args.dir.join("secret");
     secret::new(&secret_file)?;
     made.files.push(secret_file.display().to_string());
-    let has_tls = args.s3 && args.member.iter().any(|member| host_and_port(member).0 != "localhost");
+    let is_local = args.member.iter().all(|member| host_and_port(member).0 == "localhost");
+    let has_tls = !is_local && !args.plain;
     if args.s3 {
         s3_keys::provide(&args.dir.join(KEYS_FILE))?;
         made.files.push(args.dir.join(KEYS_FILE).display().to_string());
@@ -108,8 +115,10 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
         let tls = format!(
             "tls = \"require\"\nauthority_file = \"authority.pem\"\ncertificate_file = \"node-{node}.pem\"\n"
         );
-        let text = text(args, &made.cluster, node, *port, if has_tls { &tls } else { "" })?;
-        let s3 = s3_ports.get(node - 1).map(|port| s3_section(&args.member[node - 1], *port, has_tls));
+        let plain = if args.plain { PLAIN } else { "" };
+        let text = text(args, &made.cluster, node, *port, if has_tls { &tls } else { plain })?;
+        let s3 =
+            s3_ports.get(node - 1).map(|port| s3_section(&args.member[node - 1], *port, is_local, has_tls));
         create_flushed(&path, (text + &s3.unwrap_or_default()).as_bytes(), 0o666).map_err(at(&path))?;
         made.files.push(path.display().to_string());
         if args.member.len() == 1 {
@@ -124,23 +133,24 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
             .try_for_each(|(node, port)| writeln!(out, "node {node}: admin on 127.0.0.1:{port}"))?;
         for ((node, member), port) in (1..).zip(&args.member).zip(&s3_ports) {
             let host = member.given().rsplit_once(':').unwrap_or_default().0;
-            writeln!(
-                out,
-                "node {node}: S3 on {}:{port}",
-                if has_tls { format!("https://{host}") } else { "http://127.0.0.1".to_owned() }
-            )?;
+            let host = if is_local { "127.0.0.1" } else { host };
+            writeln!(out, "node {node}: S3 on {}://{host}:{port}", if has_tls { "https" } else { "http" })?;
         }
         if args.s3 && args.shards == 1 {
             writeln!(out, "{ONE_SHARD}")?;
         }
         if has_tls {
+            let keys = if args.s3 { format!("{KEYS_FILE}, ") } else { String::new() };
+            let clients = if args.s3 { " Clients need authority.pem." } else { "" };
             writeln!(
                 out,
-                "Each host also needs {KEYS_FILE}, authority.pem and its node-N.pem. Clients need authority.pem.\n\
+                "Each host also needs {keys}authority.pem and its node-N.pem.{clients}\n\
                  Keep authority.key off the hosts; it renews the certificates."
             )?;
+        } else if args.s3 && !is_local {
+            writeln!(out, "Each host also needs {KEYS_FILE}.")?;
         }
-        if args.member.iter().all(|member| host_and_port(member).0 == "localhost") {
+        if is_local {
             let dir = shell_word(&args.dir);
             return writeln!(
                 out,
@@ -191,9 +201,13 @@ fn share_a_host(members: &[Address]) -> bool {
     members.iter().map(|member| host_and_port(member).0).collect::<BTreeSet<_>>().len() < members.len()
 }
 
-fn s3_section(member: &Address, port: u16, has_tls: bool) -> String {
+fn s3_section(member: &Address, port: u16, is_local: bool, has_tls: bool) -> String {
     let any = if member.given().starts_with('[') { "[::]" } else { "0.0.0.0" };
-    let (host, tls) = if has_tls { (any, "tls = true\n") } else { ("127.0.0.1", "") };
+    let (host, tls) = match (is_local, has_tls) {
+        (true, _) => ("127.0.0.1", ""),
+        (false, true) => (any, "tls = true\n"),
+        (false, false) => (any, PLAIN),
+    };
     format!("\n[s3]\nlisten = \"{host}:{port}\"\nkeys_file = \"{KEYS_FILE}\"\n{tls}")
 }
 
@@ -266,7 +280,10 @@ fn check_directory(directory: &Path) -> Result<(), String> {
 /// Checks that a node could start with the configuration, and that peers would accept its certificate.
 pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config)?;
-    let ReadAccess { tls, s3, .. } = credentials::read(&loaded)?;
+    let read = credentials::read(&loaded)?;
+    let links = check_links(&loaded.node, read.access()?);
+    let links = links.map_err(|error| Failure::new(Exit::Config, error).at(config.display()))?;
+    let ReadAccess { tls, s3, .. } = read;
     tls.iter().try_for_each(OwnTls::check)?;
     s3.iter()
         .try_for_each(|rules| credentials::check_s3(rules, None))
@@ -284,6 +301,7 @@ pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let members = loaded.node.members.len();
     let shards = loaded.node.shards;
     let problems = [
+        links,
         loaded.changeable.tls_unused.clone(),
         tls.and_then(|tls| tls.problem()),
         s3.as_ref().and_then(s3_certificate::problem),

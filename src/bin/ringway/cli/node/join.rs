@@ -15,6 +15,7 @@ use ringway::engine::{Engine, Invitation, JoinToken};
 use ringway::internal::{attachment_of, sync_folder};
 
 use super::applicant::{Applicant, soon};
+use super::config::PLAIN;
 use super::join_s3::{self, Newcomer};
 use super::lifecycle::{self, Node};
 use super::start;
@@ -67,6 +68,9 @@ pub(crate) struct Join {
     /// TLS for its connections.
     #[arg(long, value_name = "DIR")]
     certs: Option<PathBuf>,
+    /// Write the permission for plain links beyond loopback, for a cluster without TLS in a trusted network.
+    #[arg(long, conflicts_with = "certs")]
+    plain: bool,
 }
 
 /// Answer of a seed.
@@ -135,6 +139,7 @@ fn warn_of_unused(args: &Join, loaded: &Loaded, config: &Path) {
         ("--admin", args.admin.is_some() && args.admin != loaded.admin),
         ("--node", args.node.is_some_and(|node| node != loaded.node.node.0)),
         ("--certs", args.certs.is_some() && loaded.changeable.tls.is_none()),
+        ("--plain", args.plain && !loaded.changeable.plain_beyond_loopback),
     ];
     for (flag, _) in flags.iter().filter(|(_, differs)| *differs) {
         tracing::warn!(
@@ -146,6 +151,7 @@ fn warn_of_unused(args: &Join, loaded: &Loaded, config: &Path) {
 
 /// Asks for an invitation, and writes the node's secrets and configuration.
 fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
+    check_links(args, args.address.into_iter().chain([args.listen]))?;
     let seeds = seeds(args);
     let undecided = args.root.join(UNDECIDED);
     let is_again = undecided.exists();
@@ -163,6 +169,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
         Err(_) => {}
     }
     let Invited { invitation, previous, s3 } = invited(&seeds, &tokens)?;
+    check_links(args, invitation.members.values().copied())?;
     let former = former_number(args, &invitation)?;
     fs::create_dir_all(&args.root).map_err(at(&args.root))?;
     write_private(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
@@ -191,6 +198,18 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
         None => String::new(),
     };
     write_private(config, &(text + &section))
+}
+
+/// Refuses an address beyond loopback unless the flags say how its links are protected. Nothing is written before, so
+/// that the next attempt takes its corrected flags.
+fn check_links(args: &Join, mut addresses: impl Iterator<Item = SocketAddr>) -> Result<(), Failure> {
+    let open = addresses.find(|address| !address.ip().to_canonical().is_loopback());
+    let Some(address) = open.filter(|_| args.certs.is_none() && !args.plain) else { return Ok(()) };
+    let why = format!(
+        "{address} is beyond loopback, and files would cross the network unencrypted; give --certs, or --plain if the \
+         cluster has plain links in a trusted network"
+    );
+    Err(Failure::new(Exit::Usage, why))
 }
 
 /// Returns the number of the member with this node's address. The node is that member, which may have lost its disk.
@@ -295,13 +314,14 @@ fn config_text(
     let guard = if guards_reads { "admin_read_token = true\n" } else { "" };
     let admin = args.admin.map(|admin| format!("admin = \"{admin}\"\n{guard}")).unwrap_or_default();
     let tls = args.certs.as_deref().map(|dir| tls(dir, number)).transpose()?.unwrap_or_default();
+    let plain = if args.plain { PLAIN } else { "" };
     let previous =
         if has_previous { format!("previous_secret_file = \"{PREVIOUS_SECRET}\"\n") } else { String::new() };
     let cluster = &invitation.cluster;
     let listen = args.listen;
     let shards = invitation.shards;
     Ok(format!(
-        "{tls}cluster = \"{cluster}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\n{admin}\
+        "{tls}{plain}cluster = \"{cluster}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\n{admin}\
          secret_file = \"{SECRET}\"\n{previous}shards = {shards}\n\n[members]\n{members}{number} = \"{address}\"\n"
     ))
 }

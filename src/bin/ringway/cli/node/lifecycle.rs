@@ -237,6 +237,8 @@ fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
         Some(previous) => builder.previous_secret(previous),
         None => builder,
     };
+    let builder =
+        builder.plain_beyond_loopback(loaded.changeable.plain_beyond_loopback).unstated_links(read.unstated);
     match &read.tls {
         Some(tls) => builder.tls(tls.files.mode, tls.certificates.clone()),
         None => builder,
@@ -318,7 +320,10 @@ fn stop_with_stdin(stop: Arc<AtomicBool>) -> io::Result<()> {
 
 fn open_failure(error: OpenError) -> Failure {
     let exit = match &error {
-        OpenError::Config(_) | OpenError::Secret { .. } | OpenError::Root { .. } => Exit::Config,
+        OpenError::Config(_)
+        | OpenError::Secret { .. }
+        | OpenError::Plain { .. }
+        | OpenError::Root { .. } => Exit::Config,
         OpenError::Damaged { .. } => Exit::Damaged,
         OpenError::DiskFull { .. } => Exit::DiskFull,
         OpenError::Core { .. } | OpenError::Listen { .. } | OpenError::Files { .. } | _ => Exit::Failed,

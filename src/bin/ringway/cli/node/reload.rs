@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::Args;
 use ringway::engine::{Access, Engine, Problem, ProblemKind, ProblemReporter, block_on};
-use ringway::internal::name_config_file;
+use ringway::internal::{check_links, name_config_file};
 use ringway::status::Severity;
 
 use crate::cli::access::credentials::{self, ReadAccess};
@@ -155,6 +155,12 @@ impl Running {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(new) = &read.tls {
             new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
+        } else if read.unstated.implies_tls && state.read.tls.is_some() {
+            return Err("the certificates cannot be used; `ringway config check` says why".to_owned());
+        }
+        // The node keeps the addresses of its start, and its next start has those of the file.
+        for config in [self.engine.config(), &loaded.node] {
+            check_links(config, access.clone()).map_err(|error| error.to_string())?;
         }
         if let Some(new) = &read.s3 {
             credentials::check_s3(new, state.read.s3.as_ref()).map_err(|failure| failure.message)?;
@@ -204,8 +210,11 @@ impl Running {
     pub(super) fn look_at_certificates(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         self.s3_certificate.set(self.look_at_s3_certificate(&mut state));
-        let State { read: ReadAccess { secret, previous, tls: Some(tls), admin, s3 }, renewal, .. } =
-            &mut *state
+        let State {
+            read: ReadAccess { secret, previous, tls: Some(tls), unstated, admin, s3, .. },
+            renewal,
+            ..
+        } = &mut *state
         else {
             return;
         };
@@ -213,7 +222,8 @@ impl Running {
         let files = tls.files.clone();
         renewal.look(tls, |new| {
             let access = Access::new(secret, previous.as_deref()).map_err(Failure::failed)?;
-            block_on(self.engine.set_access(access.with_tls(mode, new.clone()))).map_err(Failure::failed)?;
+            let access = access.with_tls(mode, new.clone()).with_unstated_links(*unstated);
+            block_on(self.engine.set_access(access)).map_err(Failure::failed)?;
             admin.tls = admin.tls.is_some().then(|| new.https());
             self.admin.set(admin.clone());
             if let Some((server, rules)) = self.s3.as_ref().zip(s3.as_mut()) {

@@ -336,7 +336,9 @@ fn write_joined(out: &mut dyn Write, report: &RecoverySummary) -> io::Result<()>
 fn failure(error: RecoverError) -> Failure {
     let exit = match &error {
         RecoverError::Root(error) => Exit::of_root(error),
-        RecoverError::Generation { .. } | RecoverError::Secret { .. } => Exit::Config,
+        RecoverError::Generation { .. } | RecoverError::Plain { .. } | RecoverError::Secret { .. } => {
+            Exit::Config
+        }
         RecoverError::NoLog { .. }
         | RecoverError::NotAMember { .. }
         | RecoverError::OtherFounding { .. }

@@ -11,7 +11,7 @@ use ringway::ids::Nanos;
 use super::file::{FileError, NodeFile};
 
 /// Keys that a running node takes up when its configuration is read again.
-const TAKEN_UP: [&str; 29] = [
+const TAKEN_UP: [&str; 30] = [
     "admin_read_token",
     "admin_tls",
     "authority_file",
@@ -21,6 +21,7 @@ const TAKEN_UP: [&str; 29] = [
     "connections.idle_millis",
     "key_file",
     "log",
+    "plain_beyond_loopback",
     "previous_secret_file",
     "s3.adopt_folders",
     "s3.certificate_file",
@@ -69,7 +70,11 @@ impl fmt::Debug for Values {
 pub(crate) struct Changeable {
     /// Certificates. `None` if all connections are plain.
     pub(crate) tls: Option<TlsFiles>,
-    /// Problem of a file that names certificates and has no `tls` line. Such a node runs, with plain connections.
+    /// Whether the file names certificates and has no `tls` line.
+    pub(crate) implies_tls: bool,
+    /// Whether links beyond loopback may be plain.
+    pub(crate) plain_beyond_loopback: bool,
+    /// Problem of a file that names only a part of the files for TLS.
     pub(crate) tls_unused: Option<Problem>,
     /// Whether the admin address speaks TLS.
     pub(crate) admin_tls: bool,
@@ -88,17 +93,17 @@ impl Changeable {
     pub(super) fn read(file: &NodeFile, text: &str, path: &Path, base: &Path) -> Result<Self, FileError> {
         let wrong = |key, given: &str, wanted| FileError::value(path, key, given, wanted);
         let tls = match (file.tls.as_deref(), &file.authority_file, &file.certificate_file) {
-            (None, ..) => None,
-            (Some(given), Some(authority), Some(certificate)) => Some(TlsFiles {
+            (given, Some(authority), Some(certificate)) => Some(TlsFiles {
                 mode: match given {
-                    "accept" => TlsMode::Accept,
-                    "require" => TlsMode::Require,
-                    _ => return Err(wrong("tls", given, "accept or require")),
+                    Some("accept") => TlsMode::Accept,
+                    Some("require") | None => TlsMode::Require,
+                    Some(given) => return Err(wrong("tls", given, "accept or require")),
                 },
                 authority: base.join(authority),
                 certificate: base.join(certificate),
                 key: base.join(file.key_file.as_ref().unwrap_or(certificate)),
             }),
+            (None, ..) => None,
             (Some(given), ..) => {
                 return Err(wrong("tls", given, "possible without `authority_file` and `certificate_file`"));
             }
@@ -128,6 +133,8 @@ impl Changeable {
         values.extend(file.register.keys().map(|shard| (format!("register.{shard}"), String::new())));
         Ok(Self {
             tls,
+            implies_tls: file.tls.is_none() && file.has_certificates(),
+            plain_beyond_loopback: file.plain_beyond_loopback,
             tls_unused: tls_unused(file),
             admin_tls: file.admin_tls,
             admin_read_token: file.admin_read_token,
@@ -160,12 +167,11 @@ fn tls_unused(file: &NodeFile) -> Option<Problem> {
         ("`key_file`", &file.key_file),
     ];
     let named: Vec<_> = keys.into_iter().filter(|(_, path)| path.is_some()).map(|(key, _)| key).collect();
-    (file.tls.is_none() && !named.is_empty()).then(|| {
+    (!file.has_certificates() && !named.is_empty()).then(|| {
         Problem::new(
             ProblemKind::TlsUnused,
-            format!("traffic is not encrypted: the configuration has {}, but no `tls`", named.join(" and ")),
-            "set `tls = \"accept\"` on every node and then `\"require\"`, each time with `ringway reload`, or remove \
-             these keys",
+            format!("traffic is not encrypted: the configuration has only {}", named.join(" and ")),
+            "set both `authority_file` and `certificate_file`, at first with `tls = \"accept\"`, or remove these keys",
         )
     })
 }

@@ -44,8 +44,11 @@ pub(crate) struct NodeFile {
     /// Whether requests to the admin endpoint that only read need a token.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) admin_read_token: bool,
-    /// Encryption between the nodes: `accept` or `require`. Without this key, all connections are plain.
+    /// Encryption between the nodes: `accept` or `require`. Without this key, certificates imply `require`.
     pub(crate) tls: Option<String>,
+    /// Whether a node without certificates may have links beyond loopback. Others on the network can read them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) plain_beyond_loopback: bool,
     /// File with the authority of all certificates.
     pub(crate) authority_file: Option<PathBuf>,
     /// File with the node's certificate.
@@ -96,6 +99,13 @@ pub(crate) struct NodeFile {
     pub(crate) trash: TrashPart,
     /// Endpoint for S3.
     pub(crate) s3: Option<S3Part>,
+}
+
+impl NodeFile {
+    /// Returns whether the file names the node's certificate and its authority.
+    pub(super) fn has_certificates(&self) -> bool {
+        self.authority_file.is_some() && self.certificate_file.is_some()
+    }
 }
 
 #[derive(Deserialize, Serialize, Debug, Default)]

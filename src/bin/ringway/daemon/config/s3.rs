@@ -48,7 +48,7 @@ impl S3Part {
             |key, given: &dyn ToString, wanted| Err(FileError::value(path, key, given.to_string(), wanted));
         if listen.port() == 0 {
             return wrong("s3.listen", &listen, "an address with a port");
-        } else if has_tls && file.tls.is_none() && certificate.is_none() {
+        } else if has_tls && !file.has_certificates() && certificate.is_none() {
             return wrong("s3.tls", &true, "possible without `tls` and its files, or `s3.certificate_file`");
         } else if !has_tls
             && !listen.ip().to_canonical().is_loopback()
@@ -108,15 +108,28 @@ impl S3Part {
     }
 }
 
+/// Returns the URL of S3 if other nodes would send objects there in plain beyond loopback, without a permission.
+pub(crate) fn plain_s3_url(loaded: &Loaded) -> Option<&str> {
+    let settings = loaded.s3.as_ref().filter(|settings| !settings.allows_plain)?;
+    (settings.url.starts_with("http:") && !leads_here(settings)).then_some(settings.url.as_str())
+}
+
+fn is_local(ip: IpAddr) -> bool {
+    ip.to_canonical().is_loopback() || ip.is_unspecified()
+}
+
+/// Returns whether the URL of S3 leads each host to itself.
+fn leads_here(settings: &Settings) -> bool {
+    let is_named_so = settings.url.split(['/', ':']).any(|part| part == "localhost");
+    is_named_so || settings.url_address().is_some_and(|address| is_local(address.ip()))
+}
+
 /// Returns a problem if the URL of S3 leads other hosts to themselves. One host may have all members' addresses, so
 /// this is no error.
 pub(crate) fn local_s3_url(loaded: &Loaded) -> Option<Problem> {
     let settings = loaded.s3.as_ref()?;
-    let is_local = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
     let hosts = loaded.node.members.values().map(|member| member.ip()).filter(|ip| !is_local(*ip));
-    let is_named_so = settings.url.split(['/', ':']).any(|part| part == "localhost");
-    let leads_here = is_named_so || settings.url_address().is_some_and(|address| is_local(address.ip()));
-    (leads_here && BTreeSet::from_iter(hosts).len() > 1).then(|| {
+    (leads_here(settings) && BTreeSet::from_iter(hosts).len() > 1).then(|| {
         let what = format!("nodes on other hosts cannot pass requests of S3 on to {}", settings.url);
         let remedy = "set `s3.url` to the proxy of this host, or let `s3.listen` go beyond loopback";
         Problem::new(ProblemKind::S3Unreachable, what, remedy)
@@ -151,7 +164,7 @@ fn flaw_of_url(settings: &Settings, file: &NodeFile) -> Option<&'static str> {
     let is_https = settings.url.starts_with("https:");
     let is_direct = settings.url == own_url(file, listen, is_https);
     let is_ipv6 = settings.url_address().is_some_and(|address| address.ip().to_canonical().is_ipv6());
-    if is_https && file.tls.is_none() {
+    if is_https && !file.has_certificates() {
         Some("nodes trust only their own authority; run `ringway certs DIR`, and set `tls` on every node")
     } else if is_direct && listen.ip().is_unspecified() && listen.is_ipv4() && is_ipv6 {
         Some("`s3.listen` takes IPv4 only; write [::] in place of 0.0.0.0")

@@ -23,6 +23,12 @@ impl NodeFile {
             Some(_) if self.admin_tls => given(&[beyond], "beside `admin_tls`"),
             Some(_) => Vec::new(),
         });
+        if self.has_certificates() {
+            found.extend(given(
+                &[("plain_beyond_loopback", self.plain_beyond_loopback)],
+                "beside certificates",
+            ));
+        }
         let trash = &self.trash;
         if trash.keep_seconds == Some(0) {
             let limits = [
