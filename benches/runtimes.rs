@@ -141,7 +141,7 @@ async fn by_us(place: &Rc<Place>) -> Duration {
     let dir = Dir::open_root(place.dir.path().to_str().expect("utf-8")).await.expect("there");
     let source = dir.open("source", READ).await.expect("there");
     let target = dir.open("target", WRITE).await.expect("made");
-    target.allocate(BYTES as u64).await.expect("room");
+    target.allocate(0..BYTES as u64).await.expect("room");
     let lane = async |found: Rc<Found>, source: File, target: File| {
         let mut buffer = Core::current().slab().take().await;
         while let Some(chunk) = found.take() {

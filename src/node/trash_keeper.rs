@@ -12,7 +12,7 @@ use crate::node::state::core_parts::CoreParts;
 use crate::shard::types::error::OpenError;
 use crate::store::records::{read_whole, replace};
 use crate::store::segment::Trash;
-use crate::uring::{Core, Dir, Errno, sleep, timeout};
+use crate::uring::{Core, Dir, DiskFull, Errno, sleep, timeout};
 
 /// Name of the file in the data root that tells the ages of the trash.
 const CLOCK: &str = "trash-clock";
@@ -60,7 +60,7 @@ pub(crate) async fn close_trash(node: &CoreNode) {
 /// Stores the ages of the trash, if that is due. After a failure, a restart finds the files younger than they are.
 async fn save_clock(parts: &CoreParts, trash: &Trash, is_last: bool) {
     let store = async |record| replace(&root_of(parts).await?, CLOCK, async |_| Ok(record)).await;
-    trash.save_clock(is_last, store).await;
+    DiskFull::if_room(trash.save_clock(is_last, store)).await;
 }
 
 async fn root_of(parts: &CoreParts) -> Result<Dir, Errno> {
@@ -83,6 +83,7 @@ pub(crate) async fn keep_trash(node: Rc<CoreNode>, trash: Trash) {
         if timeout(LOOK, disk_full.wait()).await.is_ok() {
             sleep(SETTLE).await;
             disk_full.clear();
+            let has_failed = disk_full.take_failed();
             if let Some(bytes) = disk_full.take_refused()
                 && let Err(errno) = async { trash.note_refused(&root_of(parts).await?, bytes).await }.await
             {
@@ -91,7 +92,7 @@ pub(crate) async fn keep_trash(node: Rc<CoreNode>, trash: Trash) {
             unexplained = if trash.shrink(true).await { 0 } else { unexplained + 1 };
             if unexplained >= UNEXPLAINED_MAX {
                 unexplained = 0;
-                trash.shrink_blindly().await;
+                trash.shrink_blindly(has_failed).await;
             }
         } else if parts.index == 0 && trash.shrink(false).await {
             unexplained = 0;

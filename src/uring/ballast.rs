@@ -8,6 +8,7 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 use super::core::Core;
+use super::disk_full::DiskFull;
 use super::errno::Errno;
 use super::file::Dir;
 use super::op::Space;
@@ -88,7 +89,7 @@ impl Ballast {
                 }
             }
         }
-        if self.fill().await != Ok(true) {
+        if DiskFull::if_room(self.fill()).await != Ok(true) {
             self.refill_soon();
         }
     }
@@ -145,7 +146,7 @@ impl Ballast {
         let ballast = Rc::clone(self);
         drop(Core::current().spawn(Priority::Bulk, async move {
             sleep(REFILL_AFTER).await;
-            while ballast.fill().await != Ok(true) {
+            while DiskFull::if_room(ballast.fill()).await != Ok(true) {
                 sleep(REFILL_AFTER).await;
             }
             ballast.is_refilling.set(false);

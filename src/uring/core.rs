@@ -278,7 +278,7 @@ impl Core {
     /// after an earlier one has completed.
     pub fn submit(&self, op: Op) -> Operation {
         let cancellable = op.waits_for_a_peer();
-        let (token, ready) = self.0.operations.start(op);
+        let (token, ready) = self.0.operations.start(op, self.0.disk_full.is_tolerated());
         if let Some(op) = ready {
             // The ring is borrowed when it drops the last handle of a file. The handle's drop then submits the close
             // here.

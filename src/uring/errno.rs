@@ -65,6 +65,12 @@ impl Errno {
         self.0 == libc::ENOSPC || self.0 == libc::EDQUOT
     }
 
+    /// Whether the process or the system lacks descriptors or memory. That may pass, and says nothing about a file.
+    #[must_use]
+    pub fn is_shortage(self) -> bool {
+        [libc::EMFILE, libc::ENFILE, libc::ENOMEM].contains(&self.0)
+    }
+
     /// Whether the system forbids the call to this process: a permission is missing, or a seccomp filter refuses it.
     #[must_use]
     pub fn is_forbidden(self) -> bool {

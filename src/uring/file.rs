@@ -5,6 +5,7 @@
 
 use std::ffi::{CStr, CString};
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -273,22 +274,28 @@ impl File {
         flush_with_others(&self.0, false).await
     }
 
-    /// Allocates blocks for the first `bytes` and extends the size to them. On a full disk the file may keep the blocks
-    /// that were free; `take_room` returns them.
+    /// Allocates blocks for a range, and extends the size to its end. On a full disk the file may keep the blocks that
+    /// were free; `take_room` returns them.
+    ///
+    /// The range should have no blocks yet: XFS needs free space for all of it. See kernel-notes/direct-io.md.
     ///
     /// # Errors
     /// `Errno::NO_SPACE` if the disk is full; `NOT_SUPPORTED` where the file system cannot.
-    pub async fn allocate(&self, bytes: u64) -> Result<(), Errno> {
-        done(Op::Allocate { file: Rc::clone(&self.0), offset: 0, bytes }).await
+    pub async fn allocate(&self, range: Range<u64>) -> Result<(), Errno> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        done(Op::Allocate { file: Rc::clone(&self.0), offset: range.start, bytes: range.end - range.start })
+            .await
     }
 
-    /// Allocates blocks as `allocate` does, but all or none. On a full disk the file shrinks back to `before` bytes, so
+    /// Grows a file of `before` bytes to `bytes`, with all blocks or none. On a full disk the file shrinks back, so
     /// that a file that waits for space takes none from others. See kernel-notes/direct-io.md.
     ///
     /// # Errors
     /// The errors of `allocate`, or the error of giving the blocks back.
     pub async fn take_room(&self, bytes: u64, before: u64) -> Result<(), Errno> {
-        let taken = self.allocate(bytes).await;
+        let taken = self.allocate(before..bytes).await;
         if taken.is_err_and(Errno::is_disk_full) {
             self.truncate(before).await?;
         }

@@ -103,7 +103,7 @@ impl Flushes {
         self.forgone_bytes.set(if results.iter().any(Option::is_some) { 0 } else { unwritten_max });
         for (answer, result) in answers.into_iter().zip(results) {
             if matches!(result, Some(Err(errno)) if errno.is_disk_full()) {
-                Core::current().disk_full().set();
+                Core::current().disk_full().set_failed();
             }
             let _given_up = answer.give(result);
         }

@@ -49,6 +49,8 @@ struct Slot {
     /// Whether the operation may wait for a peer for ever.
     waits: bool,
     is_short: bool,
+    /// Whether the caller can do without the operation if the disk is full.
+    is_optional: bool,
     disk_work: Option<DiskWork>,
     state: Option<State>,
 }
@@ -61,13 +63,17 @@ impl Table {
     /// Notes that the ring does not have an operation any more.
     fn leave(&mut self, token: u64) {
         self.in_flight -= 1;
-        self.short -=
-            usize::from(std::mem::take(&mut self.slots[(token & u64::from(u32::MAX)) as usize].is_short));
+        let was_short = std::mem::take(&mut self.slot(token).is_short);
+        self.short -= usize::from(was_short);
+    }
+
+    fn slot(&mut self, token: u64) -> &mut Slot {
+        &mut self.slots[(token & u64::from(u32::MAX)) as usize]
     }
 
     fn insert(&mut self, state: State, waits: bool, is_short: bool, disk_work: Option<DiskWork>) -> u64 {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot { life: 0, waits, is_short, disk_work, state: None });
+            self.slots.push(Slot { life: 0, waits, is_short, is_optional: false, disk_work, state: None });
             u32::try_from(self.slots.len() - 1).expect("fewer operations than memory has bytes")
         });
         let slot = &mut self.slots[index as usize];
@@ -99,10 +105,11 @@ impl Table {
 impl Operations {
     /// Returns a token for `op`, and `op` itself if it may go to the ring now.
     #[inline]
-    pub(crate) fn start(&self, op: Op) -> (u64, Option<Op>) {
+    pub(crate) fn start(&self, op: Op, is_optional: bool) -> (u64, Option<Op>) {
         let mut table = self.0.borrow_mut();
         let is_short = op.is_short_step();
         let token = table.insert(State::Pending(None), op.waits_for_a_peer(), is_short, DiskWork::of(&op));
+        table.slot(token).is_optional = is_optional;
         if is_short || (table.has_room() && table.waiting.is_empty()) {
             table.short += usize::from(is_short);
             table.in_flight += 1;
@@ -172,8 +179,10 @@ impl Operations {
 
     pub(crate) fn complete(&self, core: &Core, completion: Completion) {
         let Completion { token, result, buffer, more } = completion;
-        if matches!(result, Err(errno) if errno.is_disk_full()) {
-            core.disk_full().set();
+        if matches!(result, Err(errno) if errno.is_disk_full())
+            && !self.0.borrow_mut().slot(token).is_optional
+        {
+            core.disk_full().set_failed();
         }
         let mut table = self.0.borrow_mut();
         let Some(state) = table.state(token) else {

@@ -56,7 +56,7 @@ fn a_file_is_made_preallocated_or_leaves_no_name() {
         };
         let facts = file.stat().await.expect("open");
         assert_eq!((facts.kind, facts.mode, facts.links), (FileKind::Regular, 0o600, 1));
-        let preallocates = file.allocate(1).await != Err(Errno::NOT_SUPPORTED);
+        let preallocates = file.allocate(0..1).await != Err(Errno::NOT_SUPPORTED);
         assert_eq!(facts.bytes, if preallocates { 64 * 1024 } else { 0 });
         write_file(&dir, "other", b"somebody's").await;
         assert_eq!(dir.create("other", false, u64::MAX / 2).await.err(), Some(Errno::EXISTS));
@@ -85,7 +85,7 @@ fn direct_io_works_from_registered_buffers_and_from_plain_ones() {
                 Err(Errno::INVALID) => return skip("O_DIRECT on the build's file system"),
                 Err(errno) => panic!("open: {errno}"),
             };
-            file.allocate(256 * 1024).await.expect("room for it");
+            file.allocate(0..256 * 1024).await.expect("room for it");
             for index in 0..4_u8 {
                 let mut buffer = inner.slab().take().await;
                 buffer.memory_mut().fill(index + 1);

@@ -3,7 +3,7 @@
 //! The first write to an allocated block changes the file's metadata, so that the next flush also commits the journal
 //! of the file system. A block that was written before costs only the flush itself. Recovery reads zeros either way.
 
-use crate::uring::{Buffer, Core, File, Priority, Task};
+use crate::uring::{Buffer, Core, DiskFull, File, Priority, Task};
 
 use super::files::Active;
 use super::record::BLOCK_BYTES;
@@ -61,7 +61,7 @@ impl Ahead {
 
 async fn write(file: File, from: u64, to: u64) {
     let bytes = usize::try_from(to - from).expect("a few blocks");
-    if let (Err(errno), _) = file.write_at(Buffer::heap(bytes), 0..bytes, from).await {
+    if let (Err(errno), _) = DiskFull::if_room(file.write_at(Buffer::heap(bytes), 0..bytes, from)).await {
         tracing::debug!(%errno, "the log's next blocks cannot be written ahead");
     }
 }

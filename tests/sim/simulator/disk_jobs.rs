@@ -252,6 +252,10 @@ impl Run<'_> {
                 if !write {
                     return Err(Errno::BAD_DESCRIPTOR);
                 }
+                let device = self.disk().meta(inode).device;
+                if self.disk().options().reserves_whole_ranges && *bytes > self.disk().available(device) {
+                    return Err(Errno::NO_SPACE);
+                }
                 let end = *offset + *bytes;
                 self.take_room(inode, end)
             }

@@ -38,6 +38,8 @@ pub struct DiskOptions {
     pub reflink: bool,
     /// Whether renameat2(2) supports RENAME_NOREPLACE and RENAME_EXCHANGE.
     pub rename_flags: bool,
+    /// Whether an allocation needs free space for its whole range, also where the file has blocks, as on XFS.
+    pub reserves_whole_ranges: bool,
     /// Most hard links of one file.
     pub links_max: u32,
     /// Share of operations that complete at once.
@@ -121,6 +123,7 @@ impl Default for DiskOptions {
             cachestat: true,
             reflink: false,
             rename_flags: true,
+            reserves_whole_ranges: false,
             links_max: 1000,
             inline: Chance::percent(15),
             short: Chance::percent(2),

@@ -39,7 +39,7 @@ pub(super) async fn checks(path: &Path) -> Result<Vec<HostCheck>, Errno> {
 
 async fn tried(dir: &Dir, trial: &Path) -> Result<Vec<HostCheck>, Errno> {
     let plain = dir.open(NAME, PLAIN).await?;
-    let allocated = plain.allocate(TRIAL_BYTES).await;
+    let allocated = plain.allocate(0..TRIAL_BYTES).await;
     let direct = dir.open(NAME, OpenOptions { direct: true, ..PLAIN }).await;
     let rate = write(direct.as_ref().unwrap_or(&plain)).await?;
     let way = match &direct {

@@ -15,7 +15,7 @@ use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::path::PRIVATE_FOLDER;
 use crate::store::segment::private_names::SegmentVersion;
 use crate::store::segment::want::Want;
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Priority, Reach, Reserve, Room};
+use crate::uring::{Buffer, Core, Dir, DiskFull, Errno, File, OpenOptions, Priority, Reach, Reserve, Room};
 
 use super::state::Digests;
 
@@ -152,7 +152,7 @@ impl StoredDigests {
             };
             write_all(&file, &name, records, at(first)).await
         };
-        if let Err(error) = write.await {
+        if let Err(error) = DiskFull::if_room(write).await {
             tracing::debug!(target: log_target::SEGMENT, %error, "the digests of leaves are not stored");
         }
     }

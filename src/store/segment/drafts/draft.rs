@@ -14,7 +14,9 @@ use crate::store::segment::disk::identity::Identity;
 use crate::store::segment::disk_error::{DiskError, Doing};
 use crate::store::segment::locks::Locks;
 use crate::store::segment::path::PRIVATE_FOLDER;
-use crate::uring::{Buffer, Core, Dir, Errno, File, Grant, OpenOptions, Permit, Priority, Reach, Room, Task};
+use crate::uring::{
+    Buffer, Core, Dir, DiskFull, Errno, File, Grant, OpenOptions, Permit, Priority, Reach, Room, Task,
+};
 
 use super::folder::{DRAFTS_FOLDER, Drafts};
 use super::place::{DraftPlace, PieceShape, write_alone};
@@ -397,7 +399,7 @@ impl Draft {
             },
             None => None,
         };
-        if file.allocate(to).await.is_ok() {
+        if DiskFull::if_room(file.allocate(offset.max(self.allocated.get())..to)).await.is_ok() {
             self.allocated.set(to);
         }
     }

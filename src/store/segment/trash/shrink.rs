@@ -8,7 +8,7 @@ use crate::base::problems::{Problem, ProblemKind};
 use crate::uring::{Core, Dir, Errno, Room, Space, yield_now};
 
 use super::folder::Trash;
-use super::index::{Loss, charge};
+use super::index::{Loss, TrashState, charge};
 use super::rules::TrashStatus;
 use super::surplus::Lack;
 use crate::store::segment::private_names::SegmentVersion;
@@ -18,9 +18,11 @@ const UNEXPLAINED_PART: u64 = 8;
 
 impl Trash {
     /// Brings the trash within its limits on every file system. With `lacks_space`, some write has failed for lack of
-    /// space, and the function looks at file systems without trash too. Returns whether a file system lacks space.
+    /// space, and the function looks at file systems without trash too. Returns whether a file system lacks space, or
+    /// could not be looked at for lack of descriptors or memory.
     pub async fn shrink(&self, lacks_space: bool) -> bool {
         let mut is_short = false;
+        self.unlink_left().await;
         for number in self.devices() {
             let Some((path, bytes, refused, part)) =
                 self.index().lock().devices.get_mut(&number).map(|device| {
@@ -35,10 +37,10 @@ impl Trash {
                 continue;
             };
             let mut lack = Lack::default();
-            if (bytes > 0 || lacks_space)
-                && let Ok(dir) = Dir::open_root(&path).await
-                && let Ok(space) = dir.space().await
-            {
+            let look = async || Dir::open_root(&path).await?.space().await;
+            let space = if bytes > 0 || lacks_space { Some(look().await) } else { None };
+            is_short |= matches!(space, Some(Err(errno)) if errno.is_shortage());
+            if let Some(Ok(space)) = space {
                 self.index().lock().resize(number, Some(space));
                 let needed = refused.map(|file| file + space.reserve().bytes);
                 lack = lack_of(space, self.index().lock().rules.free_percent, bytes, needed);
@@ -104,11 +106,16 @@ impl Trash {
     }
 
     /// Drops a part of the trash on every file system, because writes fail for lack of space that no figure shows.
-    pub async fn shrink_blindly(&self) {
+    /// The versions of protected buckets go only if the kernel has refused a write, which `has_failed` tells.
+    pub async fn shrink_blindly(&self, has_failed: bool) {
         for number in self.devices() {
             let bytes = self.index().lock().devices.get(&number).map_or(0, |device| device.room.bytes);
-            let for_writes = Room::of_bytes(bytes.div_ceil(UNEXPLAINED_PART));
-            self.shrink_device(number, Lack { for_writes, ..Lack::default() }).await;
+            let part = Room::of_bytes(bytes.div_ceil(UNEXPLAINED_PART));
+            let lack = match has_failed {
+                true => Lack { for_writes: part, ..Lack::default() },
+                false => Lack { for_share: part, ..Lack::default() },
+            };
+            self.shrink_device(number, lack).await;
         }
     }
 
@@ -158,6 +165,10 @@ impl Trash {
         for files in files.chunk_by(|one, other| one.0 == other.0) {
             match self.unlink_in(files[0].0, files, flush).await {
                 Ok(()) | Err(Errno::NOT_FOUND) => {}
+                Err(errno) if errno.is_shortage() => {
+                    self.left().borrow_mut().extend_from_slice(files);
+                    result = Err(errno);
+                }
                 Err(errno) => {
                     let loss = Loss::Failure(format!("cannot remove files from it: {errno}"));
                     self.index().lock().report(files[0].0, loss, Core::current().wall());
@@ -167,6 +178,18 @@ impl Trash {
         }
         yield_now().await;
         result
+    }
+
+    /// Unlinks the files that have left the table during a shortage of descriptors or memory.
+    async fn unlink_left(&self) {
+        let mut files = self.left().take();
+        if files.is_empty() {
+            return;
+        }
+        files.retain(|(shard, version)| {
+            self.index().lock().item(*shard, *version).is_none_or(|(_, state)| *state == TrashState::Dropped)
+        });
+        let _reported = self.unlink(&files, true).await;
     }
 
     async fn unlink_in(

@@ -7,4 +7,5 @@
 mod landings;
 mod leftovers;
 mod orders;
+mod room;
 mod scene;

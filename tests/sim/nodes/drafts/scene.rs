@@ -40,7 +40,7 @@ pub fn check(faults: &[Broken], scene: impl Fn(&mut Scene) -> Result<bool, Found
 }
 
 impl Scene {
-    fn new(seed: u64) -> Result<Self, Found> {
+    pub fn new(seed: u64) -> Result<Self, Found> {
         let shape = Shape {
             cores: cores_of(seed),
             snapshot_entries: 50,
