@@ -209,6 +209,13 @@ impl<M: Machine> StateMachineStore<M> {
         }
     }
 
+    /// Pauses after a fault that openraft would stop the group for. Returns whether it was a shortage that may pass.
+    async fn wait_out(&self, fault: &SnapshotFault) -> bool {
+        let log = self.0.log.borrow().clone();
+        let (Some(log), SnapshotFault::Disk { errno, .. }) = (log, fault) else { return false };
+        log.wait_out(*errno).await
+    }
+
     async fn write(&self, head: SnapshotHead, frozen: M::Frozen) -> Result<SnapshotFile, SnapshotFault> {
         self.let_owner_save().await;
         // The state may have entries that the leader committed while this node's log was slow.
@@ -323,7 +330,7 @@ impl<M: Machine> StateMachineStore<M> {
         }
         self.let_owner_save().await;
         self.log_is_durable().await?;
-        snapshot::settle(dir, &file).await?;
+        snapshot::settle(dir, &file, async |fault| self.wait_out(fault).await).await?;
         let mut replaced = machine.replace(state);
         self.0.applied.set(head.point);
         *self.0.members.borrow_mut() = head.members;
@@ -413,7 +420,15 @@ impl<M: Machine> RaftSnapshotBuilder<Types> for Builder<M> {
                 let Some(frozen) = frozen.take() else {
                     return Err(SnapshotFault::Replaced.into());
                 };
-                self.state_store.write(head.clone(), frozen).await?
+                let mut written = self.state_store.write(head.clone(), frozen).await;
+                // Each attempt writes a new file, so none trusts a failed flush.
+                while let Err(fault) = &written
+                    && self.state_store.wait_out(fault).await
+                {
+                    let (head, frozen) = self.state_store.freeze();
+                    written = self.state_store.write(head, frozen).await;
+                }
+                written?
             }
         };
         Ok(of_file(file))

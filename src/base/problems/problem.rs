@@ -88,8 +88,8 @@ impl Problem {
     /// Replaces the remedy if the process has run out of descriptors. Any operation may fail that way, and the remedy
     /// of its reporter mostly blames the disk. The kernel's error is known only as a text.
     pub(super) fn with_remedy_for_limit(mut self) -> Self {
-        if self.message.contains(NO_DESCRIPTORS) {
-            "raise the limit of open files (`ulimit -n`, systemd LimitNOFILE=), and restart the node"
+        if self.kind != ProblemKind::LogFull && self.message.contains(NO_DESCRIPTORS) {
+            "if this lasts, raise the limit of open files (`ulimit -n`, systemd LimitNOFILE=), and restart the node"
                 .clone_into(&mut self.remedy);
         }
         self

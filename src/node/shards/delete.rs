@@ -36,7 +36,11 @@ pub(crate) async fn may_have_segments(root: &Dir, shard: ShardId) -> bool {
 
 /// Lets the node open the shard again at its start.
 pub(crate) async fn is_here(root: &Dir, shard: ShardId) -> Result<(), Errno> {
-    let Ok(dir) = root.open_dir(&shard.group().folder()).await else { return Ok(()) };
+    let dir = match root.open_dir(&shard.group().folder()).await {
+        Err(errno) if errno.is_shortage() => return Err(errno),
+        Err(_) => return Ok(()),
+        Ok(dir) => dir,
+    };
     dir.remove(ELSEWHERE).await?;
     dir.sync().await
 }
@@ -71,7 +75,9 @@ pub(crate) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     let segments = node.parts.config.segments_dir(id);
     let above = text(beside(&segments)).map_err(|error| error.to_string())?;
     let private = Dir::open_root(&above).await.map_err(errno)?;
-    if let Ok(private) = private.open_dir(PRIVATE_FOLDER).await {
+    let opened = private.open_dir(PRIVATE_FOLDER).await;
+    if opened.as_ref().err().is_none_or(|why| why.is_shortage()) {
+        let private = opened.map_err(errno)?;
         remove_all_but(&private, &[QUARANTINE, TRASH_FOLDER, CUT_NOTES]).await.map_err(errno)?;
         let _not_empty = private.remove_dir(QUARANTINE).await;
         private.sync().await.map_err(errno)?;

@@ -262,7 +262,9 @@ async fn load_late_trash(
     was_unopened: bool,
 ) -> Result<(), OpenError> {
     if let Some(trash) = trash {
-        trash.load_late(id, &text(beside(&parts.config.segments_dir(id)))?, was_unopened).await;
+        let segments = parts.config.segments_dir(id);
+        let loaded = trash.load_late(id, &text(beside(&segments))?, was_unopened).await;
+        loaded.map_err(|errno| OpenError::files(&segments, false, &errno))?;
     }
     Ok(())
 }

@@ -309,7 +309,12 @@ async fn later_files(
     let mut paths = BTreeSet::new();
     for entry in state.entries(None).filter(|entry| entry.id.index >= first) {
         let path = entry.path().as_str();
-        if store.is_held(entry.id, entry.root) || segments.open(path, OpenOptions::default()).await.is_ok() {
+        let is_here = store.is_held(entry.id, entry.root)
+            || match segments.open(path, OpenOptions::default()).await {
+                Err(errno) if errno.is_shortage() => return Err(text(errno)),
+                opened => opened.is_ok(),
+            };
+        if is_here {
             paths.insert(path.to_owned());
         }
     }

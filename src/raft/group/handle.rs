@@ -113,6 +113,7 @@ impl<M: Machine> Group<M> {
             let _failed_already = log.close().await;
         }
         let raft = raft.map_err(|fatal| OpenError::Start { why: fatal.to_string() })?;
+        log.begin_waiting();
         beats.follow(raft.metrics());
         let sleep = Sleep::new(ticker(raft.clone(), config.heartbeat), beats, Rc::clone(&changed));
         let server =

@@ -61,6 +61,15 @@ impl<M: Machine> Group<M> {
                  through a majority of other nodes; the log then goes on by itself";
             Problem::new(ProblemKind::LogFull, "the disk is full, and the log takes no entries", remedy)
         });
+        let short = self.log().shortage().map(|errno| {
+            let remedy = "free memory or open files on this host, or raise their limit (`ulimit -n`, systemd \
+                 LimitNOFILE=); the log goes on by itself";
+            Problem::new(
+                ProblemKind::LogFull,
+                format!("the log waits for descriptors or memory: {errno}"),
+                remedy,
+            )
+        });
         let snapshot = self.snapshot_failures().last.borrow().as_ref().map(|fault| {
             let message = format!("the log grows, because no snapshot can be written: {fault}");
             let remedy = "free space on the disk of the data root, or repair it; the node tries again";
@@ -77,7 +86,7 @@ impl<M: Machine> Group<M> {
         };
         let remedy = "keep a majority of the other members running; their leader sends the entries again";
         let behind = behind.map(|message| Problem::new(ProblemKind::LogBehind, message, remedy));
-        [self.failure(), full, snapshot, behind].into_iter().flatten().collect()
+        [self.failure(), full.or(short), snapshot, behind].into_iter().flatten().collect()
     }
 
     /// Returns the members that lag because they refuse what this leader sends.

@@ -20,6 +20,7 @@ pub(super) mod record;
 mod recovery;
 mod replay;
 mod shape;
+mod shortage;
 mod storage;
 mod store;
 mod tail;

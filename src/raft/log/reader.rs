@@ -89,7 +89,10 @@ impl Log {
                 Some(Source::Open(point, at, stamp, file, end)) => {
                     if !window.as_ref().is_some_and(|window| window.holds(at)) {
                         // A replica reads one entry at a time for its small files.
-                        *window = Some(Window::read(&file, at, if has_next { end } else { 0 }).await?);
+                        match Window::read(&file, at, if has_next { end } else { 0 }).await {
+                            Err(LogStopped::Disk { errno, .. }) if self.wait_out(errno).await => continue,
+                            read => *window = Some(read?),
+                        }
                     }
                     let Some(window) = window.as_ref() else { unreachable!("it was just read") };
                     let record = window.bytes(at);
@@ -125,9 +128,10 @@ impl Log {
     async fn map(&self, number: u64) -> Result<(), LogStopped> {
         let name = files::name(number);
         let failed = |doing, errno| LogStopped::Disk { doing, file: name.clone(), errno };
-        let file = self.0.dir.open(&name, OpenOptions::default()).await;
+        let file = self.0.patiently(async || self.0.dir.open(&name, OpenOptions::default()).await).await;
         let file = file.map_err(|errno| failed("open", errno))?;
-        let mapping = file.map().await.map_err(|errno| failed("map", errno))?;
+        let mapping =
+            self.0.patiently(async || file.map().await).await.map_err(|errno| failed("map", errno))?;
         let mut state = self.0.state.borrow_mut();
         let mapped = state.files.iter().filter(|file| file.mapping.is_some()).count();
         if mapped >= LOG_MAPPINGS_MAX

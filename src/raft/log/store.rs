@@ -13,7 +13,7 @@ use crate::base::limits::{LOG_CACHE_BYTES, LOG_PENDING_BYTES_MAX};
 use crate::raft::own_log::OwnLog;
 use crate::raft::slow_votes::SlowVotes;
 use crate::raft::types::{Entry, LogPosition, Types, Vote};
-use crate::uring::{Core, Dir, File, Mapping, Notify, OneshotSender, WriteScheduler, oneshot};
+use crate::uring::{Core, Dir, Errno, File, Mapping, Notify, OneshotSender, WriteScheduler, oneshot};
 
 use super::error::LogStopped;
 use super::files::Active;
@@ -60,6 +60,10 @@ pub(super) struct State {
     pub(super) closing: bool,
     /// Whether the group stops, so that a write no longer waits for space.
     pub(super) is_ending: bool,
+    /// Whether the group has been opened, so that its steps wait for descriptors and memory.
+    pub(super) is_running: bool,
+    /// Last error for which a step has waited, and its time.
+    pub(super) shortage: Option<(Errno, Nanos)>,
     pub(super) figures: LogFigures,
     tickets: u64,
 }
@@ -228,6 +232,8 @@ impl State {
             stopped: None,
             closing: false,
             is_ending: false,
+            is_running: false,
+            shortage: None,
             figures: LogFigures::default(),
             tickets: 0,
         }

@@ -3,7 +3,7 @@
 //! A failed write or flush stops the log for good. The writer does not retry: after a failed flush, the kernel may have
 //! dropped the data that it could not write. The writer does wait for disk space for the next file, because that file
 //! holds no data yet. A file system that copies on write may lack space even for an allocated block. The writer then
-//! cuts that batch off, and writes it to the next file.
+//! cuts that batch off, and writes it to the next file. It treats a lack of descriptors or memory in the same way.
 //!
 //! An idle log writes one more batch, which is empty. This mark proves that the batch before it was durable, so
 //! recovery never takes later rot for a torn write.
@@ -237,7 +237,7 @@ impl Writer {
     /// Makes the data root's mark cover the file that is written, before anybody hears of what is in it. On a full disk
     /// it waits for room.
     async fn cover(&self) -> Result<(), LogStopped> {
-        while let Err(errno) = self.log.own.cover().await {
+        while let Err(errno) = self.log.patiently(async || self.log.own.cover().await).await {
             if !errno.is_disk_full() || self.log.state.borrow().is_ending {
                 return Err(failed("mark", self.next_file - 1, errno));
             }
@@ -264,16 +264,15 @@ impl Writer {
     async fn write(&mut self, batch: &[Pending]) -> Result<(), LogStopped> {
         let mut is_repeated = false;
         loop {
-            let refusal = match self.write_once(batch).await {
-                Err(refusal @ LogStopped::Disk { doing: WRITE, errno, .. }) if errno.is_disk_full() => {
-                    refusal
-                }
-                done => return done,
-            };
+            let written = self.write_once(batch).await;
+            let Err(LogStopped::Disk { doing: WRITE, errno, .. }) = written else { return written };
+            if !errno.is_disk_full() && !self.log.waits_for(errno) {
+                return written;
+            }
             self.cut_refused().await?;
-            if std::mem::replace(&mut is_repeated, true) {
-                if self.log.state.borrow().is_ending {
-                    return Err(refusal);
+            if std::mem::replace(&mut is_repeated, true) && !self.log.wait_out(errno).await {
+                if self.log.state.borrow().is_ending || !errno.is_disk_full() {
+                    return written;
                 }
                 self.note_full();
                 sleep(LOG_ROOM_INTERVAL).await;
@@ -287,13 +286,13 @@ impl Writer {
         self.ahead.clear(u64::MAX).await;
         let active = self.active.take().expect("a file has refused the batch");
         if active.has_no_batch() {
-            cut(&active).await?;
+            cut(&self.log, &active).await?;
             match files::allocate(&active.file, active.offset, active.bytes).await {
                 Ok(()) => {
                     self.active = Some(active);
                     return Ok(());
                 }
-                Err(errno) if errno.is_disk_full() => {}
+                Err(errno) if errno.is_disk_full() || errno.is_shortage() => {}
                 Err(errno) => return Err(failed("allocate", active.number, errno)),
             }
         }
@@ -455,6 +454,7 @@ impl Writer {
                     }
                     self.note_full();
                 }
+                Err((step, errno)) if step.leaves_nothing() && log.wait_out(errno).await => continue,
                 made => return made.map_err(|(step, errno)| failed(step.doing(), number, errno)),
             }
             sleep(LOG_ROOM_INTERVAL).await;
@@ -464,7 +464,7 @@ impl Writer {
 
 /// Truncates a full file to the space that it uses, and marks it as sealed, so that it can be mapped.
 async fn seal(log: &Inner, full: Active) -> Result<(), LogStopped> {
-    cut(&full).await?;
+    cut(log, &full).await?;
     if let Some(file) = log.state.borrow_mut().file_mut(full.number) {
         file.sealed = true;
         file.open = None;
@@ -473,8 +473,10 @@ async fn seal(log: &Inner, full: Active) -> Result<(), LogStopped> {
 }
 
 /// Truncates a file durably to its complete batches.
-async fn cut(Active { file, number, offset, .. }: &Active) -> Result<(), LogStopped> {
-    file.truncate(*offset).await.map_err(|errno| failed("cut", *number, errno))?;
+async fn cut(log: &Inner, Active { file, number, offset, .. }: &Active) -> Result<(), LogStopped> {
+    log.patiently(async || file.truncate(*offset).await)
+        .await
+        .map_err(|errno| failed("cut", *number, errno))?;
     file.sync_data().await.map_err(|errno| failed("flush", *number, errno))
 }
 

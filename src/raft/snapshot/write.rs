@@ -148,12 +148,20 @@ async fn write_steps<M: Machine>(
     Ok(SnapshotFile { head, file: out.file, bytes: out.bytes, unsettled: None })
 }
 
-/// Gives a complete file that came from a peer its final name.
-pub(in crate::raft) async fn settle(dir: &Dir, file: &SnapshotFile) -> Result<(), SnapshotFault> {
+/// Gives a complete file that came from a peer its final name. The rename is repeated while `waits` returns true.
+pub(in crate::raft) async fn settle(
+    dir: &Dir,
+    file: &SnapshotFile,
+    waits: impl AsyncFn(&SnapshotFault) -> bool,
+) -> Result<(), SnapshotFault> {
     let Some(from) = file.unsettled.as_deref() else { return Ok(()) };
     let name = name(&file.head);
     for step in SETTLE {
-        settle_step(dir, &file.file, from, &name, step).await?;
+        while let Err(fault) = settle_step(dir, &file.file, from, &name, step).await {
+            if step != SnapshotStep::Rename || !waits(&fault).await {
+                return Err(fault);
+            }
+        }
     }
     Ok(())
 }
@@ -169,7 +177,10 @@ async fn settle_step(
         SnapshotStep::Sync => file.sync_data().await,
         SnapshotStep::Rename => dir.rename(from, dir, name).await,
         SnapshotStep::SyncDirectory => dir.sync().await,
-        SnapshotStep::Prune => prune(dir, name).await,
+        // The next snapshot removes what a shortage leaves.
+        SnapshotStep::Prune => {
+            prune(dir, name).await.or_else(|errno| if errno.is_shortage() { Ok(()) } else { Err(errno) })
+        }
         SnapshotStep::Discard | SnapshotStep::Make | SnapshotStep::Write => {
             unreachable!("{step:?} comes before the name")
         }

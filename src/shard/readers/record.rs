@@ -14,7 +14,7 @@ use crate::base::wire::{RecordFormat, RecordLayout};
 use crate::state::cluster::Level;
 use crate::state::manifest::{Entry, ReadableVersion};
 use crate::store::records::{read_start, replace};
-use crate::store::segment::{DiskError, Store};
+use crate::store::segment::{DiskError, Doing, Store};
 use crate::uring::{Core, Dir, Errno, OpenOptions};
 
 /// Name of the file in a shard's folder.
@@ -31,7 +31,14 @@ pub(crate) async fn open_readable(
     journal: &Dir,
     store: &Store,
 ) -> Result<Option<ReadableVersions>, DiskError> {
-    let Some(record) = load_readable(journal).await else { return Ok(None) };
+    let record = match load_readable(journal).await {
+        Ok(Some(record)) => record,
+        Err(errno) if errno.is_shortage() => {
+            return Err(DiskError { doing: Doing::Read, path: NAME.into(), offset: 0, errno });
+        }
+        // A record that cannot be read counts as none.
+        Ok(None) | Err(_) => return Ok(None),
+    };
     if !record.retired.is_empty() {
         // The files that readers still need may have nothing but their pins.
         store.pins.list_pins().await?;
@@ -39,18 +46,19 @@ pub(crate) async fn open_readable(
     Ok(Some(restore_readable(record, store)))
 }
 
-/// Reads the record of an earlier start. A record that cannot be read counts as none.
-async fn load_readable(journal: &Dir) -> Option<ReadableVersion> {
-    let file = journal.open(NAME, OpenOptions::default()).await.ok()?;
+/// Reads the record of an earlier start.
+async fn load_readable(journal: &Dir) -> Result<Option<ReadableVersion>, Errno> {
+    let file = journal.open(NAME, OpenOptions::default()).await?;
     let most = HEAD_BYTES + ENTRY_BYTES_MAX;
-    let bytes = usize::try_from(file.stat().await.ok()?.bytes).ok().filter(|bytes| *bytes <= most)?;
-    let found = decode_readable(read_start(&file, bytes.max(1)).await.ok()?.filled());
+    let bytes = usize::try_from(file.stat().await?.bytes).ok().filter(|bytes| *bytes <= most);
+    let Some(bytes) = bytes else { return Ok(None) };
+    let found = decode_readable(read_start(&file, bytes.max(1)).await?.filled());
     if found.is_none() {
         tracing::warn!(
             "the record of the readable version is damaged; readers wait until this node has caught up"
         );
     }
-    found
+    Ok(found)
 }
 
 /// Returns the bytes of the file (docs/internals/formats.md, section 20).

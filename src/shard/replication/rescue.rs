@@ -11,7 +11,7 @@ use super::trash_notes::note_of;
 use crate::base::broken::{self, Broken};
 use crate::base::config::Work;
 use crate::base::ids::{Nanos, SegmentId};
-use crate::base::limits::INLINE_FILE_BYTES_MAX;
+use crate::base::limits::{INLINE_FILE_BYTES_MAX, LOG_ROOM_INTERVAL};
 use crate::shard::replica::segment_want;
 use crate::state::cluster::Level;
 use crate::state::manifest::Entry;
@@ -82,7 +82,13 @@ impl Replication {
                 continue;
             }
             let pinned = join_all(due.iter().map(|one| Box::pin(self.pin_unlanded(one)))).await;
+            let mut is_short = false;
             for (Rescue { entry, cause, past, .. }, pinned) in due.into_iter().zip(pinned) {
+                if pinned.as_ref().is_err_and(|error| error.errno.is_shortage()) && !self.replica.is_stopped()
+                {
+                    is_short = true;
+                    continue;
+                }
                 self.rescues.borrow_mut().remove(&entry.id);
                 if let Err(error) = pinned {
                     self.replica.store.trash.report_untrashed(&error);
@@ -93,6 +99,9 @@ impl Replication {
                 }
             }
             self.replica.changed.notify();
+            if is_short {
+                sleep(LOG_ROOM_INTERVAL).await;
+            }
         }
     }
 

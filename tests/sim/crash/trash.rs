@@ -134,6 +134,42 @@ fn slow_a_disk_that_refuses_any_step_ends_no_removal_and_every_file_that_is_not_
     }
 }
 
+/// Regression test: a removal without a descriptor for the trash's folder or its notes dropped the file.
+#[test]
+fn a_shortage_at_any_opening_of_a_removal_loses_no_file() {
+    for nth in 0..16 {
+        let (mut sim, node) = host(nth, SimOptions::default());
+        let core = sim.core(node, 0);
+        let (store, trash) = filled(&mut sim, &core);
+        let short = Rule::new(Fault::Fail(Errno::TOO_MANY_FILES)).on(OpKind::Open).on(OpKind::OpenRoot);
+        sim.fault(node, short.skip(nth).times(3));
+        sim.block_on(&core, remove(store, segments().0));
+        let disk = &sim.host(node).disk;
+        assert_eq!(kept(&trash, &|path| disk.file(path)).values().flatten().count(), 3, "step {nth}");
+    }
+}
+
+/// Regression test: notes that a start could not open counted as damaged, and their files lost their paths.
+#[test]
+fn a_trash_that_a_shortage_keeps_from_being_read_is_read_whole_later() {
+    for nth in 0..4 {
+        let (mut sim, node) = host(nth, SimOptions::default());
+        let core = sim.core(node, 0);
+        let (store, _) = filled(&mut sim, &core);
+        sim.block_on(&core, remove(store, segments().0));
+        let short = Rule::new(Fault::Fail(Errno::TOO_MANY_FILES)).on(OpKind::Open).on(OpKind::OpenRoot);
+        sim.fault(node, short.skip(nth));
+        let trash = sim.block_on(&core, async {
+            let trash = Trash::new(TrashIndex::new(TrashRules::default()));
+            trash.load(SHARD, "/data").await;
+            trash.load_late(SHARD, "/data", false).await.expect("the shortage has passed");
+            trash
+        });
+        let disk = &sim.host(node).disk;
+        assert_eq!(kept(&trash, &|path| disk.file(path)).len(), 3, "step {nth}");
+    }
+}
+
 #[test]
 fn removals_that_the_manifest_has_made_together_share_one_flush() {
     let (mut sim, node) = host(5, SimOptions::default());

@@ -53,6 +53,36 @@ fn a_log_that_waits_for_space_is_a_problem_until_there_is_space() {
     cluster.sim.run_until(|| group.problems().is_empty(), secs(5));
 }
 
+/// Regression test: idle connections took all descriptors, and the log stopped for good when it needed its next file.
+#[test]
+fn a_log_that_lacks_descriptors_or_memory_is_a_problem_and_then_goes_on_without_a_loss() {
+    for (errno, kind, path) in [
+        (Errno::TOO_MANY_FILES, OpKind::Open, "log.new"),
+        (Errno(libc::ENFILE), OpKind::Open, "log-mark"),
+        (Errno::NO_MEMORY, OpKind::Write, "log-0"),
+        (Errno::NO_MEMORY, OpKind::Truncate, "log-0"),
+        (Errno::NO_MEMORY, OpKind::Rename, "log"),
+    ] {
+        let mut cluster = Cluster::new(1, SimOptions::default(), 1);
+        cluster.config.log_file_bytes = 256 * 1024;
+        cluster.bootstrap(1);
+        cluster.sim.fault(ONE, Rule::new(Fault::Fail(errno)).on(kind).path(path).times(u64::MAX));
+        cluster.client(ONE, Nanos::from_millis(200), 60_000);
+        assert_eq!(next_kinds(&mut cluster, ONE), [ProblemKind::LogFull], "{kind:?} of {path}");
+        let group = cluster.group(ONE);
+        assert!(group.problems()[0].message.contains(&errno.to_string()));
+        cluster.sim.clear_faults(ONE);
+        cluster.sim.run_until(|| group.problems().is_empty(), secs(5));
+        cluster.propose(b"afterwards");
+        let applied = group.machine().borrow().commands().len();
+        drop(group);
+        cluster.power_cut(ONE);
+        cluster.restart(ONE);
+        cluster.propose(b"after the power cut");
+        assert!(cluster.group(ONE).machine().borrow().commands().len() > applied);
+    }
+}
+
 /// Regression test: the group waited for openraft, which waited for the log, which waited for space.
 #[test]
 fn a_group_whose_log_waits_for_space_shuts_down() {

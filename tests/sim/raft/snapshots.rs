@@ -81,6 +81,28 @@ fn the_vote_outlives_a_purge_after_a_full_disk_has_left_a_file_without_a_batch()
     assert!(cluster.group(follower).watermarks().term >= term);
 }
 
+/// A follower stopped for good if it had no descriptor to list its older snapshots, or no memory to name the new one.
+#[test]
+fn a_follower_that_lacks_descriptors_or_memory_installs_a_snapshot_in_the_end() {
+    for (errno, kind) in [(Errno::TOO_MANY_FILES, OpKind::List), (Errno::NO_MEMORY, OpKind::Rename)] {
+        let mut cluster = small(1, 3);
+        let late = NodeId(cluster.leader(secs(5)).0 % 3 + 1);
+        cluster.kill(late);
+        for n in 0..60_u8 {
+            cluster.propose(&[n; 90]);
+        }
+        cluster.restart(late);
+        let rule = cluster.sim.fault(late, Rule::new(Fault::Fail(errno)).on(kind).times(u64::MAX));
+        cluster.sim.run_for(secs(3));
+        assert!(
+            cluster.sim.hits(late, rule) > 0 && !kinds(&cluster, late).contains(&ProblemKind::GroupStopped)
+        );
+        cluster.sim.clear_faults(late);
+        cluster.converge(secs(10));
+        assert!(cluster.checks.borrow().installed >= 1);
+    }
+}
+
 /// A follower needs entries that the leader's log has purged. It gets the snapshot and then the entries after it.
 #[cfg(feature = "all-tests")]
 #[test]

@@ -77,14 +77,15 @@ impl Custody {
 
     /// Reads the custody of an earlier process, before any file lands. Ends it unless `goes_on` holds.
     pub(crate) async fn load_custody(&self, goes_on: bool) -> Result<(), DiskError> {
-        let file = match self.disk.private.open(FILE, OpenOptions::default()).await {
+        let read = match self.disk.private.open(FILE, OpenOptions::default()).await {
             Err(Errno::NOT_FOUND) => return Ok(()),
-            opened => opened.ok(),
+            Err(errno) => Err(failed(Doing::Open, FILE)(errno)),
+            Ok(file) => read_all(&file, FILE).await,
         };
-        let mut bytes = Vec::new();
-        if let Some(file) = file {
-            bytes = read_all(&file, FILE).await.unwrap_or_default();
-        }
+        let bytes = match read {
+            Err(error) if error.errno.is_shortage() => return Err(error),
+            read => read.unwrap_or_default(),
+        };
         self.is_used.set(goes_on);
         let directory = self.directory_mark().await?;
         let Some(scope) = decode(&bytes, &directory).filter(|_| goes_on) else {

@@ -17,6 +17,17 @@ impl Directory {
         }
     }
 
+    /// Opens the folder of a path, or returns `None` if it has no file within reach. Only a shortage is an error.
+    pub(in crate::store::segment) async fn reachable_folder_of(
+        &self,
+        path: &RelativePath,
+    ) -> Result<Option<Dir>, DiskError> {
+        match self.folder_of(path).await {
+            Err(errno) if errno.is_shortage() => Err(failed(Doing::Open, path)(errno)),
+            opened => Ok(opened.ok()),
+        }
+    }
+
     /// Opens a folder, creates it if it is absent, and makes its own name durable. Otherwise a power cut could remove a
     /// new folder, and with it a staged file that was just renamed into it.
     pub(in crate::store::segment) async fn make_folder(&self, folder: &str) -> Result<Dir, DiskError> {

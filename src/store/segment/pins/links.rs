@@ -83,7 +83,7 @@ impl Pins {
         self.list_pins().await?;
         let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
         for version in pinned {
-            self.trash.move_to_trash(version, &self.folder, &version.to_string()).await;
+            self.trash.move_to_trash(version, &self.folder, &version.to_string()).await?;
         }
         Ok(())
     }
@@ -101,6 +101,7 @@ impl Pins {
                 self.inventory.set_pin(version, true);
                 self.sync_pins().await
             }
+            Err(errno) if errno.is_shortage() => Err(failed(Doing::Link, path)(errno)),
             Err(_) => {
                 self.disk.note_links_refused();
                 Ok(())

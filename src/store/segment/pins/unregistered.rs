@@ -316,7 +316,7 @@ impl Pins {
         Box::pin(self.open_draft(version.to_string(), want)).await
     }
 
-    /// Gives a file a second name in `pins/`, if it can have one. Fails only if the file is gone.
+    /// Gives a file a second name in `pins/`, if it can have one. Fails if the file is gone, or memory is short.
     pub(in crate::store::segment) async fn link_draft(
         &self,
         folder: &Dir,
@@ -340,7 +340,7 @@ impl Pins {
                 }
                 Err(errno) => {
                     self.draft_names.borrow_mut().remove(&name);
-                    if errno == Errno::NOT_FOUND {
+                    if errno == Errno::NOT_FOUND || errno.is_shortage() {
                         return Err(errno);
                     }
                     if self.is_index_full(errno).await {

@@ -29,7 +29,7 @@ impl Removal {
             if self.inventory.id_at(&record.path) != Some(record.id) {
                 continue;
             }
-            let Ok(folder) = self.directory.folder_of(&record.path).await else { continue };
+            let Some(folder) = self.directory.reachable_folder_of(&record.path).await? else { continue };
             self.pins.pin_replaced(record.version(), &folder, &record.path).await;
             self.pins.pin_awaited(record.version(), &folder).await?;
             match record.owner {
@@ -56,7 +56,7 @@ impl Removal {
         let path = &want.path;
         let _name = self.directory.lock_name(path.clone()).await;
         self.pins.drop_pins(want.id).await?;
-        let Ok(folder) = self.directory.folder_of(path).await else { return Ok(()) };
+        let Some(folder) = self.directory.reachable_folder_of(path).await? else { return Ok(()) };
         let Some(found) = look_at(&folder, path.name(), path.as_str()).await? else { return Ok(()) };
         if found.inode != inode || found.modified > modified {
             return Ok(());

@@ -166,7 +166,7 @@ impl Removal {
         if !is_hidden || self.pins.is_registered_again(record) {
             return Ok(());
         }
-        let Ok(folder) = self.directory.folder_of(&record.path).await else { return Ok(()) };
+        let Some(folder) = self.directory.reachable_folder_of(&record.path).await? else { return Ok(()) };
         if let Some(found) = look_at(&folder, record.path.name(), record.path.as_str()).await?
             && found != record.identity
             && !self.is_of_another(record, &found).await?
@@ -180,7 +180,9 @@ impl Removal {
     /// Unlinks an engine's own file, if it is still the one that was registered. Any other file stays.
     pub(super) async fn take_engine_file(&self, record: &Record) -> Result<Gone, DiskError> {
         let path = record.path.as_str();
-        let Ok(folder) = self.directory.folder_of(&record.path).await else { return Ok(Gone::Record) };
+        let Some(folder) = self.directory.reachable_folder_of(&record.path).await? else {
+            return Ok(Gone::Record);
+        };
         let found = look_at(&folder, record.path.name(), path).await?;
         if found != Some(record.identity) || self.pins.is_proposed(&record.identity).await? {
             return Ok(Gone::Record);
@@ -225,7 +227,7 @@ impl Removal {
             Err(errno) if errno.is_disk_full() => {
                 return match look_at(folder, path.name(), path.as_str()).await? {
                     Some(still) if still == *found => {
-                        self.trash.move_named_to_trash(version, path, folder, path.name()).await;
+                        self.trash.move_named_to_trash(version, path, folder, path.name()).await?;
                         folder.remove(path.name()).await.map_err(failed(Doing::Unlink, path))
                     }
                     Some(_) | None => Err(failed(Doing::Rename, path)(errno)),
@@ -233,9 +235,21 @@ impl Removal {
             }
             Err(errno) => return Err(failed(Doing::Rename, path)(errno)),
         }
-        let came = look_at(staging, &gone, path.as_str()).await?;
+        let moved = async {
+            let came = look_at(staging, &gone, path.as_str()).await?;
+            if came == Some(*found) {
+                self.trash.move_named_to_trash(version, path, staging, &gone).await?;
+            }
+            Ok(came)
+        };
+        let moved: Result<_, DiskError> = moved.await;
+        if moved.as_ref().is_err_and(|error| error.errno.is_shortage()) {
+            // The next attempt looks for the file under its path.
+            let _else_the_next_start_finds_it =
+                self.disk.rename_to_free(staging, &gone, folder, path.name()).await;
+        }
+        let came = moved?;
         if came == Some(*found) {
-            self.trash.move_named_to_trash(version, path, staging, &gone).await;
             return staging.remove(&gone).await.map_err(failed(Doing::Unlink, path));
         }
         if let Some(came) = came
@@ -266,7 +280,7 @@ impl Removal {
         if stat.kind == FileKind::Regular && gone.means(&found) {
             let record = self.inventory.table().known(gone.version().id).map(|(record, _)| record.clone());
             record.inspect(|record| self.trash.expect_record(record, TrashCause::Deleted));
-            self.trash.move_to_trash(gone.version(), staging, &name).await;
+            self.trash.move_to_trash(gone.version(), staging, &name).await?;
             return staging.remove(&name).await.map_err(failed(Doing::Unlink, &name));
         }
         let whence = self.inventory.path_of(gone.version().id);

@@ -80,7 +80,7 @@ impl Staging {
         let version = self.want.version();
         self.area.staged.borrow_mut().insert(version);
         let linked = self.file.link(&self.area.folder, &version.to_string()).await;
-        if linked.is_err_and(|errno| !errno.is_disk_full()) {
+        if linked.is_err_and(|errno| !errno.is_disk_full() && !errno.is_shortage()) {
             self.area.disk.note_links_refused();
         }
         linked.map(|()| false).map_err(failed(Doing::Link, &self.want.path))

@@ -1,7 +1,7 @@
 //! Folders of the trash on the disk: reads them at a start, writes their notes, and moves files in and reads them.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
@@ -40,6 +40,8 @@ struct Inner {
     saving: Locks<()>,
     /// Shards whose folder and file of notes have durable names.
     named: RefCell<BTreeSet<ShardId>>,
+    /// Files that the table has dropped, and that a shortage has kept from being unlinked.
+    left: RefCell<Vec<(ShardId, SegmentVersion)>>,
 }
 
 impl Trash {
@@ -51,33 +53,44 @@ impl Trash {
             writing: Locks::default(),
             saving: Locks::default(),
             named: RefCell::default(),
+            left: RefCell::default(),
         }))
     }
 
     /// Reads the trash of a shard, once for each start of the node. `beside` is the folder that contains the shard's
     /// private folder. A failure is a problem of the trash, and does not keep the node from starting.
     pub async fn load(&self, shard: ShardId, beside: &str) {
+        let _read_again_when_the_shard_opens = self.try_load(shard, beside).await;
+    }
+
+    /// Reads a shard's trash again if no files of it are known, and its folder or the whole shard could not be opened.
+    ///
+    /// # Errors
+    /// The process lacks descriptors or memory. The shard must not open then: its first note would replace all others.
+    pub async fn load_late(&self, shard: ShardId, beside: &str, was_unopened: bool) -> Result<(), Errno> {
+        let is_unknown = |bin: &Bin| bin.items.is_empty() && (bin.was_missing || was_unopened);
+        let is_unknown = self.index().lock().bins.get(&shard).is_none_or(is_unknown);
+        if is_unknown { self.try_load(shard, beside).await } else { Ok(()) }
+    }
+
+    /// Reads the trash of a shard. After a shortage, the table has nothing of it.
+    async fn try_load(&self, shard: ShardId, beside: &str) -> Result<(), Errno> {
         let device = self.watch_device(beside).await;
         if device.is_err() {
             self.index().lock().add_device(u64::MAX, beside, None);
         }
         self.index().lock().add_bin(shard, beside, device.unwrap_or(u64::MAX));
-        match self.read_folder(shard).await {
-            Err(error) if (error.doing, error.errno) != (Doing::Open, Errno::NOT_FOUND) => {
-                self.index().lock().report(shard, Loss::Failure(error.to_string()), Core::current().wall());
-            }
-            Err(_) => _ = self.index().lock().bins.entry(shard).and_modify(|bin| bin.was_missing = true),
-            Ok(()) => {}
+        let read = match device {
+            Err(errno) if errno.is_shortage() => Err(failed(Doing::Open, beside)(errno)),
+            Ok(_) | Err(_) => self.read_folder(shard).await,
+        };
+        let Err(error) = read else { return Ok(()) };
+        if error.errno.is_shortage() || (error.doing, error.errno) == (Doing::Open, Errno::NOT_FOUND) {
+            self.index().lock().bins.entry(shard).and_modify(|bin| bin.was_missing = true);
+        } else {
+            self.index().lock().report(shard, Loss::Failure(error.to_string()), Core::current().wall());
         }
-    }
-
-    /// Reads a shard's trash again if no files of it are known, and its folder or the whole shard could not be opened.
-    pub async fn load_late(&self, shard: ShardId, beside: &str, was_unopened: bool) {
-        let is_unknown = |bin: &Bin| bin.items.is_empty() && (bin.was_missing || was_unopened);
-        let is_unknown = self.index().lock().bins.get(&shard).is_none_or(is_unknown);
-        if is_unknown {
-            self.load(shard, beside).await;
-        }
+        if error.errno.is_shortage() { Err(error.errno) } else { Ok(()) }
     }
 
     /// Adds the file system of a folder to those on which the node writes. Returns its device number.
@@ -124,7 +137,10 @@ impl Trash {
     pub(super) async fn save_history(&self, shard: ShardId) {
         let _turn = self.0.writing.lock(shard).await;
         let has_grown = self.index().lock().bins.get(&shard).is_some_and(|bin| bin.history.has_grown);
-        if has_grown && let Err(error) = self.write_notes(shard).await {
+        if has_grown
+            && let Err(error) = self.write_notes(shard).await
+            && !error.errno.is_shortage()
+        {
             let loss = if error.is_disk_full() { Loss::Space } else { Loss::Failure(error.to_string()) };
             self.index().lock().report(shard, loss, Core::current().wall());
         }
@@ -171,6 +187,10 @@ impl Trash {
         from.rename(name, &folder, &version.to_string()).await.map_err(failed(Doing::Rename, name))
     }
 
+    pub(super) fn left(&self) -> &RefCell<Vec<(ShardId, SegmentVersion)>> {
+        &self.0.left
+    }
+
     pub(super) async fn folder(&self, shard: ShardId) -> Result<Dir, Errno> {
         self.private(shard).await?.open_dir(TRASH_FOLDER).await
     }
@@ -187,7 +207,14 @@ impl Trash {
             Ok(file) => read_into(&file, NOTES, &mut bytes).await,
             Err(errno) => Err(failed(Doing::Open, NOTES)(errno)),
         };
+        if read.as_ref().is_err_and(|error| error.errno.is_shortage()) {
+            return read;
+        }
         let Stored { mut notes, history, frames, has_damage } = Stored::decode(&bytes);
+        let kept = match kept_in(&folder, &mut notes).await {
+            Err(error) if error.errno.is_shortage() => return Err(error),
+            kept => kept,
+        };
         self.index().lock().bins.entry(shard).and_modify(|bin| {
             bin.stored = frames;
             bin.history = history;
@@ -196,18 +223,7 @@ impl Trash {
                 bin.unsure_since = Some(Core::current().wall());
             }
         });
-        for name in folder.list().await.map_err(failed(Doing::List, TRASH_FOLDER))? {
-            let version = std::str::from_utf8(&name.bytes).ok().and_then(SegmentVersion::parse);
-            let Some(version) = version.filter(|_| !name.is_dir && !name.is_special) else { continue };
-            let note = match notes.remove(&version) {
-                Some(note) => note,
-                None => {
-                    let Ok(stat) = folder.stat_name(&version.to_string()).await else { continue };
-                    TrashNote::unnamed(version, TrashCause::Deleted, stat.changed, stat.bytes)
-                }
-            };
-            self.index().lock().put(shard, note, TrashState::Kept);
-        }
+        kept?.into_iter().for_each(|note| self.index().lock().put(shard, note, TrashState::Kept));
         // The store may still have some of these files.
         notes.into_values().for_each(|note| self.index().lock().put(shard, note, TrashState::Dropped));
         read
@@ -396,6 +412,27 @@ impl TrashIndex {
         };
         (has_ages || table.clock.needs_record()).then(|| table.clock.take_record(interval))?
     }
+}
+
+/// Returns the notes of the files in a trash's folder, and takes them out of `notes`.
+async fn kept_in(
+    folder: &Dir,
+    notes: &mut BTreeMap<SegmentVersion, TrashNote>,
+) -> Result<Vec<TrashNote>, DiskError> {
+    let mut kept = Vec::new();
+    for name in folder.list().await.map_err(failed(Doing::List, TRASH_FOLDER))? {
+        let version = std::str::from_utf8(&name.bytes).ok().and_then(SegmentVersion::parse);
+        let Some(version) = version.filter(|_| !name.is_dir && !name.is_special) else { continue };
+        kept.push(match notes.remove(&version) {
+            Some(note) => note,
+            None => match folder.stat_name(&version.to_string()).await {
+                Ok(stat) => TrashNote::unnamed(version, TrashCause::Deleted, stat.changed, stat.bytes),
+                Err(errno) if errno.is_shortage() => return Err(failed(Doing::Stat, TRASH_FOLDER)(errno)),
+                Err(_) => continue,
+            },
+        });
+    }
+    Ok(kept)
 }
 
 impl fmt::Debug for Trash {

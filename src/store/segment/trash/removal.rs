@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::base::ids::{LogIndex, Nanos, SegmentId, ShardId};
-use crate::base::limits::PAGE_ENTRIES_MAX;
+use crate::base::limits::{LOG_ROOM_INTERVAL, PAGE_ENTRIES_MAX};
 use crate::base::log_target;
 use crate::store::segment::digests::Digests;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
@@ -16,7 +16,7 @@ use crate::store::segment::inventory::Inventory;
 use crate::store::segment::inventory::record::Record;
 use crate::store::segment::path::{RelativePath, is_cut_file, is_put_file};
 use crate::store::segment::private_names::SegmentVersion;
-use crate::uring::{Core, Dir, Errno, OpenOptions, Reach, yield_now};
+use crate::uring::{Core, Dir, Errno, OpenOptions, Reach, sleep, yield_now};
 
 use super::folder::Trash;
 use super::index::{Loss, TrashState, owner_of};
@@ -93,14 +93,14 @@ impl ShardTrash {
     /// file has no segment, so its id in the trash has the log index 0, and the checksum of its path as the ordinal.
     pub async fn move_grown_to_trash(&self, path: &RelativePath, len: u64, tails: &Dir, name: &str) {
         let Some((trash, shard)) = &self.trash else { return };
-        let hashed = async {
+        let hash = async || {
             let options = OpenOptions { write: true, ..OpenOptions::default() };
             let file = tails.open(name, options).await.map_err(failed(Doing::Open, name))?;
             file.truncate(len).await.map_err(failed(Doing::Truncate, name))?;
             file.sync_segment().await.map_err(failed(Doing::SyncData, name))?;
             self.digests.tree(&(file, false), name, len).await
         };
-        let hashed = Box::pin(hashed).await;
+        let hashed = Box::pin(after_shortage(hash)).await;
         let now = Core::current().wall();
         match hashed {
             Ok(tree) => {
@@ -108,7 +108,7 @@ impl ShardTrash {
                 let version = SegmentVersion { id, root: tree.root };
                 let note = TrashNote::unnamed(version, TrashCause::GivenUp, now, len);
                 self.expect_in_trash(TrashNote { path: path.as_str().into(), ..note });
-                self.move_to_trash(version, tails, name).await;
+                self.move_after_shortage(version, tails, name).await;
             }
             // An earlier attempt has moved the copy.
             Err(error) if error.errno == Errno::NOT_FOUND => {}
@@ -173,24 +173,34 @@ impl ShardTrash {
         let version = self.inventory.table().at_path(path).map(|(record, _)| record.version());
         if let Some(version) = version.filter(|old| self.is_expected(*old) && !self.inventory.is_pinned(old))
         {
-            self.move_to_trash(version, from, name).await;
+            self.move_after_shortage(version, from, name).await;
         }
+    }
+
+    /// Moves a file to the trash that no later attempt would find, and waits out a shortage for that.
+    async fn move_after_shortage(&self, version: SegmentVersion, from: &Dir, name: &str) {
+        let _only_a_shortage_fails =
+            Box::pin(after_shortage(async || self.move_to_trash(version, from, name).await)).await;
     }
 
     /// Moves a file to the trash, if there is one. The caller removes the name afterwards in any case: a rename between
     /// two names of one file does nothing.
+    ///
+    /// # Errors
+    /// The process lacks descriptors or memory. The caller keeps the file then, and tries again later.
     pub(in crate::store::segment) async fn move_to_trash(
         &self,
         version: SegmentVersion,
         from: &Dir,
         name: &str,
-    ) {
+    ) -> Result<(), DiskError> {
         if let Some((trash, shard)) = &self.trash
             && !self.untrashed.borrow().contains(&version.id)
         {
             // Boxed, to keep the futures of all callers small.
-            Box::pin(keep(trash, *shard, version, from, name)).await;
+            Box::pin(keep(trash, *shard, version, from, name)).await?;
         }
+        Ok(())
     }
 
     /// Moves the file that has had a path to the trash, unless it is a part of a cut that the trash does not expect.
@@ -200,10 +210,11 @@ impl ShardTrash {
         path: &RelativePath,
         from: &Dir,
         name: &str,
-    ) {
+    ) -> Result<(), DiskError> {
         if !is_cut_file(path.as_str()) || self.is_expected(version) {
-            self.move_to_trash(version, from, name).await;
+            self.move_to_trash(version, from, name).await?;
         }
+        Ok(())
     }
 
     /// Notes that no more files of a segment come to the trash. `was_open` tells that the store had only an open file.
@@ -255,15 +266,32 @@ impl ShardTrash {
     }
 }
 
-async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, from: &Dir, name: &str) {
+/// Repeats a step for as long as it lacks descriptors or memory.
+async fn after_shortage<T>(step: impl AsyncFn() -> Result<T, DiskError>) -> Result<T, DiskError> {
+    loop {
+        match step().await {
+            Err(error) if error.errno.is_shortage() => sleep(LOG_ROOM_INTERVAL).await,
+            done => return done,
+        }
+    }
+}
+
+async fn keep(
+    trash: &Trash,
+    shard: ShardId,
+    version: SegmentVersion,
+    from: &Dir,
+    name: &str,
+) -> Result<(), DiskError> {
     let found = from.stat_name(name).await;
     let note = {
         let (mut table, now) = trash.index().lock_now();
         let known = table.item(shard, version).map(|(note, _)| note.clone());
         let bytes = match (found, &known) {
-            (Err(Errno::NOT_FOUND), _) => return,
+            (Err(Errno::NOT_FOUND), _) => return Ok(()),
+            (Err(errno), _) if errno.is_shortage() => return Err(failed(Doing::Stat, name)(errno)),
             // An engine has written to the file, which is another version by now.
-            (Ok(stat), Some(note)) if stat.bytes != note.bytes => return,
+            (Ok(stat), Some(note)) if stat.bytes != note.bytes => return Ok(()),
             (_, Some(note)) => note.bytes,
             (found, None) => found.map_or(0, |stat| stat.bytes),
         };
@@ -273,9 +301,11 @@ async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, from: &Dir
             note
         });
         if table.keep_of(&owner_of(shard, &note)) == Nanos(0) {
-            return table.drop_file(shard, version);
+            table.drop_file(shard, version);
+            return Ok(());
         } else if !table.fits(shard, &note) {
-            return table.lose(shard, version, Loss::Limit, now);
+            table.lose(shard, version, Loss::Limit, now);
+            return Ok(());
         }
         note
     };
@@ -291,7 +321,9 @@ async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, from: &Dir
         }
         // The file has come by another of its names.
         (Err(_), Some((_, TrashState::Kept))) => {}
+        (Err(error), _) if error.errno.is_shortage() => return Err(error),
         (Err(error), _) if error.is_disk_full() => table.lose(shard, version, Loss::Space, now),
         (Err(error), _) => table.lose(shard, version, Loss::Failure(error.to_string()), now),
     }
+    Ok(())
 }

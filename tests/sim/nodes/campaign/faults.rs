@@ -15,7 +15,7 @@ use crate::nodes::{millis, secs};
 use crate::simulator::{Chance, Crash, Fault, How, OpKind, Rule, SimOptions, Wall};
 
 use super::events::Aim;
-use super::plan::Item;
+use super::plan::{FAULTS, Item};
 use super::run::{FOREVER, Run};
 
 /// Parts of paths that select a node's files by their purpose.
@@ -77,6 +77,10 @@ impl Run {
 
     pub fn strike(&mut self, item: Item, aim: Aim, length: Nanos) {
         let Aim { node, other, .. } = aim;
+        if self.plan.has(Item::Shortage) && FAULTS.contains(&item) {
+            let short = [node, other][self.choose(2) as usize];
+            self.run_short(short, length);
+        }
         let effect = match (item, self.choose(4)) {
             (Item::PowerCut, 0) => {
                 return self.cluster.nodes().into_iter().for_each(|one| self.stop(item, one, length));
@@ -107,6 +111,17 @@ impl Run {
         };
         self.span(item, node, length, effect);
         self.set_network();
+    }
+
+    /// Lets a node lack descriptors or memory. No flush fails, because that stops a log on purpose.
+    fn run_short(&mut self, node: NodeId, length: Nanos) {
+        let rule = match self.choose(3) {
+            0 => Rule::new(Fault::Fail(Errno::NO_MEMORY)).on(OpKind::Read).on(OpKind::Write).on(OpKind::Map),
+            _ => Rule::new(Fault::Fail(Errno::TOO_MANY_FILES)).on(OpKind::OpenRoot).on(OpKind::List),
+        };
+        let rule = rule.on(OpKind::Open).skip(self.choose(8)).times(u64::MAX);
+        let effect = Effect::Rule(self.cluster.sim.fault(node, rule));
+        self.span(Item::Shortage, node, length, effect);
     }
 
     fn network(&mut self, item: Item, Aim { node, other, .. }: Aim, way: u64) -> Effect {

@@ -48,7 +48,9 @@ items! {
         /// Such clients send parts through several nodes, and join them.
         Uploads,
         /// Events strike amid large puts, whose node may stay paused while its clients go elsewhere.
-        Ambush;
+        Ambush,
+        /// During each fault, a node lacks descriptors or memory.
+        Shortage;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -168,6 +170,7 @@ impl Plan {
         items.extend((Rng::new(seed ^ 0x0b1e).below(3) == 0).then_some(Item::Objects));
         items.extend((Rng::new(seed ^ 0x5704).below(6) == 0).then_some(Item::Store));
         items.extend((Rng::new(seed ^ 0xb0c7).below(5) == 0).then_some(Item::Buckets));
+        items.extend((Rng::new(seed ^ 0x5407).below(5) == 0).then_some(Item::Shortage));
         let mut own = Rng::new(seed ^ 0xd4af);
         items.extend(
             OF_OBJECTS.into_iter().filter_map(|(item, percent)| (own.below(100) < percent).then_some(item)),
