@@ -132,6 +132,7 @@ impl<H: Host> Keeper<H> {
 
     /// Looks, and opens the new logs. A file that is copied for a wait may grow as a log does.
     fn look_for_cut(&mut self, tenure: &Tenure) -> Result<BTreeMap<String, Seen>, Trouble> {
+        self.doubt_unclosed();
         let mut changes = self.look()?;
         self.open_listed_logs();
         for (path, seen) in changes.iter_mut().filter(|(path, _)| tenure.copied.contains(*path)) {
@@ -286,6 +287,8 @@ impl<H: Host> Keeper<H> {
                 }
             }
         }
+        self.note_writers(path, file, lineage != id)?;
+        let disk = self.host.disk();
         if piece.bytes > 0 {
             let name = piece.captured_path(path);
             let may_link = !is_appended

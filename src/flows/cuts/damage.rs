@@ -1,6 +1,7 @@
-//! Finds files with other bytes than their cut, although their size and time are the same, and repairs them.
+//! Finds files with other bytes than their cut, although their size and time are the same.
 //!
-//! Nothing has shown a write to such a file (`writes`), so its bytes go to the quarantine and into no cut.
+//! Nothing has shown a write to such a file (`writes`), so its bytes go into no cut. A writer's file with a new inode
+//! may be a user's work, and stays. Any other one is repaired, and its bytes go to the quarantine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -39,19 +40,21 @@ impl<H: Host> Keeper<H> {
 
     /// Compares the doubtful files with the last cut, as after a move to another disk.
     pub(super) async fn judge_doubtful(&mut self) -> Result<(), Trouble> {
-        let Some(head) = self.tree.head else { return Ok(()) };
+        if self.tree.head.is_none() {
+            return Ok(());
+        }
         let is_known =
             |(path, entry): (&String, &Entry)| !entry.pieces().is_empty() && self.has_file(path, entry);
-        self.may_be_moved = self.may_be_moved && !self.tree.entries.iter().any(is_known);
+        let has_dispute = !self.listing.disputed.is_empty();
+        self.may_be_moved = self.may_be_moved && (has_dispute || !self.tree.entries.iter().any(is_known));
         let mut paths = Vec::from_iter(self.differing.iter().filter(|path| self.is_doubtful(path)).cloned());
         // The first file that is found to be sound ends the doubt about the markers, so they come first.
         paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
         for path in paths {
-            // The repair of another file has looked again.
-            let Some(stat) = self.listing.entries.get(&path).filter(|_| self.is_doubtful(&path)).cloned()
-            else {
-                continue;
-            };
+            if self.listing.disputed.contains(&path) {
+                return Err(self.dispute(&path));
+            }
+            let stat = self.listing.entries[&path].clone();
             let entry = self.tree.entries[&path].clone();
             let is_equal = self.is_part_of(&path, &entry).await.map_err(|trouble| {
                 Trouble::at(&path, format!("it cannot be compared with the last cut: {trouble}"), UNCOMPARED)
@@ -62,7 +65,7 @@ impl<H: Host> Keeper<H> {
                 self.memory.note(&path, &stat, entry.lineage().map(|lineage| Known { lineage, is_linked }));
                 self.compare(path);
             } else {
-                self.repair(head, path, entry, stat, true).await?;
+                return Err(self.dispute(&path));
             }
         }
         self.may_be_moved = false;
@@ -85,7 +88,9 @@ impl<H: Host> Keeper<H> {
         let mut suspects = Vec::new();
         let mut inodes = BTreeSet::new();
         self.host.disk().keep_folders(true);
-        for (path, entry) in self.tree.entries.iter().filter(|(path, _)| !self.differing.contains(*path)) {
+        let is_settled =
+            |path: &String| !self.differing.contains(path) && !self.listing.touched.contains_key(path);
+        for (path, entry) in self.tree.entries.iter().filter(|(path, _)| is_settled(path)) {
             let (Some(stat), Some(piece)) = (self.listing.entries.get(path), entry.pieces().first()) else {
                 continue;
             };
@@ -115,7 +120,7 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Gives a file the content of its entry, unless it changes meanwhile. A sound file is replaced by a copy.
-    pub(super) async fn repair(
+    async fn repair(
         &mut self,
         head: Head,
         path: String,

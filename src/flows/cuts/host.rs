@@ -53,6 +53,17 @@ pub struct Stat {
     pub mode: u32,
 }
 
+/// Processes that have a file open or mapped for writing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Writers {
+    /// There is none.
+    None,
+    /// There is at least one.
+    Some,
+    /// The kernel does not tell.
+    Unknown,
+}
+
 /// Error of a call, after the path that it is about.
 pub(super) type PathError<'a> = (&'a str, io::Error);
 
@@ -74,6 +85,14 @@ pub trait Disk {
     /// Returns the number of names that an open file has.
     fn name_count(&mut self, _file: &Self::File) -> io::Result<u64> {
         Ok(1)
+    }
+    /// Returns whether an open file has writers.
+    fn writers(&mut self, _file: &Self::File) -> Writers {
+        Writers::None
+    }
+    /// Flushes the mapped pages of a file. Returns whether the next write through a mapping changes the file's time.
+    fn flush_mappings(&mut self, _file: &Self::File) -> io::Result<bool> {
+        Ok(true)
     }
     /// Returns the names in a folder.
     fn list(&mut self, at: At<'_>) -> io::Result<Vec<Vec<u8>>>;
@@ -155,6 +174,8 @@ pub struct Changes {
     pub written: BTreeSet<String>,
     /// Files that were created or renamed. Only a watcher needs these.
     pub arrived: BTreeSet<String>,
+    /// Files that a writer has closed. Only a keeper needs these.
+    pub closed: BTreeSet<String>,
 }
 
 /// Directory with its notifications.

@@ -16,10 +16,12 @@ use super::kept::KeptCuts;
 use super::listing::{Listing, Seen};
 use super::logs::EndedLogs;
 use super::memory::{Memory, Position, Watched};
+use super::rocksdb::Options;
 use super::rules::{Patterns, Rules};
 use super::stage::Staged;
 use super::tree::Tree;
 use super::trouble::{COMMIT, FROM_BACKUP, Trouble, on, on_memory};
+use super::unclosed::Unclosed;
 use crate::base::ids::Nanos;
 use crate::base::limits::{GENERATION_INDEX_LEAP, PROPOSE_TIMEOUT};
 use crate::base::problems::{Problem, ProblemKind, ProblemReporter};
@@ -59,6 +61,8 @@ const UNMARKED_BYTES_MIN: u64 = 1 << 20;
 pub struct Section {
     /// Patterns of the engine's files.
     pub rules: Rules,
+    /// Patterns of `exclude` that do not hold for the last cut, after the engine's end.
+    pub in_last_cut: Vec<String>,
     /// Whether the last cut before a large loss is kept. Below that level, a mass deletion waits for an operator.
     pub holds_deletions: bool,
     /// Time for which such a cut is kept.
@@ -82,12 +86,16 @@ pub(super) struct Keeper<H: Host> {
     pub(super) control: CutControl,
     /// Patterns of the section, and whether it holds deletions.
     pub(super) section: Option<(Patterns, bool)>,
+    /// Patterns of `exclude` that do not hold for the last cut.
+    pub(super) in_last_cut: Vec<String>,
     /// Rules of the listing: those of the section for an engine on this node, and otherwise those of the cut.
     pub(super) rules: Rc<Rules>,
     pub(super) listing: Listing,
     pub(super) tree: Tree,
     pub(super) memory: Memory,
     pub(super) watched: Watched,
+    pub(super) unclosed: Unclosed,
+    pub(super) options: Options,
     /// Paths at which the listing and the tree differ.
     pub(super) differing: BTreeSet<String>,
     /// Paths of earlier cuts, with the times of their removal.
@@ -201,6 +209,7 @@ impl<H: Host> Keeper<H> {
             starting: section.as_ref().map(|_| control.shard.delay_hand_over()),
             control,
             section: section.as_ref().map(|one| (one.rules.patterns().clone(), one.holds_deletions)),
+            in_last_cut: section.as_ref().map(|one| one.in_last_cut.clone()).unwrap_or_default(),
             keeps_for: section.as_ref().map_or(Nanos(0), |one| one.keeps_for),
             rules: Rc::new(
                 section.map_or_else(|| Rules::new(Patterns::default()).expect("no pattern"), |one| one.rules),
@@ -209,6 +218,8 @@ impl<H: Host> Keeper<H> {
             tree: Tree::default(),
             memory: Memory::default(),
             watched: Watched::default(),
+            unclosed: Unclosed::default(),
+            options: Options::default(),
             differing: BTreeSet::new(),
             leaving: BTreeMap::new(),
             has_level: false,
@@ -470,6 +481,7 @@ impl<H: Host> Keeper<H> {
     pub(super) fn begin_anew(&mut self) {
         (self.listing, self.differing) = (Listing::default(), self.tree.entries.keys().cloned().collect());
         self.leaving.clear();
+        self.options = Options::default();
     }
 
     /// Works on many files as one pass (`Disk::keep_folders`). The work must not look.
@@ -505,6 +517,10 @@ impl<H: Host> Keeper<H> {
         self.note_look(began);
         for (path, seen) in &changes {
             self.note_change(path, *seen);
+            self.options.note_change(path);
+        }
+        if self.section.is_some() {
+            self.read_options();
         }
         Ok(changes)
     }
@@ -594,7 +610,7 @@ impl<H: Host> Keeper<H> {
         }
         self.requests.extend(new);
         if has_wait {
-            self.doubt_commits();
+            self.survey();
         }
     }
 

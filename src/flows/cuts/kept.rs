@@ -67,7 +67,10 @@ pub(super) fn is_lost(rules: &Rules, path: &str, before: &Entry, now: Option<&En
             && !rules.is_appended(path)
             && (rules.class(path) == Class::Data || rules.series(path).is_some())
     };
-    before.lineage().is_some() && now.filter(|now| now.lineage().is_some()).is_none_or(is_other)
+    // The files of a last cut leave the next one, and stay in the directory.
+    before.lineage().is_some()
+        && !rules.filter().excludes(path)
+        && now.filter(|now| now.lineage().is_some()).is_none_or(is_other)
 }
 
 impl Kept {

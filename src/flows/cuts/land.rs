@@ -72,6 +72,9 @@ impl<H: Host> Keeper<H> {
         self.follow(&self.tree.patterns.clone())?;
         self.look()?;
         if !has_lease {
+            if self.memory.position.writer.is_some() && self.is_asked(CutRequest::Wait) {
+                Box::pin(self.find_unreported(true, false)).await?;
+            }
             Box::pin(self.judge_touched()).await?;
         }
         let is_commit = |path: &String| {

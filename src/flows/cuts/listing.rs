@@ -15,7 +15,7 @@ use crate::store::segment::is_inside_link;
 /// Reason for an entry whose content is unknown.
 pub(super) const UNREADABLE: &str = "the node's user cannot read it";
 /// Reason for an entry without content.
-pub(super) const SPECIAL: &str = "it is neither a file, a folder nor a link";
+const SPECIAL: &str = "it is neither a file, a folder nor a link";
 /// Most deleted logs that are noted.
 const GONE_LOGS_MAX: usize = 1024;
 
@@ -47,6 +47,10 @@ pub struct Listing {
     pub(super) watched_until: Option<i128>,
     /// Files that may have been written to, although no look has seen that, with the time of the inode's change.
     pub(super) touched: BTreeMap<String, i128>,
+    /// Files with the size and the time of their cut, and with other bytes that no notification explains.
+    pub(super) disputed: BTreeSet<String>,
+    /// Files that a writer has closed, while this node may have an engine.
+    pub(super) closed: BTreeSet<String>,
     /// Appended files with a reported write. The keeper finds out whether that was an append.
     pub(super) reported: BTreeSet<String>,
     /// Logs that have gone, also unseen ones. `None` after a look without notifications, which misses those.
@@ -82,6 +86,11 @@ impl Listing {
         self.skipped.iter().map(|(path, why)| (path.as_str(), shown(path), *why))
     }
 
+    /// Returns the skipped entries that have content, each with the reason. A socket has none.
+    pub fn lacking(&self) -> impl Iterator<Item = (&String, &&'static str)> {
+        self.skipped.iter().filter(|(_, why)| **why != SPECIAL)
+    }
+
     /// Returns whether an entry could not be read. That may end without a notification.
     #[must_use]
     pub fn has_unreadable(&self) -> bool {
@@ -96,7 +105,11 @@ impl Listing {
     ) -> Result<BTreeMap<String, Seen>, Trouble> {
         let mut changes = host.take_changes(rules.filter());
         changes.paths.append(&mut self.doubted);
+        if self.watched_until.is_some() {
+            self.closed.append(&mut changes.closed);
+        }
         for path in &changes.written {
+            self.disputed.remove(path);
             let is_file = self.entries.get(path).is_some_and(|stat| stat.kind == Kind::File);
             if is_file && rules.is_appended(path) {
                 self.reported.insert(path.clone());
@@ -242,6 +255,7 @@ impl Listing {
         let class = rules.class(path);
         if now.is_none() {
             self.written.remove(path);
+            self.closed.remove(path);
             self.gone_logs.take_if(|gone| gone.len() >= GONE_LOGS_MAX);
             self.gone_logs
                 .iter_mut()
@@ -273,6 +287,7 @@ impl Listing {
             Some(_) => self.marked.insert(path.to_owned(), class),
             None => self.marked.remove(path),
         };
+        self.disputed.remove(path);
         self.see(path, seen);
         match now {
             Some(now) => self.entries.insert(path.to_owned(), now),

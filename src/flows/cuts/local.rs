@@ -17,13 +17,13 @@ use rustix::io::Errno;
 
 use super::ballast;
 use super::files::present;
-use super::host::{At, Disk, Kind, PathError, Stat, sync_one_by_one};
+use super::host::{At, Disk, Kind, PathError, Stat, Writers, sync_one_by_one};
 use super::open_folders::OpenFolders;
 use crate::base::log_target;
 use crate::node::root::layout::beside;
 use crate::store::blocking::paths::split;
 use crate::store::segment::PRIVATE_FOLDER;
-use crate::uring::{DESCRIPTORS, Inheritance, Owner, sync_together};
+use crate::uring::{DESCRIPTORS, Inheritance, Owner, flush_mappings, has_writers, sync_together};
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 /// Fewest and most paths that share a flush (kernel-notes/syncfs.md). Each takes a descriptor.
@@ -181,6 +181,14 @@ impl Disk for LocalDisk {
 
     fn name_count(&mut self, file: &File) -> io::Result<u64> {
         Ok(std::os::unix::fs::MetadataExt::nlink(&file.metadata()?))
+    }
+
+    fn writers(&mut self, file: &File) -> Writers {
+        has_writers(file).map_or(Writers::Unknown, |has| if has { Writers::Some } else { Writers::None })
+    }
+
+    fn flush_mappings(&mut self, file: &File) -> io::Result<bool> {
+        flush_mappings(file)
     }
 
     fn list(&mut self, at: At<'_>) -> io::Result<Vec<Vec<u8>>> {

@@ -6,7 +6,8 @@
 //! - `listing` follows the directory, `tree` follows the cuts, and `memory` knows which file has which content.
 //! - With the writer lease, `tenure` lets `capture` take a cut, `logs` add the ends of deleted logs, and `send` and
 //!   `commit` replicate it. `wait` confirms it, `damage` keeps rot out of it, and `torn` what a power cut has left.
-//!   `writes` tells a write from rot.
+//!   `writes` tells a write from rot, and `unclosed` finds those without a notification. `rocksdb` finds the options
+//!   that keep commits out of the cuts.
 //! - `kept` keeps the last cut before a large `loss`, and `deletions` brings it back. `hold` does that job below the
 //!   level of kept cuts. `garbage` deletes the segments of the other former cuts.
 //! - Without the lease, `stage` prepares the files of the last cut, `land` gives them their names in the right `order`,
@@ -45,6 +46,7 @@ mod open_folders;
 mod order;
 mod plan;
 mod recovery;
+mod rocksdb;
 mod rules;
 pub(crate) mod saved;
 mod send;
@@ -57,6 +59,7 @@ mod tests;
 mod torn;
 mod tree;
 mod trouble;
+mod unclosed;
 mod wait;
 mod writes;
 
@@ -64,11 +67,11 @@ pub use crate::store::segment::CUTS_FOLDER;
 pub use control::{
     About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Progress, Runner, Shown,
 };
-pub use host::{At, Changes, Disk, Host, Kind, Source, Stat};
+pub use host::{At, Changes, Disk, Host, Kind, Source, Stat, Writers};
 pub use keeper::{Section, keep};
 pub use listing::Listing;
 pub use local::LocalDisk;
 pub use loss::Loss;
 pub use mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 pub use rules::{Patterns, Rules};
-pub use saved::{StoredContent, StoredCut, has_cuts, tell_followed};
+pub use saved::{StoredContent, StoredCut, has_cuts, holds_cuts, tell_followed};

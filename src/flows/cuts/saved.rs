@@ -1,7 +1,10 @@
 //! Cuts as other parts of the node see them, without a keeper: backups, the trash, and the watcher of plain files.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::{fs, io};
 
+use super::files::present;
 use super::format::{Basis, Head, Record};
 use super::tree::Tree;
 use crate::handles::shard::Shard;
@@ -82,6 +85,17 @@ pub fn has_cuts(shard: &Shard) -> Result<bool, NoAnswer> {
         .segments
         .iter()
         .any(|one| is_head(&one.path)))
+}
+
+/// Returns whether a directory follows cuts or gives them, judging by its hidden folder.
+///
+/// # Errors
+/// That folder cannot be listed.
+pub fn holds_cuts(directory: &Path) -> io::Result<bool> {
+    let Some(entries) = present(fs::read_dir(directory.join(CUTS_FOLDER)))? else { return Ok(false) };
+    // A head is away for a moment with each cut, and a record stays.
+    let names = entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<io::Result<Vec<_>>>()?;
+    Ok(names.iter().any(|name| name.as_encoded_bytes().starts_with(b"record-")))
 }
 
 /// Tells the cluster whether a directory without a section has files of its own, if a leader has asked for that.

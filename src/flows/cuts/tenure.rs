@@ -8,10 +8,11 @@ use super::files::empty_private;
 use super::format::Id;
 use super::host::{At, Disk, Host};
 use super::keeper::{Keeper, RETRY, TICK};
-use super::listing::{UNREADABLE, shown};
+use super::listing::{Seen, UNREADABLE, shown};
 use super::logs::EndedLogs;
 use super::rules::Class;
 use super::trouble::{CLUSTER, COMMIT, EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
+use super::unclosed::Unclosed;
 use crate::base::broken::{self, Broken};
 use crate::base::ids::Nanos;
 use crate::base::log_target;
@@ -59,6 +60,8 @@ pub(super) struct Tenure {
     pub(super) was_bare: bool,
     /// Whether an operator accepts the directory as it is.
     pub(super) is_confirmed: bool,
+    /// Whether the cuts have the files that only an ended engine gives, such as a log that it would replay.
+    has_rest: bool,
 }
 
 /// Batch of registrations on its way to a majority.
@@ -151,7 +154,9 @@ impl<H: Host> Keeper<H> {
             vanished: 0,
             was_bare: false,
             is_confirmed: false,
+            has_rest: false,
         };
+        self.unclosed = Unclosed::default();
         self.take_logs_over()?;
         self.take_stock(&mut tenure).await?;
         if self.shard.writer() != Some(epoch) || self.last_head().await? != self.tree.head {
@@ -222,13 +227,10 @@ impl<H: Host> Keeper<H> {
         if self.has_losses {
             self.take_stock(tenure).await?;
         }
-        if let Some(patterns) = self.section_patterns().filter(|patterns| patterns != self.rules.patterns()) {
-            self.follow(&patterns)?;
-            tenure.captured.clear();
-        }
         self.take_requests();
+        self.choose_patterns(tenure, is_stopped)?;
         if is_last {
-            self.doubt_commits();
+            self.survey();
         }
         let decided = match Box::pin(self.decide(tenure)).await {
             Ok(decided) => decided,
@@ -249,7 +251,7 @@ impl<H: Host> Keeper<H> {
         };
         if is_last
             && tenure.hand_over.is_asked()
-            && (is_whole || self.is_bare() || (self.listing.is_whole && self.listing.markers == 0))
+            && (is_whole || self.is_bare() || (self.listing.is_whole && !self.has_state(tenure)))
         {
             self.released = Some(tenure.epoch);
             return Err(Trouble::Outdated);
@@ -260,12 +262,37 @@ impl<H: Host> Keeper<H> {
         cut.and(self.collect(tenure).await)
     }
 
+    /// Follows the patterns of the section. They exclude less once the engine has ended for a hand-over or a stop.
+    fn choose_patterns(&mut self, tenure: &mut Tenure, is_stopped: bool) -> Result<(), Trouble> {
+        let Some(mut patterns) = self.section_patterns() else { return Ok(()) };
+        let is_leaving = is_stopped || self.control.lock().is_withdrawn;
+        tenure.has_rest = is_leaving && !self.in_last_cut.is_empty() && !self.host.has_engine();
+        if tenure.has_rest {
+            patterns.exclude.retain(|pattern| !self.in_last_cut.contains(pattern));
+        }
+        if patterns != *self.rules.patterns() {
+            self.follow(&patterns)?;
+            tenure.captured.clear();
+        }
+        Ok(())
+    }
+
+    /// Returns whether an engine could go on from the directory.
+    fn has_state(&self, tenure: &Tenure) -> bool {
+        self.listing.markers > 0 || tenure.has_rest
+    }
+
     /// Makes a cut if one is due. Returns what the last cut lacks of the directory.
     async fn cut(&mut self, tenure: &mut Tenure, is_asked: bool) -> Result<Option<String>, Trouble> {
         let changes = self.look()?;
         self.forget_captured(tenure, changes, false)?;
         self.trust_logs();
         self.open_listed_logs();
+        let unread = tenure.captured.keys().filter(|path| self.unclosed.needs_reading(path));
+        let unread = unread.map(|path| (path.clone(), Seen::Grown)).collect();
+        self.forget_captured(tenure, unread, false)?;
+        let is_committed = self.differing.iter().any(|path| self.listing.marked.contains_key(path));
+        Box::pin(self.find_unreported(is_asked, is_committed)).await?;
         Box::pin(self.judge_touched()).await?;
         if !tenure.is_confirmed {
             Box::pin(self.judge_doubtful()).await?;
@@ -373,7 +400,7 @@ impl<H: Host> Keeper<H> {
             tenure.was_bare = true;
             return Err(Trouble::new("it has lost its markers", RESTORE));
         }
-        if self.listing.markers > 0 || tenure.is_confirmed {
+        if self.has_state(tenure) || tenure.is_confirmed {
             return Ok(true);
         }
         match self.listing.entries.iter().find(|(_, stat)| !stat.is_folder()) {
@@ -384,10 +411,11 @@ impl<H: Host> Keeper<H> {
 
     fn report_left_out(&self, tenure: &Tenure) {
         let unreadable = tenure.unreadable.iter().map(|path| (path, &UNREADABLE));
-        let skipped = self.listing.skipped.iter().chain(unreadable).map(|(path, why)| {
-            Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE)
-                .at_path(shown(path))
-        });
+        let skipped =
+            self.listing.skipped.iter().chain(unreadable).chain(self.options.refused()).map(|(path, why)| {
+                Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE)
+                    .at_path(shown(path))
+            });
         let held = self.tree.held.keys().next().map(|first| {
             let count = self.tree.held.len();
             let message = format!(

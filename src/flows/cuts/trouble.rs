@@ -19,6 +19,9 @@ pub(super) const IN_PLACE: &str = "let the engine write it under an excluded nam
 /// Remedy for a file that a power cut seems to have torn.
 pub(super) const TORN: &str = "remove the file and the markers that name it, or stop this node, so that another one \
     goes on from the last cut; if the file is whole, `touch` it";
+/// Remedy for a file that either a program or the disk has changed.
+pub(super) const DECIDE: &str = "if the present bytes are right, touch the file; if not, stop the engine and copy the \
+    file from a replica";
 /// Remedy for a cut that cannot be read.
 pub(super) const FROM_BACKUP: &str = "restore the shard from a backup";
 /// Remedy for a call that the shard does not answer.
@@ -47,7 +50,11 @@ impl Trouble {
 
     /// Returns the problem for a node that makes cuts, or for one that lands them.
     pub(super) fn problem(&self, is_writer: bool) -> Option<Problem> {
-        let Self::Failed { remedy, .. } = self else { return None };
+        let Self::Failed { remedy, path, .. } = self else { return None };
+        if let Some(path) = path.as_ref().filter(|_| *remedy == DECIDE) {
+            let message = format!("the directory gives no cut: {self}");
+            return Some(Problem::new(ProblemKind::FileChanged, message, DECIDE).at_path(path));
+        }
         let (kind, what) = match is_writer {
             true => (ProblemKind::NotRegistered, "the directory gives no cut"),
             false => (ProblemKind::CutNotLanded, "the directory does not follow the cuts"),

@@ -8,30 +8,16 @@ use super::control::CutRequest;
 use super::format::Entry;
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
-use super::listing::{SPECIAL, UNREADABLE};
-use super::rules::Class;
+use super::listing::UNREADABLE;
 use super::tenure::Tenure;
 use super::trouble::Trouble;
 
-/// Number of the latest markers that a wait looks at. An archive has many more, which never change.
-const DOUBTED_MAX: usize = 1000;
 /// Number of the latest markers and logs whose content a wait compares with the cut, if they are small.
 const COMPARED_MAX: usize = 4;
 /// Most pieces of such a file.
 const COMPARED_PIECES_MAX: usize = 16;
 
 impl<H: Host> Keeper<H> {
-    /// Lets the next look visit the markers, the logs and the named files. No notification tells of a write through a
-    /// mapping, or through a name in another folder.
-    pub(super) fn doubt_commits(&mut self) {
-        let named = self.requests.iter().flat_map(|one| &one.about.paths);
-        let logs =
-            self.listing.marked.iter().filter(|(_, class)| **class == Class::Log).map(|(path, _)| path);
-        let paths =
-            Vec::from_iter(self.latest_marked(DOUBTED_MAX).into_iter().chain(logs).chain(named).cloned());
-        self.listing.doubted.extend(paths);
-    }
-
     /// Returns this number of the markers and logs, those that were written last.
     fn latest_marked(&self, count: usize) -> Vec<&String> {
         let mut all = Vec::from_iter(
@@ -74,9 +60,12 @@ impl<H: Host> Keeper<H> {
         Ok(owed.into_iter().next().map(|(path, _)| path))
     }
 
-    /// Returns the first entry that no pattern excludes and no cut can have, with the reason. A socket has no content.
+    /// Returns the first entry that no pattern excludes and no cut can have, or the options that keep commits out.
     pub(super) fn first_left_out(&self, unreadable: &BTreeSet<String>) -> Option<String> {
-        let skipped = self.listing.skipped.iter().filter(|(_, why)| **why != SPECIAL);
+        if let Some((path, why)) = self.options.refused().next() {
+            return Some(format!("{path:?}: {why}"));
+        }
+        let skipped = self.listing.lacking();
         let (path, why) = unreadable.iter().map(|path| (path, &UNREADABLE)).chain(skipped).next()?;
         Some(format!("the cut lacks {path:?}: {why}"))
     }

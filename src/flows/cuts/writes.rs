@@ -2,7 +2,7 @@
 //!
 //! Only a notification shows such a write. For the times without notifications, the time of the inode's last change
 //! shows a *touched* file, which is compared with the digests of its cut. A link or a `chown` touches a rotten file
-//! too, so other bytes that nothing has reported go to the quarantine (`damage`).
+//! too, so other bytes that nothing has reported are *disputed*: they stay, and an operator decides.
 
 use std::io;
 
@@ -13,22 +13,18 @@ use super::keeper::Keeper;
 use super::listing::Seen;
 use super::memory::{WATCHED, replace};
 use super::rules::Class;
-use super::trouble::{Trouble, on};
+use super::trouble::{DECIDE, Trouble, on};
 use crate::base::log_target;
 use crate::shard::types::lookup::SegmentFilter;
 use crate::store::blocking::digests::RootHasher;
 
 /// Nanoseconds by which the clock of a file system may lag. It advances with the kernel's tick.
-const CLOCK_LAG: i128 = 20_000_000;
+pub(super) const CLOCK_LAG: i128 = 20_000_000;
 /// Nanoseconds between two records of the time: while cuts come, and otherwise. A cut links its files, which touches
 /// them, so a start reads those again that have come since the record.
 const RECORD_BUSY: u128 = 10_000_000_000;
 const RECORD_IDLE: u128 = 600_000_000_000;
 const UNREPORTED: &str = "it has the size and the time of the last cut, and other bytes";
-const SET_BACK: &str = "start the nodes that are down; the file then gets the bytes of the cut; if the present ones \
-                        are right, touch the file";
-const COPY_BACK: &str = "if the present bytes are right, touch the file; if not, stop the engine and copy the file \
-                         from a replica";
 
 impl<H: Host> Keeper<H> {
     /// Notes a whole look that has begun at this time.
@@ -78,8 +74,7 @@ impl<H: Host> Keeper<H> {
         for (path, changed) in self.listing.touched.clone() {
             // A time in the future is that of another clock, and would count in each walk.
             let one = if changed <= now { self.judge(&path).await } else { Ok(()) };
-            // A repair looks again.
-            if one.is_ok() && self.listing.touched.get(&path) == Some(&changed) {
+            if one.is_ok() {
                 self.listing.touched.remove(&path);
             }
             judged = judged.and(one);
@@ -92,10 +87,13 @@ impl<H: Host> Keeper<H> {
         judged
     }
 
-    /// Lets other bytes under the size and the time of the cut count as a write if one is reported, and else as damage.
+    /// Lets other bytes under the size and the time of the cut count as a write if one is reported, and else as doubt.
     async fn judge(&mut self, path: &str) -> Result<(), Trouble> {
         let found = self.listing.entries.get(path).cloned().zip(self.tree.entries.get(path).cloned());
-        let Some(((stat, entry), head)) = found.zip(self.tree.head) else { return Ok(()) };
+        let Some((stat, entry)) = found else { return Ok(()) };
+        if self.listing.disputed.contains(path) {
+            return Err(self.dispute(path));
+        }
         let is_reported = self.listing.reported.contains(path);
         let Some(piece) = entry.pieces().first().map(|piece| piece.path(path)) else { return Ok(()) };
         let is_linked = self.host.disk().stat(At::Directory(&piece)).is_ok_and(|it| it.inode == stat.inode);
@@ -106,29 +104,34 @@ impl<H: Host> Keeper<H> {
             return Ok(());
         }
         if is_reported {
-            tracing::info!(
-                target: log_target::CUTS,
-                shard = %self.shard.id(),
-                path,
-                "a file was written to, and has its former time"
-            );
-            self.watched.has_unflushed |= self.memory.note_overwritten(path, &stat);
-            self.listing.written.insert(path.to_owned());
-            self.appended.remove(path);
-            self.compare(path.to_owned());
+            self.note_overwritten(path, &stat);
             return Ok(());
         }
-        let waits = Trouble::at(path, UNREPORTED, SET_BACK);
-        // An engine would go on writing to the former inode. The node does not know of one without `ringway run`.
-        if self.rules.is_appended(path) {
-            return Err(Trouble::at(path, UNREPORTED, COPY_BACK));
-        }
-        let Ok(stored) = self.open_segment(&piece).await else { return Err(waits) };
-        if stored.stat.is_same_file(&stat) {
+        if is_linked && let Ok(stored) = self.open_segment(&piece).await {
             self.have_repaired(&stored);
-            return Err(waits);
         }
-        self.repair(head, path.to_owned(), Entry { mode: stat.mode, ..entry }, stat, true).await
+        Err(self.dispute(path))
+    }
+
+    /// Lets the next cut take a file that has the size and the time of the last one.
+    pub(super) fn note_overwritten(&mut self, path: &str, stat: &Stat) {
+        tracing::info!(
+            target: log_target::CUTS,
+            shard = %self.shard.id(),
+            path,
+            "a file was written to, and has its former time"
+        );
+        self.watched.has_unflushed |= self.memory.note_overwritten(path, stat);
+        self.listing.written.insert(path.to_owned());
+        self.appended.remove(path);
+        self.compare(path.to_owned());
+    }
+
+    /// Notes a file with unexplained bytes. A later marker may rely on these, so no cut comes until the file changes.
+    pub(super) fn dispute(&mut self, path: &str) -> Trouble {
+        self.listing.disputed.insert(path.to_owned());
+        self.listing.doubted.insert(path.to_owned());
+        Trouble::at(path, UNREPORTED, DECIDE)
     }
 
     /// Compares a file with the digests of its pieces, because it may share its inode with them.

@@ -1,5 +1,5 @@
-//! Flush of changes that were made through a mapping, so that the next one updates the file's times. See
-//! kernel-notes/file-times.md.
+//! Flush of changes that were made through a mapping, so that the next one updates the file's times, and the question
+//! whether a file has writers. See kernel-notes/file-times.md.
 
 use std::fs::File;
 use std::io;
@@ -18,6 +18,9 @@ const OVERLAY: u32 = 0x794c_7630;
 /// FS_IOC_FIEMAP and FIEMAP_FLAG_SYNC of linux/fs.h and linux/fiemap.h, which are not in libc.
 const FIEMAP: u32 = 0xc020_660b;
 const FIEMAP_FLAG_SYNC: u32 = 1;
+
+/// F_SETSIG of fcntl(2), which is not in libc.
+const SET_SIGNAL: libc::c_int = 10;
 
 /// Argument of FS_IOC_FIEMAP, without room for extents.
 #[repr(C)]
@@ -58,6 +61,21 @@ pub(crate) fn flush_mappings(file: &File) -> io::Result<bool> {
     }
 }
 
+/// Returns whether any process has a file open or mapped for writing, under any name. `file` is open for reading only.
+/// Returns `None` if the kernel does not tell, as for a file of another user without CAP_LEASE.
+pub(crate) fn has_writers(file: &File) -> Option<bool> {
+    let control = |command: libc::c_int, value: libc::c_int| {
+        // SAFETY: these commands take no pointers.
+        check(unsafe { libc::fcntl(file.as_raw_fd(), command, value) }).map_err(io::Error::from)
+    };
+    // A writer that comes during the lease raises a signal. SIGIO would end the process, and SIGURG does nothing.
+    control(SET_SIGNAL, libc::SIGURG).ok()?;
+    match control(libc::F_SETLEASE, libc::F_RDLCK) {
+        Ok(_) => control(libc::F_SETLEASE, libc::F_UNLCK).ok().map(|_| false),
+        Err(error) => (error.kind() == io::ErrorKind::WouldBlock).then_some(true),
+    }
+}
+
 /// Returns whether a file or directory is on a file system whose mappings sync_file_range(2) is known to flush.
 pub(crate) fn is_on_plain_disk(file: &File) -> bool {
     magic(file).is_ok_and(|magic| ON_DISK.contains(&magic))
@@ -80,6 +98,23 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn a_mapping_is_a_writer_after_its_descriptor_and_its_name_have_gone() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [path, other] = ["file", "other"].map(|name| dir.path().join(name));
+        std::fs::write(&other, [0; 4096]).and_then(|()| std::fs::hard_link(&other, &path)).expect("written");
+        let writer = File::options().read(true).write(true).open(&other).expect("it exists");
+        // SAFETY: nothing else writes to the file.
+        let mapping = unsafe { memmap2::MmapMut::map_mut(&writer) }.expect("mapped");
+        drop(writer);
+        std::fs::remove_file(other).expect("removed");
+        let file = File::open(path).expect("it exists");
+        assert_eq!(has_writers(&file), Some(true));
+        drop(mapping);
+        // The child of another test may have the mapping for a moment.
+        support::wait::until("the file has no writer", || has_writers(&file) == Some(false));
+    }
 
     #[test]
     fn a_write_through_a_mapping_changes_the_times_only_after_a_flush() {

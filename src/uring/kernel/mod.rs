@@ -43,7 +43,7 @@ pub(super) use descriptors::duplicate;
 pub(crate) use descriptors::most as open_files_max;
 pub use descriptors::raise_open_files;
 pub use error::RingError;
-pub(crate) use mapped::{flush_mappings, is_on_ext4_or_xfs, is_on_plain_disk};
+pub(crate) use mapped::{flush_mappings, has_writers, is_on_ext4_or_xfs, is_on_plain_disk};
 pub(crate) use page_cache::{drop_cached, has_true_direct_io, is_cached};
 pub use process_group::{Foreground, ProcessGroup, ignore_terminal_stops};
 pub use ring::KernelRing;

@@ -3,14 +3,13 @@
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
-
-use serde_json::Value;
+use std::time::SystemTime;
 
 use super::cuts::{SECTION, commit, cut, pinned, set_aside, until_same, with_sections};
 use super::fleet::Fleet;
 use super::mass_deletion::problems_of;
 use crate::processes::{Place, has_segment};
-use support::binary::{chmod, content, files, overwrite, write};
+use support::binary::{chmod, content, overwrite, write};
 
 const BYTES: usize = 100_000;
 
@@ -43,25 +42,23 @@ fn is_taken(fleet: &Fleet, paths: &[&str], bytes: &[u8]) {
     assert!(set_aside(fleet, 1).is_empty());
 }
 
-/// Checks that a wait ends only after these bytes have gone to the quarantine, and that no other node has got them.
+/// Checks that a file with these bytes stays, that a problem asks about it, and that no cut takes it.
 #[track_caller]
-fn is_set_back(fleet: &Fleet, paths: &[&str], bytes: &[u8]) {
-    cut(fleet, 1);
-    for path in paths {
-        assert!(has_segment(&fleet.root, 1, path, &content(0, BYTES)), "{path} is not set back");
-    }
-    until_same(fleet, 1);
-    let quarantine = files(&fleet.segments(1).with_file_name(".ringway/quarantine"));
-    for path in paths {
-        let is_kept = |(kept, found): (&String, &Vec<u8>)| {
-            kept.starts_with("cut-") && kept.ends_with(path) && found == bytes
-        };
-        assert!(quarantine.iter().any(is_kept), "the quarantine lacks {path}");
-    }
-    fleet.wait("the node names the files", |_| {
-        let told = Value::from(problems_of(&fleet.root, 1, "files_set_aside")).to_string();
-        told.contains("copy them back") && paths.iter().all(|path| told.contains(path))
+pub(super) fn is_disputed(fleet: &Fleet, path: &str, bytes: &[u8]) {
+    fleet.wait("the node answers", |fleet| fleet.status(1).is_some());
+    fleet.wait("the node asks", |_| {
+        problems_of(&fleet.root, 1, "file_changed").iter().any(|one| one["path"] == path)
     });
+    fleet.run(1, &["scrub"]);
+    assert!(!fleet.run(1, &["cuts", "wait", "--timeout", "1"]).status.success());
+    assert!(has_segment(&fleet.root, 1, path, bytes), "{path} is set back");
+    assert!(!has_segment(&fleet.root, 2, path, bytes), "{path} has spread");
+}
+
+/// Gives a file of the writer the content that a replica has, as the problem advises.
+pub(super) fn copy_back(fleet: &Fleet, path: &str) {
+    fs::write(fleet.segments(1).join(path), fs::read(fleet.segments(2).join(path)).expect("there"))
+        .expect("written");
 }
 
 /// The node saw the write with a new time. When the old time came back, so did the node's note of the old content.
@@ -90,38 +87,48 @@ fn a_reported_write_is_in_the_next_cut_although_the_old_time_comes_back() {
     is_taken(&fleet, &paths, &new);
 }
 
-/// A link or a `chown` changes the inode as a write does, so rot counted as a write and reached every node.
+/// A link or a `chown` changes the inode as a write does, so rot counted as a write and reached every node. Later,
+/// a user's write counted as rot, and the node undid it.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_other_bytes_that_an_overflow_or_a_stop_has_hidden_go_to_the_quarantine() {
+fn slow_other_bytes_that_an_overflow_or_a_stop_has_hidden_stay_until_an_operator_decides() {
     let Place { root, .. } = &Place::new();
-    let paths = ["data", "HEAD"];
     let mut fleet = with_files(root, &["data", "rotten"]);
     let ours = fleet.segments(1);
     write(&ours, "HEAD.tmp", &content(0, BYTES));
     fs::rename(ours.join("HEAD.tmp"), ours.join("HEAD")).expect("renamed");
     cut(&fleet, 1);
+    until_same(&fleet, 1);
     let length = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").expect("readable");
     fleet.while_frozen(1, || {
         let files = ["odd-a.tmp", "odd-b.tmp"].map(|name| File::create(ours.join(name)).expect("made"));
         for _ in 0..length.trim().parse::<u32>().expect("a number").div_ceil(2) {
             files.iter().for_each(|file| file.set_len(0).expect("cut"));
         }
-        paths.iter().for_each(|path| overwrite(&ours.join(path), 0, &content(1, BYTES)));
+        overwrite(&ours.join("HEAD"), 0, &content(1, BYTES));
     });
-    is_set_back(&fleet, &paths, &content(1, BYTES));
+    is_disputed(&fleet, "HEAD", &content(1, BYTES));
+    copy_back(&fleet, "HEAD");
+    is_taken(&fleet, &["HEAD"], &content(0, BYTES));
 
     fleet.kill(1);
-    paths.iter().for_each(|path| overwrite(&ours.join(path), 0, &content(2, BYTES)));
+    overwrite(&ours.join("data"), 0, &content(2, BYTES));
     fleet.start(1);
-    is_set_back(&fleet, &paths, &content(2, BYTES));
+    is_disputed(&fleet, "data", &content(2, BYTES));
+    fleet.kill(1);
+    fleet.start(1);
+    is_disputed(&fleet, "data", &content(2, BYTES));
+    File::open(ours.join("data")).and_then(|file| file.set_modified(SystemTime::now())).expect("touched");
+    is_taken(&fleet, &["data"], &content(2, BYTES));
 
     fleet.stop(1);
     overwrite(&ours.join("rotten"), 0, &content(3, BYTES));
     chmod(ours.join("rotten"), 0o751);
     fleet.start(1);
-    is_set_back(&fleet, &["rotten"], &content(3, BYTES));
+    is_disputed(&fleet, "rotten", &content(3, BYTES));
+    copy_back(&fleet, "rotten");
+    is_taken(&fleet, &["rotten"], &content(0, BYTES));
     assert_eq!(fs::metadata(ours.join("rotten")).expect("there").mode() & 0o777, 0o751);
 }
 
@@ -138,11 +145,7 @@ fn slow_a_log_with_unreported_bytes_keeps_its_inode_and_is_a_problem() {
     fleet.stop(1);
     overwrite(&log, 0, &content(1, BYTES));
     fleet.start(1);
-    fleet.wait("the node answers", |fleet| fleet.status(1).is_some());
-    fleet.wait("the node names the log, or has replaced it", |_| {
-        let told = Value::from(problems_of(root, 1, "not_registered")).to_string();
-        told.contains("copy the file from a replica") || inode() != before
-    });
+    is_disputed(&fleet, "1.wal", &content(1, BYTES));
     assert_eq!(inode(), before);
     fs::copy(fleet.segments(2).join("1.wal"), &log).expect("copied");
     is_taken(&fleet, &["1.wal"], &content(0, BYTES));

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use super::cut_writes::{copy_back, is_disputed};
 use super::cuts::{
     SECTION, commit, configure, cut, pinned, set_aside, steer, tree, until_same, with_sections,
 };
@@ -87,7 +88,6 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
     let inode = |path| fs::metadata(fleet.segments(2).join(path)).expect("there").ino();
     assert_ne!(inode("saved"), inode("work"));
 
-    let whole = tree(&ours);
     fleet.stop(1);
     for path in ["saved", "work"] {
         copy(&ours.join(path), &ours.join("new"));
@@ -95,17 +95,10 @@ fn slow_rot_stays_out_of_the_cuts_after_a_move_and_equal_files_stay_apart() {
     }
     overwrite(&ours.join("saved"), 0, b"rot");
     fleet.start(1);
+    is_disputed(&fleet, "saved", &[b"rot", &bytes[3..]].concat());
+    copy_back(&fleet, "saved");
     cut(&fleet, 1);
-    assert!(tree(&ours) == whole && has_segment(root, 2, "saved", &bytes));
-    assert!(
-        set_aside(&fleet, 1)
-            .into_iter()
-            .map(|(path, bytes)| (path, bytes[..3].to_vec()))
-            .eq([("saved".to_owned(), b"rot".to_vec())])
-    );
-    let is_named =
-        || problems_of(root, 1, "files_set_aside").iter().any(|one| one.to_string().contains("saved"));
-    fleet.wait("a problem names the file", |_| is_named());
+    assert!((1..=2).all(|node| has_segment(root, node, "saved", &bytes)) && set_aside(&fleet, 1).is_empty());
 
     // The writer's own copy of the old version is gone with this write.
     fleet.wait("node 2 has the file", |_| has_segment(root, 2, "work", &bytes));

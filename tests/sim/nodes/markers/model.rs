@@ -187,7 +187,12 @@ impl Markers {
         let shard = engine.shard(self.shard).expect("the cluster has the shard");
         let rules = Rules::new(self.history.borrow().layout.patterns()).expect("the patterns are valid");
         let (section, control) = (
-            Section { rules, holds_deletions: self.holds_deletions, keeps_for: KEPT_TIME },
+            Section {
+                rules,
+                in_last_cut: Vec::new(),
+                holds_deletions: self.holds_deletions,
+                keeps_for: KEPT_TIME,
+            },
             CutControl::new(shard.clone()),
         );
         Ok(Some(Process {

@@ -46,9 +46,12 @@ impl Registering {
             let alone = || wrong("`appended` needs `engine` or `markers`".to_owned());
             return if self.appended.is_empty() { Ok(None) } else { Err(alone()) };
         }
+        let mut in_last_cut = self.engine.as_deref().map(presets::in_last_cut).unwrap_or_default();
+        in_last_cut.retain(|pattern| !self.exclude.contains(pattern));
         let rules = Rules::new(patterns).map_err(|error| wrong(error.to_string()))?;
         Ok(Some(Section {
             rules,
+            in_last_cut,
             holds_deletions: self.hold_deletions.unwrap_or(true),
             keeps_for: KEPT_TIME_MIN,
         }))

@@ -22,6 +22,7 @@ struct Preset {
     appended: Vec<String>,
     exclude: Vec<String>,
     rewritten: Vec<String>,
+    in_last_cut: Vec<String>,
     stop: Option<Stop>,
 }
 
@@ -52,6 +53,11 @@ pub(crate) fn patterns(engine: &str) -> Option<Patterns> {
             .chain(preset.rewritten.iter().map(|one| [Patterns::REWRITTEN, one].concat()))
             .collect(),
     })
+}
+
+/// Returns the patterns of an engine's `exclude` that do not hold for the last cut.
+pub(crate) fn in_last_cut(engine: &str) -> Vec<String> {
+    PRESETS.get(engine).map(|preset| preset.in_last_cut.clone()).unwrap_or_default()
 }
 
 /// Returns whether an engine has such a file only beside its data, as it has a lock or a log of messages.
@@ -97,6 +103,7 @@ mod tests {
     fn every_preset_has_signs_markers_valid_patterns_and_a_recipe() {
         for (name, preset) in &*PRESETS {
             assert!(!preset.signs.is_empty() && !preset.markers.is_empty(), "{name}");
+            assert!(preset.in_last_cut.iter().all(|one| preset.exclude.contains(one)), "{name}");
             PathFilter::new(&preset.signs, &[]).expect(name);
             Rules::new(patterns(name).expect(name)).expect(name);
             assert!(

@@ -120,7 +120,10 @@ impl Notifications {
     pub(crate) fn receive(&mut self, filter: &PathFilter) -> bool {
         let (Some(inotify), Some(mount_table)) = (&self.inotify, &self.mount_table) else { return true };
         let changes = &mut self.changes;
-        if changes.paths.len().max(changes.written.len()).max(changes.arrived.len()) > EVENTS_MAX {
+        if [&changes.paths, &changes.written, &changes.arrived, &changes.closed]
+            .iter()
+            .any(|all| all.len() > EVENTS_MAX)
+        {
             // No listing has taken these paths for a long time.
             *changes = Changes { is_unknown: true, ..Changes::default() };
         }
@@ -166,6 +169,7 @@ impl Notifications {
                 }
                 changes.written.extend(is_written.then(|| path.clone()));
                 changes.arrived.extend((flags.intersects(ARRIVAL) && !is_written).then(|| path.clone()));
+                changes.closed.extend(flags.contains(ReadFlags::CLOSE_WRITE).then(|| path.clone()));
                 changes.paths.insert(path);
             }
         }
