@@ -13,6 +13,7 @@ use std::{fs, thread};
 
 use crate::base::config::NodeConfig;
 use crate::base::ids::{GroupId, Incarnation};
+use crate::flows::cuts::saved::holds_cuts;
 use crate::flows::pull::digest_directory::{DigestProgress, Scanner};
 use crate::flows::pull::endpoint;
 use crate::flows::pull::helper_cores::PullCores;
@@ -81,6 +82,11 @@ fn serve_boxed(
     let secrets = access.secrets_without_numbers();
     if !secrets.may_leave_loopback() && !options.listen.ip().to_canonical().is_loopback() {
         return Err(ServeError::Plain { address: options.listen });
+    }
+    // The scan reports a directory that does not exist.
+    let real = fs::canonicalize(&options.dir).unwrap_or_default();
+    if let Some(directory) = real.ancestors().find(|directory| holds_cuts(directory)) {
+        return Err(ServeError::Cuts { directory: directory.to_owned() });
     }
     // The ring is made first, so that an error does not come only after an hour of digesting.
     let core = core().map_err(|error| ServeError::Ring { why: error.to_string() })?;

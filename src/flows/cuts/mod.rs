@@ -74,4 +74,4 @@ pub use local::LocalDisk;
 pub use loss::Loss;
 pub use mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 pub use rules::{Patterns, Rules};
-pub use saved::{StoredContent, StoredCut, has_cuts, holds_cuts, tell_followed};
+pub use saved::{StoredContent, StoredCut, has_cuts, tell_followed};

@@ -1,10 +1,9 @@
 //! Cuts as other parts of the node see them, without a keeper: backups, the trash, and the watcher of plain files.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
-use std::{fs, io};
 
-use super::files::present;
 use super::format::{Basis, Head, Record};
 use super::tree::Tree;
 use crate::handles::shard::Shard;
@@ -87,15 +86,12 @@ pub fn has_cuts(shard: &Shard) -> Result<bool, NoAnswer> {
         .any(|one| is_head(&one.path)))
 }
 
-/// Returns whether a directory follows cuts or gives them, judging by its hidden folder.
-///
-/// # Errors
-/// That folder cannot be listed.
-pub fn holds_cuts(directory: &Path) -> io::Result<bool> {
-    let Some(entries) = present(fs::read_dir(directory.join(CUTS_FOLDER)))? else { return Ok(false) };
+/// Returns whether a directory follows cuts or gives them, judging by its hidden folder. That is closed to other users.
+pub(crate) fn holds_cuts(directory: &Path) -> bool {
+    let folder = directory.join(CUTS_FOLDER);
     // A head is away for a moment with each cut, and a record stays.
-    let names = entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<io::Result<Vec<_>>>()?;
-    Ok(names.iter().any(|name| name.as_encoded_bytes().starts_with(b"record-")))
+    let is_record = |entry: fs::DirEntry| entry.file_name().as_encoded_bytes().starts_with(b"record-");
+    fs::read_dir(&folder).map_or_else(|_| folder.is_dir(), |entries| entries.flatten().any(is_record))
 }
 
 /// Tells the cluster whether a directory without a section has files of its own, if a leader has asked for that.

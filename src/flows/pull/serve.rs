@@ -5,6 +5,7 @@
 //! again.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -74,6 +75,16 @@ pub enum ServeError {
     Plain {
         /// The address.
         address: SocketAddr,
+    },
+    /// The directory is an engine's, whose files change together. A pull would take them from several states.
+    #[error(
+        "{} is replicated as cuts, and a copy file by file may not open; make a backup with `ringway backup create`, \
+         and restore it to a folder",
+        directory.display()
+    )]
+    Cuts {
+        /// The shard's directory.
+        directory: PathBuf,
     },
     /// The kernel refuses an io_uring.
     #[error("{why}")]
