@@ -16,6 +16,22 @@ pub fn watch_files(shard: &Shard, former: &BTreeSet<u64>, active: &BTreeSet<u64>
     })
 }
 
+/// Tells the node which files a user may have written to. A repair leaves these under their names.
+pub fn doubt_files(shard: &Shard, paths: BTreeSet<String>) -> Reply<()> {
+    shard.ask(async move |shard| {
+        shard.replication.doubt_files(paths);
+        Ok(())
+    })
+}
+
+/// Tells a former watcher's node that an engine removes the deleted files from now on.
+pub fn leave_files_to_engine(shard: &Shard) -> Reply<()> {
+    shard.ask(async move |shard| {
+        shard.replication.leave_files_to_engine();
+        Ok(())
+    })
+}
+
 /// Tells the node that an adapter has begun, which may never commit.
 pub(crate) fn expect_adapter(shard: &Shard) -> Reply<()> {
     shard.ask(async move |shard| {

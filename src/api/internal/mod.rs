@@ -9,7 +9,9 @@ pub use crate::base::log_target::FIXED_LOG_TARGETS;
 pub use crate::base::problems::{name_config_file, remedy_of_shards, remedy_pattern};
 pub use crate::flows::pull::walk::walk_readable;
 pub use crate::flows::undelete::{restore_folders, watchers};
-pub use crate::handles::custody::{removed_files, returned_files, watch_files};
+pub use crate::handles::custody::{
+    doubt_files, leave_files_to_engine, removed_files, returned_files, watch_files,
+};
 pub use crate::handles::duties::{has_own_writer, known_bucket_shards};
 pub use crate::handles::join_token::{attachment_of, invite_with};
 pub use crate::handles::object::get_at_once;
@@ -43,7 +45,7 @@ pub use crate::store::blocking::new_file::{
 };
 pub use crate::store::blocking::outline::{Outline, Shape};
 pub use crate::store::blocking::paths::{entries_below, folders, with_folders};
-pub use crate::store::segment::{Attributes, is_cut_file};
+pub use crate::store::segment::{Attributes, FolderModes, is_cut_file};
 pub use crate::uring::{
     Foreground, ProcessGroup, ignore_terminal_stops, project_of, raise_open_files, sync_together,
     take_over_access,

@@ -58,6 +58,16 @@ impl Replication {
         }
     }
 
+    /// Sets the paths whose files a repair leaves under their names.
+    pub(crate) fn doubt_files(&self, paths: BTreeSet<String>) {
+        self.replica.store.directory.doubt_files(paths);
+    }
+
+    /// Leaves the deleted files of this node to their engine.
+    pub(crate) fn leave_files_to_engine(&self) {
+        self.replica.store.directory.leave_files_to_engine();
+    }
+
     /// Notes that an adapter has begun. Only its commits give it custody: it may be that of a standby, whose engine
     /// removes nothing.
     pub(crate) async fn expect_adapter(&self) {

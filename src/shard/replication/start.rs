@@ -10,7 +10,7 @@ use crate::net::transport::Peer;
 use crate::raft::Group;
 use crate::shard::replica::segment_want;
 use crate::state::manifest::{Entry, State};
-use crate::store::segment::{ATTRIBUTES_LABEL, Attributes, DiskError, Want as SegmentWant};
+use crate::store::segment::{ATTRIBUTES_LABEL, Attributes, DiskError, FolderModes, Want as SegmentWant};
 use crate::uring::Priority;
 
 impl Replication {
@@ -23,6 +23,10 @@ impl Replication {
         let manifest = Rc::downgrade(&group.machine());
         self.replica.store.permissions.find_attributes_by(move |id| {
             Attributes::parse(manifest.upgrade()?.borrow().entry(&id)?.label(ATTRIBUTES_LABEL)?)
+        });
+        let manifest = Rc::downgrade(&group.machine());
+        self.replica.store.permissions.find_folder_modes_by(move |id| {
+            FolderModes::parse(manifest.upgrade()?.borrow().entry(&id)?.label(FolderModes::LABEL)?)
         });
         let manifest = Rc::downgrade(&group.machine());
         self.replica.store.permissions.find_plain_objects_by(move |path| {

@@ -129,6 +129,7 @@ pub use path::{
 };
 pub use permissions::Permissions;
 pub use permissions::attributes::{ATTRIBUTES_LABEL, Attributes};
+pub use permissions::folder_modes::FolderModes;
 pub use pins::Pins;
 pub use private_files::PrivateFiles;
 #[cfg(feature = "sim")]

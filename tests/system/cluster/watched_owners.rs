@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use super::attributes::{cluster, fill, put, tree, until_like};
 use super::mass_deletion::{listed, problems_of, steer};
 use crate::processes::{
-    Place, add_config, has_segment, is_ready, reconfigure, segments, start, watcher_knows,
+    Place, add_config, has_segment, is_ready, reconfigure, run_at, segments, start, watcher_knows,
 };
 use support::binary::{chmod, content, overwrite, write};
 use support::wait::until;
@@ -16,7 +16,7 @@ const PLAIN: &str = "[register.0]\nquiet_seconds = 1\n";
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_rot_is_repaired_and_not_registered_after_a_new_mode_or_a_new_inode() {
+fn slow_rot_is_not_registered_after_a_new_mode_or_a_new_inode_and_is_repaired_on_request() {
     let Place { root, .. } = &Place::new();
     let (mut nodes, ours) = (cluster(root, &[PLAIN, "", ""]), segments(root, 1));
     let (names, bytes) = (["changed", "moved", "sound"], content(1, 200_000));
@@ -32,6 +32,15 @@ fn slow_rot_is_repaired_and_not_registered_after_a_new_mode_or_a_new_inode() {
         chmod(ours.join(name), 0o600);
     }
     nodes[0] = start(root, 1);
+    for name in &names[..2] {
+        until("a problem asks", || {
+            is_ready(root, 1) && problems_of(root, 1, "file_changed").iter().any(|one| one["path"] == *name)
+        });
+        assert!(!has_segment(root, 1, name, &bytes), "the node has decided alone");
+        until("the node restores the file", || {
+            run_at(root, 1, &["repair", name, "--restore"]).status.success()
+        });
+    }
     until("the files are repaired", || {
         assert!(names.iter().all(|name| has_segment(root, 2, name, &bytes)), "the rot has spread");
         names.iter().all(|name| has_segment(root, 1, name, &bytes))
@@ -39,9 +48,7 @@ fn slow_rot_is_repaired_and_not_registered_after_a_new_mode_or_a_new_inode() {
     until("the new mode is replicated", || {
         fs::metadata(segments(root, 2).join("sound")).is_ok_and(|it| it.mode() & 0o777 == 0o600)
     });
-    until("a problem names the file", || {
-        problems_of(root, 1, "files_set_aside").iter().any(|one| one["path"] == "moved")
-    });
+    until("the problems end", || problems_of(root, 1, "file_changed").is_empty());
 }
 
 #[cfg(feature = "all-tests")]

@@ -1,13 +1,14 @@
 //! Tests the files that are removed from a watched directory, or overwritten there, while its node is stopped.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::Path;
+use std::time::SystemTime;
 
 use super::attributes::{cluster, put};
 use super::mass_deletion::{listed, old, problems, steer, watched};
 use super::watched_changes::{named, register_elsewhere, two_watchers};
 use crate::disk::Disk;
-use crate::processes::{Place, has_segment, is_ready, reconfigure, segments, start, watcher_knows};
+use crate::processes::{Place, has_segment, is_ready, reconfigure, run_at, segments, start, watcher_knows};
 use support::binary::{Running, content, files, overwrite, write};
 use support::wait::until;
 
@@ -137,23 +138,46 @@ fn slow_a_file_of_another_watcher_is_named_if_it_was_removed_or_overwritten_whil
     until("the problem ends", || named(root) == ["overwritten"]);
 }
 
-/// After `cp -p`, the nodes had different bytes until a scrub set the file back, and no problem named it.
+/// After `cp -p` or `tar -x`, the node put the old content back, and the user's into the quarantine.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_write_under_the_old_size_and_time_is_found_at_the_start_and_kept_in_the_quarantine() {
-    let Place { root, .. } = &Place::new();
+fn slow_a_write_under_the_old_size_and_time_is_found_at_the_start_and_stays_until_an_operator_decides() {
+    let Place { root, dir, .. } = &Place::new();
     let mut nodes = watched(root, 2, "");
-    until("node 2 has the file", || has_segment(root, 2, &old(0), &content(0, 30_000)));
-    steer(root, &["delete", "--yes", &old(1)]);
+    let numbers = [0, 2];
+    let is_old = |number: u64| has_segment(root, 2, &old(number), &content(number, 30_000));
+    until("node 2 has the files", || numbers.into_iter().all(is_old));
+    steer(root, &["delete", &old(1)]);
     let other = content(9, 30_000);
-    while_stopped(root, &mut nodes, |ours| overwrite(&ours.join(old(0)), 0, &other));
-    until("a problem names the file", || {
-        problems(root, "files_set_aside").iter().any(|one| one["path"] == old(0))
+    while_stopped(root, &mut nodes, |ours| {
+        overwrite(&ours.join(old(0)), 0, &other);
+        let new = dir.path().join("new");
+        let time = fs::metadata(ours.join(old(2))).and_then(|found| found.modified()).expect("there");
+        fs::write(&new, &other).and_then(|()| File::open(&new)?.set_modified(time)).expect("written");
+        fs::rename(new, ours.join(old(2))).expect("moved");
     });
-    assert!((1..=2).all(|node| has_segment(root, node, &old(0), &content(0, 30_000))));
-    assert!(quarantine(root).contains(&other));
+    for _ in 0..2 {
+        until("problems name the files", || {
+            let asked = problems(root, "file_changed");
+            numbers.iter().all(|number| asked.iter().any(|one| one["path"] == old(*number)))
+        });
+        until("the node's own copies are sound", || run_at(root, 1, &["scrub"]).status.success());
+        assert!(
+            numbers.into_iter().all(|number| is_old(number) && has_segment(root, 1, &old(number), &other))
+        );
+        while_stopped(root, &mut nodes, |_| {});
+    }
     assert!(!listed(root).contains(&old(1)), "a path that was deleted on purpose is registered again");
+
+    steer(root, &["repair", &old(0), "--update"]);
+    File::open(segments(root, 1).join(old(2)))
+        .and_then(|file| file.set_modified(SystemTime::now()))
+        .expect("touched");
+    until("the files are replicated", || {
+        numbers.iter().all(|number| has_segment(root, 2, &old(*number), &other))
+    });
+    until("the problems end", || problems(root, "file_changed").is_empty() && named(root).is_empty());
 }
 
 /// The restore replaced the only copy of a file that the watcher had not registered yet.

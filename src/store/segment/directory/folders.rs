@@ -4,6 +4,7 @@ use crate::base::limits::{PAGE_ENTRIES_MAX, STORE_OPERATIONS_MAX};
 use crate::store::segment::disk::look::absent;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::path::{RelativePath, folders_above, parent_folder};
+use crate::store::segment::permissions::folder_modes::FolderModes;
 use crate::uring::{Core, Dir, Errno};
 
 use super::state::Directory;
@@ -150,19 +151,23 @@ impl Directory {
         }
     }
 
-    /// Opens a folder. Those that have to be made get the mode of the directory, so that its engine can use them.
+    /// Opens a folder. Those that have to be made get their `modes`, or else the mode of the directory, so that its
+    /// engine can use them.
     pub(in crate::store::segment) async fn make_folder_like_root(
         &self,
         folder: &str,
+        modes: Option<FolderModes>,
     ) -> Result<Dir, DiskError> {
         let make = async {
             let mut at = self.segments();
-            for name in folder.split('/').filter(|name| !name.is_empty()) {
+            for (depth, name) in folder.split('/').filter(|name| !name.is_empty()).enumerate() {
                 at = match at.open_dir(name).await {
                     Err(Errno::NOT_FOUND) => {
                         self.forget_durable(folder);
                         let made = at.make_dir(name).await?;
-                        made.set_mode(at.stat().await?.mode & 0o7777).await.map(|()| made)?
+                        let above = at.stat().await?.mode;
+                        let rights = modes.as_ref().map_or(above & 0o777, |modes| modes.mode_of_copy(depth));
+                        made.set_mode((above & 0o7000) | rights).await.map(|()| made)?
                     }
                     opened => opened?,
                 };

@@ -3,22 +3,27 @@
 use crate::base::ids::SegmentId;
 use crate::store::segment::disk_error::{DiskError, Doing, failed};
 use crate::store::segment::path::{RelativePath, is_cut_file};
+use crate::store::segment::permissions::folder_modes::FolderModes;
 use crate::uring::{Dir, Errno, Stat};
 
 use super::state::Directory;
 
 impl Directory {
-    /// Makes the folders of a file with attributes, so that the shard's directory and the file's own mode decide who
-    /// reads it. On a node without an engine, the folders of earlier files are opened too. The name is locked.
+    /// Makes the folders of a file with attributes. Without `modes`, the shard's directory and the file's own mode
+    /// decide who reads it, and a node without an engine opens the folders of earlier files too. The name is locked.
     pub(in crate::store::segment) async fn make_open_folders(
         &self,
         path: &RelativePath,
+        modes: Option<&FolderModes>,
     ) -> Result<(), DiskError> {
         let folder = path.folder();
         if folder.is_empty() || is_cut_file(path.as_str()) || self.leaves_folders.get() {
             return Ok(());
         }
         drop(self.folder_removal.lock(()).await);
+        if let Some(modes) = modes {
+            return self.make_with_modes(folder, modes).await.map_err(failed(Doing::Create, folder));
+        }
         let is_closed = async |dir: &Dir| {
             let is_private = |stat: Stat| stat.mode & 0o777 == 0o700 || !self.permissions.has_owner(&stat);
             Ok::<_, Errno>(!self.may_have_engine() && is_private(dir.stat().await?))
@@ -45,6 +50,32 @@ impl Directory {
             Ok(())
         };
         make.await.map_err(failed(Doing::Create, folder))
+    }
+
+    /// Makes folders with the modes of their originals. An existing folder that may be an engine's only loses rights.
+    async fn make_with_modes(&self, folder: &str, modes: &FolderModes) -> Result<(), Errno> {
+        let mut at = self.segments();
+        let set_group = at.stat().await?.mode & 0o2000;
+        for (depth, name) in folder.split('/').enumerate() {
+            let (next, is_new) = match at.open_dir(name).await {
+                Err(Errno::NOT_FOUND) => {
+                    self.forget_durable(folder);
+                    (at.make_dir(name).await?, true)
+                }
+                opened => (opened?, false),
+            };
+            let found = next.stat().await?;
+            let is_own = is_new || !self.may_have_engine();
+            let (owner, mode) = match is_own {
+                true => (self.permissions.owner(), modes.mode_of_copy(depth) | set_group),
+                false => ((None, None), found.mode & (modes.mode_of_copy(depth) | 0o7000)),
+            };
+            if found.mode & 0o7777 != mode || (is_own && !self.permissions.has_owner(&found)) {
+                self.permissions.accept_unsupported(next.set_attributes(owner, mode).await)?;
+            }
+            at = next;
+        }
+        Ok(())
     }
 
     /// Gives the file of a held segment and its folders to the owner, if the segment is an object.

@@ -24,6 +24,10 @@ pub struct Directory {
     pub(super) has_engine: Cell<bool>,
     /// Folders in which an engine has had files, each with a slash at its end.
     pub(super) engine_folders: RefCell<BTreeSet<String>>,
+    /// Paths whose files a user may have written to, whatever their metadata says.
+    doubted: RefCell<BTreeSet<String>>,
+    /// Whether an engine registers its files in a directory that this node has watched before.
+    has_new_engine: Cell<bool>,
     /// Whether the caller removes folders and sets their modes.
     pub(super) leaves_folders: Cell<bool>,
     /// Lock that is held while empty folders are removed.
@@ -47,6 +51,8 @@ impl Directory {
             names: Locks::default(),
             has_engine: Cell::default(),
             engine_folders: RefCell::default(),
+            doubted: RefCell::default(),
+            has_new_engine: Cell::default(),
             leaves_folders: Cell::default(),
             folder_removal: Locks::default(),
             durable_folders: RefCell::default(),
@@ -60,6 +66,25 @@ impl Directory {
     /// Makes the store keep empty folders, and the modes of all folders, from now on.
     pub fn leave_folders_alone(&self) {
         self.leaves_folders.set(true);
+    }
+
+    /// Sets the paths whose files a user may have written to. A repair leaves these names alone.
+    pub(crate) fn doubt_files(&self, paths: BTreeSet<String>) {
+        self.doubted.replace(paths);
+    }
+
+    pub(in crate::store::segment) fn is_doubted(&self, path: &RelativePath) -> bool {
+        self.doubted.borrow().contains(path.as_str())
+    }
+
+    /// Makes the store leave an engine's deleted files to that engine from now on.
+    pub(crate) fn leave_files_to_engine(&self) {
+        self.has_new_engine.set(true);
+    }
+
+    /// Returns whether the removal of a segment takes the file that an engine has registered.
+    pub(in crate::store::segment) fn removes_engine_files(&self) -> bool {
+        self.disk.options.removes_engine_files && !self.has_new_engine.get()
     }
 
     /// Returns whether an engine may write to the segments' folders here.

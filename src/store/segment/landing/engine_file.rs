@@ -76,7 +76,8 @@ impl Lander {
         let staging = &self.staging.folder;
         let name = version.to_string();
         let found = look_at(folder, path.name(), path.as_str()).await?;
-        if before.owner == Ownership::Engine && found == Some(before.identity) {
+        let is_unwritten = found == Some(before.identity) && !self.directory.is_doubted(path);
+        if before.owner == Ownership::Engine && is_unwritten {
             let now = Record { identity: ours, ..before.clone() };
             let why = "the content of the file was damaged, and a repair has replaced it";
             self.put_under_name(
@@ -146,7 +147,9 @@ impl Lander {
                 if found.is_none() {
                     self.custody.note_returned(record);
                 }
-                let is_changed = found.is_some_and(|found| !self.inventory.is_known(&ours.path, &found));
+                let is_doubted = self.directory.is_doubted(&ours.path);
+                let is_changed =
+                    found.is_some_and(|found| is_doubted || !self.inventory.is_known(&ours.path, &found));
                 Ok(is_changed.then(|| record.clone()))
             }
             EngineFile::Repaired(record) => Ok(Some(record.clone())),
@@ -157,7 +160,8 @@ impl Lander {
                     self.custody.note_returned(record);
                     return Ok(None);
                 }
-                Ok((found != Some(record.identity)).then(|| record.clone()))
+                let is_changed = found != Some(record.identity) || self.directory.is_doubted(&record.path);
+                Ok(is_changed.then(|| record.clone()))
             }
         }
     }

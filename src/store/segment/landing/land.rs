@@ -21,6 +21,7 @@ use crate::store::segment::inventory::table::RecordState;
 use crate::store::segment::options::Ownership;
 use crate::store::segment::permissions::Permissions;
 use crate::store::segment::permissions::attributes::Attributes;
+use crate::store::segment::permissions::folder_modes::FolderModes;
 use crate::store::segment::permissions::modes::Access;
 use crate::store::segment::private_names::SegmentVersion;
 use crate::store::segment::staging::staging_file::Staging;
@@ -206,7 +207,7 @@ impl Lander {
             let path = &flight.staging.want.path;
             if !open.contains_key(path.folder()) {
                 let make = async {
-                    self.directory.make_open_folders(path).await?;
+                    self.directory.make_open_folders(path, flight.folder_modes.as_ref()).await?;
                     self.directory.open_or_make_folder(path.folder()).await
                 };
                 open.insert(path.folder().to_owned(), Box::pin(make).await);
@@ -371,6 +372,7 @@ struct Flight {
     /// Owner of the name that the file gets.
     owner: Ownership,
     attributes: Option<Attributes>,
+    folder_modes: Option<FolderModes>,
     /// Whether the file is an object for the configured owner.
     is_for_owner: bool,
     folder: Option<Dir>,
@@ -431,6 +433,7 @@ impl Flight {
     fn new(staging: Rc<Staging>, owner: Ownership, permissions: &Permissions) -> Self {
         Self {
             attributes: permissions.attributes_of(staging.want.id),
+            folder_modes: permissions.folder_modes_of(staging.want.id),
             is_for_owner: permissions.is_for_owner(&staging.want.path),
             staging,
             owner,

@@ -63,7 +63,8 @@ impl Lander {
         if self.inventory.record(id).as_ref() != Some(&record) {
             return Ok(Named::NoFile);
         }
-        let folder = self.directory.make_folder_like_root(path.folder()).await?;
+        let modes = self.permissions.folder_modes_of(id);
+        let folder = self.directory.make_folder_like_root(path.folder(), modes).await?;
         match folder.stat_name(path.name()).await {
             Ok(found) if record.identity == found.into() => return Ok(Named::Present),
             Ok(_) => return Ok(Named::Taken),

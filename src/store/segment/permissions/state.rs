@@ -9,17 +9,19 @@ use crate::store::segment::disk::Disk;
 use crate::uring::Owner;
 
 use super::attributes::Attributes;
+use super::folder_modes::FolderModes;
 use super::modes::Modes;
 use super::readable_objects::Withheld;
 
-type Lookup = Box<dyn Fn(SegmentId) -> Option<Attributes>>;
+type Lookup<T> = Box<dyn Fn(SegmentId) -> Option<T>>;
 
 type PathTest = Box<dyn Fn(&str) -> bool>;
 
 /// Modes, times and owners of files.
 pub struct Permissions {
     pub(super) disk: Rc<Disk>,
-    pub(super) lookup: RefCell<Option<Lookup>>,
+    pub(super) lookup: RefCell<Option<Lookup<Attributes>>>,
+    pub(super) folder_modes: RefCell<Option<Lookup<FolderModes>>>,
     pub(super) is_plain_object: RefCell<Option<PathTest>>,
     pub(super) owner: Cell<Owner>,
     pub(super) withheld: Withheld,
@@ -36,6 +38,7 @@ impl Permissions {
         Self {
             disk: Rc::clone(disk),
             lookup: RefCell::default(),
+            folder_modes: RefCell::default(),
             is_plain_object: RefCell::default(),
             owner: Cell::default(),
             withheld: Withheld::default(),

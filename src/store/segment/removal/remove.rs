@@ -90,7 +90,7 @@ impl Removal {
         let is_owned =
             (self.disk.options.is_owned)(record.path.as_str()) || is_put_file(record.path.as_str());
         let removes =
-            self.disk.options.removes_engine_files || is_owned || self.disowned.borrow().contains(&id);
+            self.directory.removes_engine_files() || is_owned || self.disowned.borrow().contains(&id);
         let gone = match record.owner {
             _ if keeps_name && !is_owned => Gone::Record,
             Ownership::Engine if removes && why.is_none() => self.take_engine_file(&record).await?,

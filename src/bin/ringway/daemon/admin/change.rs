@@ -7,7 +7,7 @@ use ringway::ids::{Nanos, ShardId};
 use ringway::internal::{Attributes, RestoredFiles};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::{Empty, Refusal, declined, not_found};
+use crate::daemon::http::{Empty, Refusal, declined, not_found, unavailable};
 use crate::daemon::watch;
 
 /// Batch of changes, as the command line sends it.
@@ -113,6 +113,8 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     let shard = shard_for(engine, args.shard, args.impatient)?;
     if watch::is_watched(args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
+    } else if args.kind == "register" {
+        watch::end_former_watch(engine, &shard).map_err(unavailable)?;
     }
     let refused = |error| refusal_in(&shard, &error, &paths);
     let mut absent = Vec::new();

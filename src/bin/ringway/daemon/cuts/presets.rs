@@ -1,10 +1,9 @@
 //! Patterns of the known engines, which `presets.toml` has.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::LazyLock;
 
-use ringway::engine::{PathFilter, Shard};
+use ringway::engine::PathFilter;
 use ringway::internal::cuts::Patterns;
 use serde::Deserialize;
 
@@ -76,21 +75,17 @@ pub(super) fn stop(engine: &str) -> Option<Stop> {
     PRESETS.get(engine)?.stop
 }
 
-/// Logs the engine that a shard's directory seems to belong to.
-pub(crate) fn suggest(shard: &Shard) {
-    // The watcher reports a directory that cannot be read.
-    let entries = fs::read_dir(shard.directory()).into_iter().flatten().take(NAMES_MAX);
-    let names: Vec<_> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
-    let is_there =
-        |sign| PathFilter::new(sign, &[]).is_ok_and(|sign| names.iter().any(|name| sign.selects(name)));
-    if let Some((engine, _)) = PRESETS.iter().find(|(_, preset)| preset.signs.chunks(1).all(is_there)) {
-        tracing::warn!(
-            "{} looks like a directory of {engine}, whose replicas may not open; set `engine = \"{engine}\"` in \
-             [register.{}], as docs/engines.md describes",
-            shard.directory().display(),
-            shard.id().0
-        );
-    }
+/// Returns the engine whose signs are among the names at the top of a directory.
+pub(crate) fn recognise(names: &[&str]) -> Option<&'static str> {
+    static SIGNS: LazyLock<Vec<(&str, Vec<PathFilter>)>> = LazyLock::new(|| {
+        let filter = |sign| PathFilter::new(sign, &[]).expect("a test reads the file");
+        PRESETS
+            .iter()
+            .map(|(engine, preset)| (engine.as_str(), preset.signs.chunks(1).map(filter).collect()))
+            .collect()
+    });
+    let is_there = |sign: &PathFilter| names.iter().take(NAMES_MAX).any(|name| sign.selects(name));
+    SIGNS.iter().find(|(_, signs)| signs.iter().all(is_there)).map(|(engine, _)| *engine)
 }
 
 #[cfg(test)]

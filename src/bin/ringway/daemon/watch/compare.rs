@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use ringway::engine::{Change, ChangeError, ChangeOptions, Durability, Facts, NewSegment};
-use ringway::internal::{Attributes, is_cut_file, removed_files};
+use ringway::internal::{Attributes, FolderModes, is_cut_file, removed_files};
 
 use super::deletions::{each_segment, is_file};
 use super::plan::{Manifest, Planned, RETRY, Registered, in_order};
-use super::scan::{Modes, Scan, changed_at, facts};
+use super::scan::{Scan, changed_at, facts};
 use super::watcher::{Watcher, wall_clock};
 use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT};
 
@@ -49,7 +49,7 @@ impl Watcher {
         gone.extend(self.directory.hold().confirmed.iter().cloned());
         // A file may have come since the directory was read.
         gone.retain(|path| manifest.get(path).is_some_and(|one| one.is_own) && !is_file(&self.shard, path));
-        let mut rest = self.changes(&sealed, &scan.modes, gone, &manifest)?;
+        let mut rest = self.changes(&sealed, scan, gone, &manifest)?;
         // The next check would register all of these files again, with their attributes.
         while !rest.is_empty() && !self.has_level_risen() {
             let more = rest.split_off(rest.len().min(BATCH_MAX));
@@ -74,9 +74,11 @@ impl Watcher {
         Ok(())
     }
 
-    /// Makes the files count as changed that have another mode than at the last scan, or after a start in the manifest.
+    /// Makes the files count as changed that have, or whose folders have, another mode than at the last scan. After a
+    /// start, the manifest takes the place of that scan.
     fn follow_modes(&mut self, scan: &Scan) -> Result<(), ChangeError> {
-        if !self.scanner.has_outlines || self.modes.as_ref() == Some(&scan.modes) {
+        let is_same = self.modes.as_ref() == Some(&scan.modes) && self.folder_modes == scan.folder_modes;
+        if !self.scanner.has_outlines || is_same {
             return Ok(());
         }
         let mut manifest = Manifest::new();
@@ -88,6 +90,8 @@ impl Watcher {
         }
         let before = self.modes.replace(scan.modes.clone()).unwrap_or_default();
         self.plan.note_modes(&before, scan, &manifest);
+        self.plan.note_folder_modes(&self.folder_modes, scan, &manifest);
+        self.folder_modes.clone_from(&scan.folder_modes);
         Ok(())
     }
 
@@ -138,9 +142,18 @@ impl Watcher {
                 && (one.here || self.plan.known.contains_key(&one.path));
             let is_own = one.origin == self.node || is_taken_over;
             let root = one.root.parse().ok();
+            let folder_modes = FolderModes::among(&one.labels);
             paths.insert(
                 one.path,
-                Registered { is_own, is_taken_over, is_here: one.here, bytes: one.bytes, root, attributes },
+                Registered {
+                    is_own,
+                    is_taken_over,
+                    is_here: one.here,
+                    bytes: one.bytes,
+                    root,
+                    attributes,
+                    folder_modes,
+                },
             );
         })?;
         let is_awaited = |path: &&String| paths.get(*path).is_some_and(|one| one.is_own && !one.is_here);
@@ -156,7 +169,7 @@ impl Watcher {
     fn changes(
         &mut self,
         sealed: &[(&String, &Facts)],
-        modes: &Modes,
+        scan: &Scan,
         gone: Vec<String>,
         manifest: &Manifest,
     ) -> Result<Vec<Planned>, ChangeError> {
@@ -166,18 +179,21 @@ impl Watcher {
             self.shard.objects_among(sealed.iter().map(|(path, _)| (*path).clone()).collect()).wait()?;
         for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
             let mut file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
-            if let Some(mode) = modes.get(&facts(found)).filter(|_| self.scanner.has_outlines) {
+            if let Some(mode) = scan.modes.get(&facts(found)).filter(|_| self.scanner.has_outlines) {
                 file = file.with_attributes(*mode, found.modified);
+                file.labels.extend(
+                    scan.modes_above(&path).map(|modes| (FolderModes::LABEL.to_owned(), modes.to_string())),
+                );
             }
             let registered = manifest.get(&path);
             let is_damaged = match registered {
-                Some(one) if one.is_own => self.repair_if_damaged(&path, found, one),
+                Some(one) if one.is_own => self.note_if_unexplained(&path, found, one),
                 _ => false,
             };
             match registered {
                 Some(_) if is_damaged => {
-                    let why = "it has the registered size and time, and other bytes".to_owned();
-                    self.plan.refused.insert(path, (Instant::now(), why));
+                    // `damage` names the file.
+                    self.plan.refused.insert(path, (Instant::now(), String::new()));
                 }
                 Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
                 Some(_) => foreign.push((path, found)),
@@ -192,13 +208,11 @@ impl Watcher {
         Ok(in_order(puts, gone, sealed))
     }
 
-    /// Has a file repaired that differs from its segment, although nothing shows that an engine has changed it.
+    /// Notes a file that differs from its segment, although nothing shows that an engine has changed it.
     /// Returns whether it differs so.
-    fn repair_if_damaged(&mut self, path: &str, found: Facts, registered: &Registered) -> bool {
+    fn note_if_unexplained(&mut self, path: &str, found: Facts, registered: &Registered) -> bool {
         self.plan.looks_unchanged(path, found, registered)
-            && registered
-                .root
-                .is_some_and(|root| self.damage.repair_if_damaged(&self.shard, path, found, root))
+            && registered.root.is_some_and(|root| self.damage.note_if_other(&self.shard, path, found, root))
     }
 
     /// Returns whether a file has got its name or its metadata within the quiet time.

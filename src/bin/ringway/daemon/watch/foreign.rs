@@ -140,6 +140,11 @@ impl ForeignFiles {
         Ok(unknown.map(|path| not_registered(why, &remedy).at_path(path)).collect())
     }
 
+    /// Returns the files that may have been written to in place.
+    pub(super) fn doubted(&self) -> impl Iterator<Item = &String> {
+        self.written.iter()
+    }
+
     /// Returns whether a file of another node may differ under its size and time. A restart has to compare it again.
     pub(super) fn has_doubts(&self) -> bool {
         !self.differing.is_empty()

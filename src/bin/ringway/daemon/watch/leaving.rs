@@ -1,4 +1,4 @@
-//! Lets the watchers register their closed files at once, before the node leaves or is drained.
+//! Lets the watchers register their files at once, before the node leaves or is drained.
 
 use std::sync::{Mutex, PoisonError};
 use std::thread;
@@ -38,7 +38,7 @@ impl Leaving {
     }
 }
 
-/// Waits until no watched directory has a closed file that is not registered. Names one when the time is over.
+/// Waits until no watched directory has a file that is not registered. Names one when the time is over.
 pub(crate) fn register_closed_files(within: Duration) -> Result<(), String> {
     let began = Instant::now();
     let directories = Directory::all();

@@ -10,8 +10,10 @@
 //!   and `compare` commits these changes.
 //! - `foreign` finds the changes of files that other nodes have registered, and `owners` the nodes whose files this
 //!   one takes over.
-//! - `damage` keeps rot out of the manifest, and `leaving` hurries the watcher before the node goes.
-//! - `own_outline` registers links and empty folders, and `outlines` lands them on every node.
+//! - `damage` keeps rot out of the manifest, and `busy` finds the files that are never quiet. `leaving` hurries the
+//!   watcher before the node goes.
+//! - `own_outline` registers links and empty folders, and `outlines` lands them on every node. `folder_modes`
+//!   closes the folders that an older build has left open.
 //! - The library's `mass_deletion` decides which deletions wait for an operator (decision D33).
 //! - `deletions` lists, confirms and discards these deletions for the admin endpoint.
 //!
@@ -19,9 +21,11 @@
 //! nothing, so one unreadable file would delay all others. It also takes every file in the directory for the engine's
 //! own.
 
+mod busy;
 mod compare;
 mod damage;
 mod deletions;
+mod folder_modes;
 mod foreign;
 mod leaving;
 mod mount_table;
@@ -44,7 +48,7 @@ pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, Kept
 pub(crate) use deletions::{discard, is_watched};
 pub(crate) use leaving::register_closed_files;
 pub(crate) use notifications::Notifications;
-pub(crate) use watcher::{Watched, former_shards, start};
+pub(crate) use watcher::{Watched, end_former_watch, former_shards, start};
 
 /// Time for the watchers to register their closed files before the node goes. A file counts as open for 3 s.
 pub(crate) const LEAVING_TIME: Duration = Duration::from_secs(8);

@@ -49,6 +49,8 @@ pub(crate) struct Notifications {
     unvisited: BTreeSet<i32>,
     /// Reason why some changes send no notification.
     gap: Option<String>,
+    /// Whether events were lost.
+    has_overflow: bool,
     /// Changes since the last walk.
     changes: Changes,
     /// Files that were not closed since their last write, with the time of that write.
@@ -126,6 +128,7 @@ impl Notifications {
         {
             // No listing has taken these paths for a long time.
             *changes = Changes { is_unknown: true, ..Changes::default() };
+            self.has_overflow = true;
         }
         self.open.retain(|_, written| written.elapsed() < OPEN_TIME);
         changes.is_unknown |= mount_table.is_changed(mem::take(&mut self.was_read));
@@ -145,6 +148,7 @@ impl Notifications {
             };
             let folder = self.folders.get(&event.wd());
             let flags = event.events();
+            self.has_overflow |= flags.contains(ReadFlags::QUEUE_OVERFLOW);
             let Some((folder, Ok(name))) = folder.zip(event.file_name().map(|name| name.to_str())) else {
                 // The folder above reports the events of a folder itself. Others are an overflow of the queue, events
                 // of the root, and names that are no text.
@@ -184,6 +188,11 @@ impl Notifications {
     /// Returns whether a process has just written to a file, and has not closed it.
     pub(crate) fn is_open(&self, path: &str) -> bool {
         self.open.contains_key(path)
+    }
+
+    /// Returns whether events were lost since the last call.
+    pub(crate) fn take_overflow(&mut self) -> bool {
+        mem::take(&mut self.has_overflow)
     }
 
     /// Returns the descriptor that is readable while events wait.
@@ -276,6 +285,7 @@ mod tests {
         fs::write(dir.path().join("unnoticed"), "x").expect("written");
         assert!(notifications.receive(&filter));
         assert_eq!(notifications.take_changes().written, BTreeSet::new(), "the event of the write is lost");
+        assert!(notifications.take_overflow() && !notifications.take_overflow());
     }
 
     #[test]

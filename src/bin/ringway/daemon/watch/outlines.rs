@@ -20,6 +20,7 @@ use ringway::internal::{Outline, Shape, cuts, folders, replace_durably};
 use serde::{Deserialize, Serialize};
 
 use super::BARRIER_TIMEOUT;
+use super::folder_modes::close_folders;
 
 /// Shortest pause between two checks of a shard.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -60,6 +61,9 @@ pub(super) struct Outlines {
     /// Paths at which the directory differs from `own`, and since when.
     pub(super) differing: BTreeMap<String, Instant>,
     check_at: Instant,
+    /// Whether the modes of the folders were compared with the labels of their files, and the problem of that.
+    has_closed_folders: bool,
+    open_folders: ProblemReporter,
     reporter: ProblemReporter,
 }
 
@@ -95,6 +99,8 @@ impl Outlines {
             foreign: Entries::new(),
             differing: BTreeMap::new(),
             check_at: Instant::now(),
+            has_closed_folders: is_watched,
+            open_folders: engine.problem_reporter(),
             reporter: engine.problem_reporter(),
         }
     }
@@ -102,6 +108,15 @@ impl Outlines {
     /// Lands what has changed, and now and then what is missing. Returns whether the outlines have changed.
     pub(super) fn follow(&mut self) -> bool {
         let Some(found) = self.find() else { return false };
+        if !self.has_closed_folders {
+            let closed = close_folders(&self.shard);
+            self.has_closed_folders = matches!(closed, Ok(true));
+            self.open_folders.set(closed.err().map(|error| {
+                let message = format!("a folder is more open than its original: {error}");
+                let remedy = "let the node's user change its mode; the node tries again";
+                Problem::new(ProblemKind::FileBlocked, message, remedy).in_shard(self.shard.id())
+            }));
+        }
         let is_new = self.listed != Some(names(&found));
         if !is_new && (self.memory.landed.is_empty() || Instant::now() < self.check_at) {
             return false;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use ringway::engine::{Change, Facts, PathFilter};
 use ringway::ids::Digest;
 use ringway::internal::cuts::{EarlierSizes, Observed, RecentDeletions, Weight};
-use ringway::internal::{Attributes, entries_below, folders};
+use ringway::internal::{Attributes, FolderModes, entries_below, folders};
 
 use super::deletions::Hold;
 use super::scan::{Known, Modes, Scan, facts};
@@ -41,7 +41,6 @@ pub(super) struct Plan {
 }
 
 /// Segment of the manifest, as this node has it.
-#[derive(Clone, Copy)]
 pub(super) struct Registered {
     /// Whether this node registered it, or has taken it over.
     pub(super) is_own: bool,
@@ -51,6 +50,7 @@ pub(super) struct Registered {
     pub(super) bytes: u64,
     pub(super) root: Option<Digest>,
     pub(super) attributes: Option<Attributes>,
+    pub(super) folder_modes: Option<FolderModes>,
 }
 
 /// Segments of the manifest by path.
@@ -106,6 +106,31 @@ impl Plan {
                 (known.1, self.is_unstored) = (known.1.min(DOUBTED), true);
             }
         }
+    }
+
+    /// Makes the files count as changed whose folders have other modes than `before`, or else than in the manifest.
+    pub(super) fn note_folder_modes(
+        &mut self,
+        before: &BTreeMap<String, u32>,
+        scan: &Scan,
+        manifest: &Manifest,
+    ) {
+        let is_changed =
+            |(folder, mode): &(&String, &u32)| before.get(*folder).is_some_and(|was| was != *mode);
+        let below =
+            scan.folder_modes.iter().filter(is_changed).flat_map(|(at, _)| entries_below(&self.known, at));
+        let is_outdated = |(path, one): &(&String, &Registered)| match &one.folder_modes {
+            Some(modes) => Some(modes) != scan.modes_above(path).as_ref(),
+            // Without the label, a replica lets every user read the folders.
+            None => {
+                one.attributes.is_some()
+                    && folders(path)
+                        .any(|at| scan.folder_modes.get(at).is_some_and(|mode| mode & 0o55 != 0o55))
+            }
+        };
+        let listed = manifest.iter().filter(|(path, one)| one.is_own && scan.files.contains_key(*path));
+        let paths = below.map(|(path, _)| path).chain(listed.filter(is_outdated).map(|(path, _)| path));
+        Vec::from_iter(paths.cloned()).iter().for_each(|path| self.note_changed(path));
     }
 
     /// Makes the files count as changed that a recovery has lost, or whose update it may have lost.

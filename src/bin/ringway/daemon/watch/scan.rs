@@ -9,7 +9,7 @@ use std::{fs, mem};
 
 use ringway::engine::{Facts, PathFilter, Problem, ProblemKind, Shard};
 use ringway::internal::cuts::{At, Changes, Kind, Listing, LocalDisk, Source, Stat};
-use ringway::internal::{Shape, entries_below, folders, is_log_file, with_folders};
+use ringway::internal::{FolderModes, Shape, entries_below, folders, is_log_file, with_folders};
 
 use super::BARRIER_TIMEOUT;
 use super::deletions::Directory;
@@ -39,6 +39,12 @@ pub(super) struct Scan {
     pub(super) arrived: BTreeSet<String>,
     /// Permission bits of the files.
     pub(super) modes: Modes,
+    /// Permission bits of the folders.
+    pub(super) folder_modes: BTreeMap<String, u32>,
+    /// Whether notifications were lost since the previous scan.
+    pub(super) has_overflow: bool,
+    /// First entry with content that the scan lacks.
+    pub(super) lacking: Option<String>,
     /// Folders and links that an outline can have.
     pub(super) shapes: BTreeMap<String, Shape>,
     /// Folders with a selected file below them.
@@ -48,6 +54,17 @@ pub(super) struct Scan {
 }
 
 impl Scan {
+    /// Returns the modes of the folders above a file.
+    pub(super) fn modes_above(&self, path: &str) -> Option<FolderModes> {
+        FolderModes::new(folders(path).map(|folder| self.folder_modes.get(folder).copied().unwrap_or(0o700)))
+    }
+
+    /// Returns the names of the selected files and folders at the top.
+    pub(super) fn top_names(&self) -> Vec<&str> {
+        let paths = self.files.keys().chain(self.shapes.keys()).chain(&self.filled);
+        paths.map(String::as_str).filter(|path| !path.contains('/')).collect()
+    }
+
     /// Returns whether the scan shows that no file has the path.
     pub(super) fn lacks(&self, path: &str) -> bool {
         !self.files.contains_key(path) && !with_folders(path).any(|part| self.opaque.contains(part))
@@ -80,6 +97,7 @@ impl Scanner {
             notifications: Notifications::default(),
             must_walk: true,
             has_walked: false,
+            has_overflow: false,
             written: BTreeSet::new(),
             arrived: BTreeSet::new(),
         };
@@ -103,9 +121,9 @@ impl Scanner {
         self.source.notifications.receive(self.directory.rules.filter()) || !self.is_valid || self.must_walk()
     }
 
-    /// Returns whether a process has just written to a file, and has not closed it.
-    pub(super) fn is_open(&self, path: &str) -> bool {
-        self.source.notifications.is_open(path)
+    /// Makes the next scan read the whole directory, which finds the writes without a notification.
+    pub(super) fn walk_next(&mut self) {
+        self.walked = None;
     }
 
     fn must_walk(&self) -> bool {
@@ -138,6 +156,7 @@ impl Scanner {
         }
         (scan.written, scan.arrived) =
             (mem::take(&mut self.source.written), mem::take(&mut self.source.arrived));
+        scan.has_overflow = mem::take(&mut self.source.has_overflow);
         let pause = (PAUSE_MIN + PAUSE_PER_FILE.mul_f64(scan.files.len() as f64)).min(PAUSE_MAX);
         let walked = self.walked.map(|(at, _)| at).filter(|_| !mem::take(&mut self.source.has_walked));
         self.walked = Some((walked.unwrap_or_else(Instant::now), if is_lasting { pause } else { PAUSE_MIN }));
@@ -165,7 +184,8 @@ impl Scanner {
 
     /// Returns the entries of the listing, and its mount points.
     fn read_listing(&self, problems: &mut Vec<Problem>) -> (Scan, MountPoints) {
-        let mut scan = Scan::default();
+        let lacking = self.listing.lacking().next().map(|(path, _)| path.clone());
+        let mut scan = Scan { lacking, ..Scan::default() };
         let mut mounts = MountPoints::default();
         let mut filled = BTreeSet::new();
         let mut left_out = Vec::from_iter(self.listing.skipped());
@@ -181,6 +201,7 @@ impl Scanner {
                     None
                 }
                 Kind::Folder { is_mount } => {
+                    scan.folder_modes.insert(path.clone(), mode);
                     points.extend(is_mount.then_some(path.as_str()));
                     self.directory.rules.filter().selects(path).then_some(Shape::Folder(mode | 0o700))
                 }
@@ -282,6 +303,7 @@ impl Scanner {
         for folder in displaced {
             problems.push(not_registered(why, &remedy).at_path(&folder));
             scan.files.retain(|path, _| !folders(path).any(|above| above == folder));
+            scan.lacking.get_or_insert_with(|| folder.clone());
             scan.opaque.insert(folder);
         }
         Some(())
@@ -307,6 +329,8 @@ struct WatchedSource {
     /// Whether the next look has to read the whole directory, and whether one has done so.
     must_walk: bool,
     has_walked: bool,
+    /// Whether notifications were lost since this was last cleared.
+    has_overflow: bool,
     /// Files that were written to since these were last taken, and those that have got their names.
     written: BTreeSet<String>,
     arrived: BTreeSet<String>,
@@ -334,6 +358,7 @@ impl Source for WatchedSource {
     fn take_changes(&mut self, filter: &PathFilter) -> Changes {
         self.notifications.receive(filter);
         let mut changes = self.notifications.take_changes();
+        self.has_overflow |= self.notifications.take_overflow();
         changes.is_unknown |= mem::take(&mut self.must_walk);
         self.written.extend(changes.written.iter().cloned());
         self.arrived.extend(changes.arrived.iter().cloned());

@@ -1,16 +1,19 @@
 //! Loop of a watched directory: scans it when it may have changed, and reports each file that is left out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use std::{io, mem, thread};
+use std::{fs, io, mem, thread};
 
 use ringway::config::NodeConfig;
 use ringway::engine::{ChangeError, Engine, Facts, NoAnswer, Problem, ProblemReporter, Shard, ShardError};
 use ringway::ids::ShardId;
 use ringway::internal::cuts::{self, Rules};
-use ringway::internal::{Outline, known_bucket_shards, watch_files};
+use ringway::internal::{
+    Outline, doubt_files, entries_below, known_bucket_shards, leave_files_to_engine, sync_folder, watch_files,
+};
 
+use super::busy::Busy;
 use super::damage::Damage;
 use super::deletions::Directory;
 use super::foreign::ForeignFiles;
@@ -23,6 +26,7 @@ use super::problems::{EXCLUDE, change_failed, not_registered, nothing_registered
 use super::records::{HeldRecord, Memory, memory_file};
 use super::scan::{Modes, Scan, Scanner, changed_at};
 use crate::daemon::clock::since_epoch;
+use crate::daemon::cuts::presets;
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,8 +61,12 @@ pub(super) struct Watcher {
     /// Whether the manifest has to be read, because it may have files of a former watcher.
     pub(super) has_new_owners: bool,
     pub(super) damage: Damage,
+    busy: Busy,
+    /// Files that the store may not repair, as it was last told.
+    doubted: BTreeSet<String>,
     /// Modes of the last scan.
     pub(super) modes: Option<Modes>,
+    pub(super) folder_modes: BTreeMap<String, u32>,
     /// Files that this process has registered without attributes. A node that starts learns the level a little later.
     pub(super) bare: BTreeSet<String>,
     /// Whether a scan of this process has looked for the writes from before its start.
@@ -90,6 +98,20 @@ pub(crate) fn former_shards(node: &NodeConfig, watched: &[Watched]) -> Vec<Shard
     (0..node.shards).filter(is_former).map(ShardId).collect()
 }
 
+/// Forgets that this node has watched a directory, because an engine registers files there. A former watcher would
+/// remove the files of deleted paths, and these are the engine's now.
+pub(crate) fn end_former_watch(engine: &Engine, shard: &Shard) -> io::Result<()> {
+    let record = memory_file(&engine.config().root, shard.id().0);
+    if !record.exists() {
+        return Ok(());
+    }
+    // The registration reports a shard that is not open.
+    let _told = leave_files_to_engine(shard).wait();
+    fs::remove_file(record)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
+    sync_folder(&engine.config().root)
+}
+
 impl Watcher {
     fn new(engine: &Engine, watched: Watched) -> io::Result<Self> {
         let Watched { shard: id, quiet, rules, holds_deletions } = watched;
@@ -117,7 +139,10 @@ impl Watcher {
             owners: Owners::default(),
             has_new_owners: false,
             damage: Damage::default(),
+            busy: Busy::default(),
+            doubted: BTreeSet::new(),
             modes: None,
+            folder_modes: BTreeMap::new(),
             bare: BTreeSet::new(),
             has_scanned: false,
             unseen: Vec::new(),
@@ -167,7 +192,10 @@ impl Watcher {
         let is_leaving = self.directory.leaving.is_asked();
         self.plan.quiet =
             if is_leaving { self.configured_quiet.min(leaving::QUIET) } else { self.configured_quiet };
-        self.is_settled &= !is_leaving && !self.damage.is_named();
+        self.is_settled &= !is_leaving;
+        if is_leaving {
+            self.scanner.walk_next();
+        }
         self.follow_owners();
         self.is_settled &= !self.directory.outlines.try_lock().is_ok_and(|mut outlines| outlines.follow());
         let is_changed = self.scanner.is_due();
@@ -197,33 +225,39 @@ impl Watcher {
             problems.push(not_registered("the shard is replicated as cuts", remedy));
         } else if known_bucket_shards(&self.engine).wait().is_ok_and(|all| all.contains(&self.shard.id())) {
             problems.push(not_registered("the shard holds buckets", "give `[register.N]` another shard"));
-        } else if let Some(scan) = self.scanner.scan(&self.plan.known, &mut problems) {
+        } else if let Some(scan) = self.scanner.scan(&self.plan.known, &mut problems)
+            && !self.is_of_engine(&scan, &mut problems)
+        {
             self.note_scan(&scan);
+            self.tell_doubts(&scan);
             problems.extend(self.future_times(&scan));
             self.note_gone(&scan);
             let compared = self.compare(&scan);
-            let is_closed =
-                |(path, found): &(&String, &Facts)| self.is_new(path, **found) && !self.scanner.is_open(path);
-            unregistered = is_leaving
-                .then(|| scan.files.iter().find(is_closed))
-                .flatten()
-                .map(|(path, _)| format!("the file {path:?}"));
+            self.tell_doubts(&scan);
             let is_compared = compared.is_ok();
+            let new = Vec::from_iter(
+                scan.files.iter().filter(|(path, found)| self.is_new(path, **found)).map(|(path, _)| path),
+            );
+            unregistered = new.first().copied().or(scan.lacking.as_ref()).map(|path| format!("{path:?}"));
+            self.damage.retain(|path, _| new.binary_search_by_key(&path, |one| one.as_str()).is_ok());
+            self.busy.note(new.into_iter(), self.plan.now);
+            problems.extend(is_compared.then(|| self.busy_files(&scan)).into_iter().flatten());
             has_news = is_compared.then_some(!scan.written.is_empty() || !scan.arrived.is_empty());
             self.is_settled = is_compared && !self.is_waiting(&scan);
             problems.extend(compared.err().map(|error| change_failed(&error, &self.engine, self.shard.id())));
             problems.extend(self.publish_outline(&scan, is_compared));
+            unregistered = unregistered.or_else(|| self.unpublished(&scan));
             let removals = self.foreign.removals(&self.shard, &self.plan.known);
             problems.extend(removals.unwrap_or_else(|error| vec![nothing_registered(&error)]));
         }
         self.held.publish(&self.directory.hold());
         self.store(scanned_at, has_news);
         self.is_settled &= !self.plan.is_unstored && !self.foreign.has_removals();
-        for (path, (_, why)) in &self.plan.refused {
-            let remedy = self.damage.remedy(path).or(self.foreign.remedy(path));
+        for (path, (_, why)) in self.plan.refused.iter().filter(|(path, _)| !self.damage.has(path)) {
+            let remedy = self.foreign.remedy(path);
             problems.push(not_registered(why, remedy.unwrap_or(EXCLUDE)).at_path(path));
         }
-        problems.extend(self.damage.problems(&self.shard));
+        problems.extend(self.damage.problems());
         if is_leaving {
             self.directory.leaving.answer(began, unregistered);
         }
@@ -233,10 +267,11 @@ impl Watcher {
     fn note_scan(&mut self, scan: &Scan) {
         self.plan.now = Instant::now();
         self.plan.note_written(scan);
-        self.damage.follow(&scan.files);
+        self.damage
+            .retain(|path, found| scan.files.get(path) == Some(&found) && !scan.written.contains(path));
         self.foreign.note(scan, &self.plan.known);
         let is_first = !mem::replace(&mut self.has_scanned, true);
-        let Some(to) = self.memory.complete_to.filter(|_| is_first) else { return };
+        let Some(to) = self.memory.complete_to.filter(|_| is_first || scan.has_overflow) else { return };
         // No call sets the time of a file's last change back. It shows a write under the old size and time.
         let to = to.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().cast_signed();
         for path in scan.files.keys() {
@@ -245,6 +280,64 @@ impl Watcher {
                 self.foreign.doubt(path);
             }
         }
+    }
+
+    /// Tells the store of the registered files that may have a user's bytes. A scrub would take these for rot.
+    fn tell_doubts(&mut self, scan: &Scan) {
+        let is_doubted = |(path, found): &(&String, &Facts)| {
+            self.plan.known.contains_key(*path) && self.is_new(path, **found)
+        };
+        let changed = scan.files.iter().filter(is_doubted).map(|(path, _)| path);
+        let doubted = BTreeSet::from_iter(changed.chain(&self.unseen).chain(self.foreign.doubted()).cloned());
+        // A shard that has opened again has forgotten them.
+        if (doubted != self.doubted || !doubted.is_empty())
+            && doubt_files(&self.shard, doubted.clone()).wait().is_ok()
+        {
+            self.doubted = doubted;
+        }
+    }
+
+    /// Returns whether the files are those of a known engine, and adds the problem. Single files of an engine make a
+    /// replica that may not open.
+    fn is_of_engine(&self, scan: &Scan, problems: &mut Vec<Problem>) -> bool {
+        let Some(engine) = presets::recognise(&scan.top_names()) else { return false };
+        let why = format!("the directory has the files of {engine}, which depend on each other");
+        let remedy = format!(
+            "set `engine = \"{engine}\"` in [register.{}], as docs/engines.md describes",
+            self.shard.id()
+        );
+        problems.push(not_registered(&why, &remedy));
+        true
+    }
+
+    /// Returns a problem for each file that has been unregistered for several quiet times, and has no other one.
+    fn busy_files(&self, scan: &Scan) -> Vec<Problem> {
+        let soon = wall_clock() + FUTURE;
+        let overdue = self.busy.overdue(self.configured_quiet, self.plan.now);
+        let overdue = overdue
+            .filter(|path| !self.plan.refused.contains_key(*path) && scan.files[*path].modified <= soon);
+        let mut files = Vec::from_iter(overdue.map(|path| (path.clone(), scan.files[path])));
+        if !files.is_empty() {
+            // Another node may replace its file as often.
+            let mut are_stored =
+                self.shard.are_stored_files(files.clone()).wait().unwrap_or_default().into_iter();
+            files.retain(|(path, _)| {
+                are_stored.next() != Some(Some(true)) || self.plan.known.contains_key(path)
+            });
+        }
+        let why = "it is never quiet, so the other nodes lack its latest content";
+        let remedy = "let its program begin a new file now and then, lower `quiet_seconds`, or add the path to `exclude` \
+                      in the section `[register.N]`";
+        files.iter().map(|(path, _)| not_registered(why, remedy).at_path(path)).collect()
+    }
+
+    /// Returns a link or an empty folder that the outline lacks.
+    fn unpublished(&self, scan: &Scan) -> Option<String> {
+        let outlines = self.directory.outlines.try_lock().ok()?;
+        let is_new = |path: &&String| {
+            scan.shapes.contains_key(*path) && entries_below(&self.plan.known, path).next().is_none()
+        };
+        outlines.differing.keys().find(is_new).map(|path| format!("{path:?}"))
     }
 
     /// Stores the known files if they have changed. `has_news` is `None` after a check that has compared nothing.
