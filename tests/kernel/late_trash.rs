@@ -21,7 +21,7 @@ fn a_trash_whose_folder_was_missing_is_read_when_its_shard_opens() {
         let name = SegmentVersion { id: want.id, root: want.root }.to_string();
         fs::create_dir_all(&files).and_then(|()| fs::write(files.join(name), "a")).expect("written");
         assert_eq!(trash.index().status().files, 0);
-        trash.load_late(ShardId(0), beside, false).await;
+        trash.load_late(ShardId(0), beside, false).await.expect("nothing is short");
         assert_eq!(trash.index().status().files, 1);
     });
 }

@@ -13,7 +13,7 @@ use super::answer::{Answer, With, empty, refusal};
 use super::call::{Call, Service};
 use super::in_progress::InProgress;
 use super::long_answer::EarlyHead;
-use super::places::{CONNECTIONS_MAX, Place};
+use super::places::Place;
 use super::record::Record;
 use super::sender::Sender;
 use super::spelling::spelled;
@@ -33,6 +33,8 @@ pub(super) struct Exchange {
     pub(super) peer: SocketAddr,
     pub(super) sender: Sender,
     pub(super) is_served: bool,
+    /// Number of connections that the node serves.
+    pub(super) places: usize,
     /// Place of the connection. A request that outlasts its connection keeps it.
     pub(super) _place: Arc<Place>,
 }
@@ -70,7 +72,7 @@ impl Exchange {
         early: EarlyHead,
     ) -> Result<Answer> {
         Code::SlowDown
-            .unless(self.is_served, format_args!("a node serves at most {CONNECTIONS_MAX} connections"))?;
+            .unless(self.is_served, format_args!("this node serves at most {} connections", self.places))?;
         let (parts, body) = request.into_parts();
         let body = body.map_err(io::Error::other).boxed_unsync();
         let service = Arc::clone(&self.service);

@@ -6,9 +6,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// Most connections that are served, and most further ones that are told so.
+/// Fewest and most connections that are served.
+const CONNECTIONS_MIN: usize = 8;
 pub(super) const CONNECTIONS_MAX: usize = 2048;
-const TURNED_AWAY_MAX: usize = 256;
+/// Descriptors for each of them. A put takes three, and the node needs the others for its copies and its readers.
+const DESCRIPTORS_EACH: usize = 5;
+/// Served connections for each further one that is told so.
+const SERVED_PER_TURNED_AWAY: usize = 8;
 /// Time for the handshake and the first head.
 const FIRST_HEAD_TIME: Duration = Duration::from_secs(30);
 /// Time for which a connection keeps its place in any case. Its request may be on the way.
@@ -17,6 +21,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const YIELD_TIME: Duration = Duration::from_millis(500);
 
 pub(super) struct Places {
+    /// Number of connections that may be served.
+    pub(super) count: usize,
     served: Arc<Semaphore>,
     turned_away: Arc<Semaphore>,
     /// Connections that are served, and were not asked to yield.
@@ -46,10 +52,13 @@ enum Phase {
 }
 
 impl Places {
-    pub(super) fn new() -> Self {
+    /// Returns the places that fit into the descriptors which the node can spare.
+    pub(super) fn new(descriptors: usize) -> Self {
+        let count = (descriptors / DESCRIPTORS_EACH).clamp(CONNECTIONS_MIN, CONNECTIONS_MAX);
         Self {
-            served: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            turned_away: Arc::new(Semaphore::new(TURNED_AWAY_MAX)),
+            count,
+            served: Arc::new(Semaphore::new(count)),
+            turned_away: Arc::new(Semaphore::new(count / SERVED_PER_TURNED_AWAY)),
             all: Mutex::default(),
         }
     }
@@ -69,7 +78,7 @@ impl Places {
             _permit: permit.or_else(|| Arc::clone(&self.turned_away).try_acquire_owned().ok())?,
         });
         let mut all = lock(&self.all);
-        if all.len() >= 2 * CONNECTIONS_MAX {
+        if all.len() >= 2 * self.count {
             all.retain(|one| one.strong_count() > 0);
         }
         all.extend(place.is_served.then(|| Arc::downgrade(&place)));
@@ -78,7 +87,7 @@ impl Places {
 
     /// Returns the number of connections that are served.
     pub(super) fn taken(&self) -> usize {
-        CONNECTIONS_MAX - self.served.available_permits()
+        self.count - self.served.available_permits()
     }
 
     /// Asks the oldest connection without a key, or else the one that is idle longest. Returns whether there is one.

@@ -69,7 +69,21 @@ struct Shared {
 }
 
 impl Server {
-    pub(crate) fn start(engine: &Engine, rules: Rules, readiness: Readiness) -> io::Result<Self> {
+    /// Begins to serve, with as many connections as the spare `descriptors` allow.
+    pub(crate) fn start(
+        engine: &Engine,
+        rules: Rules,
+        readiness: Readiness,
+        descriptors: usize,
+    ) -> io::Result<Self> {
+        let places = Places::new(descriptors);
+        if places.count < CONNECTIONS_MAX {
+            tracing::warn!(
+                target: LOG_TARGET,
+                "the limit of open files leaves {} of {CONNECTIONS_MAX} connections to S3",
+                places.count
+            );
+        }
         let most = THREADS_MAX.max(engine.config().cores.count.into());
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(most));
         let runtime = Builder::new_multi_thread()
@@ -90,7 +104,7 @@ impl Server {
         figures::follow(&service);
         let shared = Arc::new(Shared {
             service: Arc::clone(&service),
-            places: Places::new(),
+            places,
             tls: watch::Sender::new(tls::acceptor(&service.rules(), &service.peers.links.older)),
             is_stopping: watch::Sender::new(false),
         });
@@ -244,6 +258,7 @@ impl Client {
             peer,
             sender,
             is_served: place.is_served,
+            places: shared.places.count,
             _place: place,
         }
     }

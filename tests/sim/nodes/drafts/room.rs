@@ -28,10 +28,12 @@ fn slow_a_put_that_fits_drops_nothing_from_the_trash_whatever_its_allocations_me
     assert!(scene.until(30, |scene| kept(scene) == [true; 3]).expect("the cluster is sound"));
     let nodes = scene.cluster.nodes();
     for node in &nodes {
-        let disk = &mut scene.cluster.sim.host(*node).disk;
-        disk.options().reserves_whole_ranges = true;
-        let space = disk.space(disk.absolute(ROOT.as_bytes()).expect("it exists"));
-        disk.set_capacity(ROOT, space.total - space.available + 24 * MIB);
+        {
+            let disk = &mut scene.cluster.sim.host(*node).disk;
+            disk.options().reserves_whole_ranges = true;
+            let space = disk.space(disk.absolute(ROOT.as_bytes()).expect("it exists"));
+            disk.set_capacity(ROOT, space.total - space.available + 24 * MIB);
+        }
         let slow = Rule::new(Fault::Slow(millis(100))).on(OpKind::Write).path("/drafts/");
         scene.cluster.sim.fault(*node, slow.times(u64::MAX));
     }

@@ -21,7 +21,7 @@ use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, announce};
 use crate::cli::process::stop::{pause, reload_signal, stop_signal};
 use crate::cli::process::{log, open_files};
-use crate::daemon::cuts::{self, presets, run_keeper, runners, stopping};
+use crate::daemon::cuts::{self, run_keeper, runners, stopping};
 use crate::daemon::{
     Admin, AdminAccess, Executors, Host, Loaded, buckets, elsewhere, keys, names, root_disk, serving, watch,
 };
@@ -135,8 +135,6 @@ fn run_once(
     });
     names::follow(engine.clone(), loaded.names)?;
     start::compare_copies(engine.clone(), loaded.copies)?;
-    let plain = loaded.register.iter().filter_map(|watched| engine.shard(ShardId(watched.shard)).ok());
-    plain.for_each(|shard| presets::suggest(&shard));
     watch::start(&engine, loaded.register)?;
     let keepers = cuts::start(&engine, loaded.cuts)?;
     let runs = run_keeper::start(&engine, elsewhere::RUNS)?;
@@ -260,7 +258,7 @@ fn serve_s3(engine: &Engine, rules: s3::Rules) -> Result<s3::Server, Failure> {
     let address = rules.settings.listen;
     rules.settings.flaws.iter().for_each(|flaw| tracing::warn!("{flaw}"));
     let readiness = s3::Readiness { is_stopping: serving::is_stopping, probe: serving::probe };
-    s3::Server::start(engine, rules, readiness)
+    s3::Server::start(engine, rules, readiness, open_files::spare(engine.config()))
         .map_err(|error| Failure::failed(format!("cannot listen on {address} for S3: {error}")))
 }
 

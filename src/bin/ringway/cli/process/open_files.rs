@@ -1,4 +1,5 @@
-//! Messages about a limit of open files that is too low. The process has raised its soft limit to the hard one.
+//! Limit of open files: the part that a node needs, and the messages if it is too low. The
+//! process has raised its soft limit to the hard one.
 
 use std::{fs, io};
 
@@ -18,15 +19,24 @@ const REMEDY: &str = "raise the hard limit (`ulimit -n`, systemd LimitNOFILE=, d
 
 /// Warns if a node could not hold all shards. It starts all the same, because placement may give it fewer.
 pub(crate) fn check(node: &NodeConfig) {
-    let peers = node.members.len().saturating_sub(1) as u64;
-    let of_cores = u64::from(node.cores.count.saturating_sub(1)) * (CORE_FILES + PEER_FILES * peers);
-    let needed = NODE_FILES + SHARD_FILES * u64::from(node.shards) + of_cores;
+    let needed = needed(node);
     if let Some(limit) = limit().filter(|limit| *limit < needed) {
         let shards = count(node.shards, "shard");
         tracing::warn!(
             "a node that holds {shards} needs about {needed} open files, and the limit is {limit}; {REMEDY}"
         );
     }
+}
+
+/// Returns the number of descriptors that a node with all shards leaves.
+pub(crate) fn spare(node: &NodeConfig) -> usize {
+    limit().and_then(|limit| usize::try_from(limit.saturating_sub(needed(node))).ok()).unwrap_or(usize::MAX)
+}
+
+fn needed(node: &NodeConfig) -> u64 {
+    let peers = node.members.len().saturating_sub(1) as u64;
+    let of_cores = u64::from(node.cores.count.saturating_sub(1)) * (CORE_FILES + PEER_FILES * peers);
+    NODE_FILES + SHARD_FILES * u64::from(node.shards) + of_cores
 }
 
 /// Adds the limit and the remedy to the message of a command that has run out of descriptors.
