@@ -12,6 +12,7 @@ mod commands;
 mod confirmations;
 mod corruption;
 mod corruptor;
+mod cut_gaps;
 mod cut_leases;
 mod cut_writes;
 mod cuts;
@@ -59,6 +60,7 @@ mod unopened;
 mod verdict;
 mod watched;
 mod watched_changes;
+mod watched_gaps;
 mod watched_owners;
 mod watched_removals;
 mod whole_cuts;
@@ -76,6 +78,18 @@ use support::binary::{
     write,
 };
 use support::wait::until;
+
+/// The import left a file out for its name, and exited with 0.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_an_import_that_lacks_a_file_fails() {
+    let Place { source, root, .. } = &Place::new();
+    ["good", "bad\nname"].iter().for_each(|name| write(source, name, b"content"));
+    let done = up(root, &["--import", source.to_str().expect("utf-8")]);
+    refused(&done, 9, "the import lacks bad\\nname and 0 more");
+    assert_eq!(json(&done)["segments"], 1);
+}
 
 #[test]
 fn an_imported_tree_is_on_every_node_and_a_second_start_moves_nothing() {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Args;
 use ringway::engine::{
-    self, CertificateRole, PullError, PullOptions, PullOutcome, PullProgress, PullRequest,
+    self, CertificateRole, LeftOutReason, PullError, PullOptions, PullOutcome, PullProgress, PullRequest,
 };
 
 use super::args::{self, SecretFile, TlsOfPeer, expanded};
@@ -119,7 +119,25 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
         let failure = Failure::new(exit_of(&error), error);
         if failure.exit == Exit::DiskFull { failure.at(args.dest.display()) } else { failure }
     })?;
-    print(output, &outcome, |out| tell_people(&outcome, out))
+    print(output, &outcome, |out| tell_people(&outcome, out))?;
+    check_whole(&outcome)
+}
+
+/// Fails if the copy lacks content of the source. Links and special files have none.
+fn check_whole(outcome: &PullOutcome) -> Result<(), Failure> {
+    use LeftOutReason::{OutsideLink, Special, Symlink};
+    let mut lacking =
+        outcome.left_out.iter().filter(|one| !matches!(one.reason, Symlink | OutsideLink | Special));
+    let Some(first) = lacking.next() else { return Ok(()) };
+    let more = match lacking.count() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let why = format!(
+        "the copy lacks {}{more}: {}; correct that at the source, or leave it out with --exclude",
+        first.path, first.reason
+    );
+    Err(Failure::new(Exit::Incomplete, why))
 }
 
 /// Writes a pull's result as text: the figures, then the first entries that the source does not replicate.

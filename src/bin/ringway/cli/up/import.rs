@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ring::digest::{SHA256, digest};
-use ringway::engine::{Found, walk};
+use ringway::engine::{Found, SkipReason, Skipped, walk};
 
 use super::sample::Sample;
 use crate::cli::process::exit::{Exit, Failure, at};
@@ -64,8 +64,8 @@ fn resolved(path: &Path) -> Result<PathBuf, Failure> {
     Ok(path.strip_prefix(part).map_or_else(|_| there.clone(), |rest| there.join(rest)))
 }
 
-/// Returns the files of a directory, and the number of entries that are not imported. The log names each of them.
-pub(super) fn directory(dir: &Path, root: &Path, shards: u32) -> Result<(Vec<Item>, usize), Failure> {
+/// Returns the files of a directory, and the entries that are not imported. The log names each of them.
+pub(super) fn directory(dir: &Path, root: &Path, shards: u32) -> Result<(Vec<Item>, Vec<Skipped>), Failure> {
     let dir = fs::canonicalize(dir).map_err(at(dir))?;
     refuse_root_inside(&dir, root)?;
     let found = walk(&dir)?;
@@ -80,7 +80,19 @@ pub(super) fn directory(dir: &Path, root: &Path, shards: u32) -> Result<(Vec<Ite
         modified: found.facts.modified_at(),
         content: Content::File(Arc::clone(&dir), found),
     };
-    Ok((found.files.into_iter().map(item).collect(), found.skipped.len()))
+    Ok((found.files.into_iter().map(item).collect(), found.skipped))
+}
+
+/// Fails if the import lacks files or folders. Links and special files are none.
+pub(super) fn check_whole(skipped: &[Skipped]) -> Result<(), Failure> {
+    let mut lacking = skipped.iter().filter(|one| one.why == SkipReason::Name);
+    let Some(first) = lacking.next() else { return Ok(()) };
+    let why = format!(
+        "the import lacks {} and {} more, because a shard cannot have such names; rename them, and import again",
+        first.path,
+        lacking.count()
+    );
+    Err(Failure::new(Exit::Incomplete, why))
 }
 
 /// Returns the files of the sample.

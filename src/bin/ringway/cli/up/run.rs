@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{TokenRight, limited_token};
+use ringway::engine::{Skipped, TokenRight, limited_token};
 use serde::Serialize;
 
 use super::args::{Up, Verbosity};
@@ -82,7 +82,7 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
         bytes: size,
         bytes_fetched: view.bytes_fetched(),
         synced,
-        skipped,
+        skipped: skipped.len(),
         seconds: started.elapsed().as_secs_f64(),
         admin: plan.nodes.iter().map(|local| local.admin.to_string()).collect(),
     };
@@ -90,7 +90,7 @@ pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(),
     if ended.is_ok() && !args.exit_when_synced {
         up.stay();
     }
-    up.children.stop(&plan).and(ended)
+    up.children.stop(&plan).and(ended).and_then(|()| import::check_whole(&skipped))
 }
 
 fn tell(
@@ -133,8 +133,8 @@ fn tell(
     })
 }
 
-/// Returns the files for node 1, and the number of entries in the imported directory that are left out.
-fn items(args: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, usize), Failure> {
+/// Returns the files for node 1, and the entries in the imported directory that are left out.
+fn items(args: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, Vec<Skipped>), Failure> {
     if let Some(dir) = &args.import {
         return import::directory(dir, &plan.root, plan.shards);
     }
@@ -142,7 +142,7 @@ fn items(args: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, usize)
     // An interrupted start may have copied a part of the sample.
     let is_begun = || sample.iter().any(|item| pending.all.contains(&Placed::of(item)));
     let items = if (plan.is_new && !plan.is_live && !args.s3) || is_begun() { sample } else { Vec::new() };
-    Ok((items, 0))
+    Ok((items, Vec::new()))
 }
 
 struct RunningCluster<'a> {
