@@ -44,7 +44,27 @@ impl Unit {
             Self::Percent => text.strip_suffix('%')?.trim_end().parse().ok(),
             Self::Millis | Self::Seconds | Self::Days => whole(),
         });
-        value.ok_or_else(|| format!("expected {}", self.form()))
+        value.ok_or_else(|| self.explain(text, &format!("expected {}", self.form())))
+    }
+
+    /// Returns the refusal of a text. It names a unit that has two meanings, before it says what is expected.
+    pub(crate) fn explain(self, text: &str, expected: &str) -> String {
+        let text = text.trim().trim_end_matches("/s");
+        let cause = match self {
+            Self::Bytes | Self::BytesPerSecond if is_bits(text) => {
+                "a small `b` means bits, so write `B` for bytes; "
+            }
+            Self::Millis | Self::Seconds | Self::Days if has_bare_m(text) => {
+                "`M` may mean minutes or months, so write `min`, or the days; "
+            }
+            Self::Bytes
+            | Self::BytesPerSecond
+            | Self::Percent
+            | Self::Millis
+            | Self::Seconds
+            | Self::Days => "",
+        };
+        format!("{cause}{expected}")
     }
 
     /// Returns a time that may be finer than this unit.
@@ -59,7 +79,8 @@ impl Unit {
             (Self::Days, _) => duration(&format!("{text}d")),
             (Self::Bytes | Self::BytesPerSecond | Self::Percent, _) => None,
         };
-        time.ok_or_else(|| format!("expected a time in {}, such as 2, 1.5, 500ms, 10m or 12h", self.name()))
+        let expected = || format!("expected a time in {}, such as 2, 1.5, 500ms, 10m or 12h", self.name());
+        time.ok_or_else(|| self.explain(text, &expected()))
     }
 
     /// Returns the parser of a flag whose field is a `Duration` within these bounds.
@@ -151,15 +172,24 @@ impl Visitor<'_> for KeyText {
     }
 }
 
-/// Returns a time that has a unit. `10M` is refused, because the library would take it for ten months.
+/// Returns a time that has a unit, in any case of letters. `10M` is refused, because it may mean minutes or months.
 pub(crate) fn duration(text: &str) -> Option<Duration> {
-    humantime::parse_duration(with_unit(text).filter(|text| !text.contains('M'))?).ok()
+    humantime::parse_duration(&with_unit(text).filter(|text| !has_bare_m(text))?.to_ascii_lowercase()).ok()
+}
+
+fn has_bare_m(text: &str) -> bool {
+    text.split(|sign: char| !sign.is_alphabetic()).any(|unit| unit == "M")
+}
+
+fn is_bits(text: &str) -> bool {
+    (text.ends_with('b') && text.contains(char::is_uppercase))
+        || text.ends_with("bit")
+        || text.ends_with("bps")
 }
 
 /// Returns a size that has a unit. `10Mb` is refused, because it usually means bits.
 fn size(text: &str) -> Option<u64> {
-    let is_bits = text.ends_with('b') && text.contains(char::is_uppercase);
-    parse_size::parse_size(with_unit(text).filter(|_| !is_bits)?).ok()
+    parse_size::parse_size(with_unit(text).filter(|text| !is_bits(text))?).ok()
 }
 
 /// Returns a text for the libraries, which know no sign, if it ends in a unit.
@@ -226,6 +256,23 @@ mod tests {
     use support::seeds::Seeds;
 
     use super::*;
+
+    /// All of these got the same sentence as nonsense.
+    #[test]
+    fn a_unit_is_read_in_any_case_of_letters_or_refused_with_its_cause() {
+        for text in ["7D", "7 Days", "1 WEEK", "10080 Minutes"] {
+            assert_eq!(Unit::Seconds.time(text), Ok(7 * DAY), "{text}");
+        }
+        for (unit, text, cause) in [
+            (Unit::Seconds, "1M", "minutes or months"),
+            (Unit::Millis, "1H30M", "minutes or months"),
+            (Unit::Bytes, "500Gb", "means bits"),
+            (Unit::BytesPerSecond, "100Mb/s", "means bits"),
+            (Unit::BytesPerSecond, "100mbps", "means bits"),
+        ] {
+            assert!(unit.parse(text).is_err_and(|why| why.contains(cause)), "{text}");
+        }
+    }
 
     #[test]
     fn a_time_reads_back_in_every_spelling_and_a_whole_unit_is_never_rounded() {

@@ -52,6 +52,8 @@ fn a_key_has_its_rights_until_it_is_removed_and_its_secret_is_told_once() {
     assert!(both_outputs(&store.run(1, &format!("key add {}", "a".repeat(129)))).contains("at most 128"));
     let buckets = Vec::from_iter((0..100).map(|number| format!("{number:063}"))).join(",");
     add(&store, 1, &format!("wide --bucket {buckets}"));
+    let told = both_outputs(&store.run(1, "key add typo --bucket data,dtaa"));
+    assert!(told.contains("bucket dtaa does not exist") && !told.contains("bucket data"), "{told}");
     let listed = store.told(1, "key list");
     assert_eq!(
         listed["keys"][1],

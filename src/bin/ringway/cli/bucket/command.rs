@@ -98,33 +98,37 @@ pub(crate) fn run(command: BucketCommand, output: Output, quiet: bool) -> Result
     }
 }
 
-fn keep(text: &str) -> Result<Keep, &'static str> {
+fn keep(text: &str) -> Result<Keep, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "default" => Ok(Keep(None)),
         "off" | "0" => Ok(Keep(Some(0))),
         _ => units::duration(text.trim())
             .filter(|time| *time <= KEEP_MAX && (time.is_zero() || time.as_secs() > 0))
             .map(|time| Keep(Some(time.as_secs())))
-            .ok_or("give a time from 1s to 3650d, such as 12h or 7d, or `off`, or `default`"),
+            .ok_or_else(|| {
+                Unit::Seconds
+                    .explain(text, "give a time from 1s to 3650d, such as 12h or 7d, or `off`, or `default`")
+            }),
     }
 }
 
 /// Returns 0 for `off`. Other stores read the number 0 in opposite ways, so it is refused.
-fn quota(text: &str) -> Result<u64, &'static str> {
+fn quota(text: &str) -> Result<u64, String> {
     if text.trim().eq_ignore_ascii_case("off") {
         return Ok(0);
     }
-    Unit::Bytes
-        .parse(text)
-        .ok()
-        .filter(|bytes| *bytes > 0)
-        .ok_or("give a size above 0, such as 500GiB or 2TiB, or `off`")
+    let bytes = Unit::Bytes.parse(text).ok().filter(|bytes| *bytes > 0);
+    bytes.ok_or_else(|| Unit::Bytes.explain(text, "give a size above 0, such as 500GiB or 2TiB, or `off`"))
 }
 
 fn quota_text(row: &BucketRow) -> String {
     let Some(quota) = row.quota_bytes.filter(|quota| *quota > 0) else { return "-".to_owned() };
     let percent = u128::from(row.bytes + row.upload_bytes) * 100 / u128::from(quota);
     format!("{percent}% of {}", bytes(quota))
+}
+
+fn second_text(second: u64) -> String {
+    local_text(Duration::from_secs(second))
 }
 
 fn keep_text(seconds: Option<u64>) -> String {
@@ -217,7 +221,7 @@ fn list(args: &ListBuckets, output: Output) -> Result<(), Failure> {
     let shards = numbers(&Vec::from_iter(listed.silent_shards.iter().copied().map(u64::from)));
     Err(Failure::new(
         Exit::Incomplete,
-        format!("the buckets of shard {shards} are missing: no holder answers"),
+        format!("the buckets of shard {shards} are missing: no holder with a majority answers"),
     ))
 }
 
@@ -246,7 +250,7 @@ fn write_table(out: &mut dyn Write, rows: &[BucketRow]) -> io::Result<()> {
             quota_text(row),
             bytes(row.trash_bytes),
             keep_text(row.keep_seconds),
-            row.restorable_since.map_or_else(|| "-".to_owned(), local_text),
+            row.restorable_since.map_or_else(|| "-".to_owned(), second_text),
             row.uploads.to_string(),
             row.shard.to_string(),
             numbers(&row.holders).replace(' ', ""),
@@ -274,8 +278,9 @@ fn write_one(out: &mut dyn Write, row: &BucketRow) -> io::Result<()> {
     writeln!(out, "expiry:        {}", count(row.expiry_rules, "rule"))?;
     writeln!(out, "trash:         {} of {}", count(row.trash_files, "version"), bytes(row.trash_bytes))?;
     writeln!(out, "keep:          {}", keep_text(row.keep_seconds))?;
-    let since =
-        row.restorable_since.map_or_else(|| "no time; it needs level 17, and a trash".to_owned(), local_text);
+    let since = row
+        .restorable_since
+        .map_or_else(|| "no time; it needs level 17, and a trash".to_owned(), second_text);
     writeln!(out, "goes back to:  {since}")?;
     writeln!(out, "shard:         {}, on node {}", row.shard, numbers(&row.holders))?;
     writeln!(

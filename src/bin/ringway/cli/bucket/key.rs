@@ -6,10 +6,11 @@ use clap::{Args, Subcommand};
 
 use super::restore::bucket_name;
 use crate::cli::client::args::{ReadArgs, WriteArgs};
-use crate::cli::client::endpoint::{again, cluster_client, read_client};
+use crate::cli::client::endpoint::{Endpoint, again, cluster_client, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, list as numbers, make_private, print, shell_word, shown};
+use crate::daemon::buckets::BucketList;
 use crate::daemon::keys::{KeyBody, KeyChanged, KeyList, KeyRow};
 
 /// Commands about access keys.
@@ -21,8 +22,8 @@ pub(crate) enum KeyCommand {
     List(ListKeys),
     /// Remove an access key from all nodes.
     ///
-    /// The command names each node that has not confirmed the removal, and then exits with 9. Requests that have begun
-    /// go on.
+    /// The command names each node that has not confirmed the removal, and then exits with 9. Otherwise no request
+    /// of the key changes anything afterwards, also none that has begun.
     Remove(RemoveKey),
 }
 
@@ -69,7 +70,8 @@ fn add(args: &AddKey, output: Output) -> Result<(), Failure> {
     let buckets = Some(args.bucket.clone()).filter(|buckets| !buckets.is_empty());
     let body = KeyBody { id: args.id.trim().to_owned(), remove: false, read_only: args.read_only, buckets };
     make_private()?;
-    let added = change(&args.node, &body)?;
+    let endpoint = cluster_client(&args.node)?;
+    let added = change(&endpoint, &body)?;
     print(output, &added, |out| {
         writeln!(out, "export AWS_ACCESS_KEY_ID={}", shell_word(added.id.as_ref()))?;
         writeln!(out, "export AWS_SECRET_ACCESS_KEY={}", added.secret.as_deref().unwrap_or_default())
@@ -80,12 +82,30 @@ fn add(args: &AddKey, output: Output) -> Result<(), Failure> {
             numbers(&added.unconfirmed)
         ));
     }
+    warn_of_absent(&endpoint, &args.bucket);
     Ok(())
 }
 
+/// Names the buckets that do not exist. That is no error, because the key may create them.
+fn warn_of_absent(endpoint: &Endpoint, buckets: &[String]) {
+    if buckets.is_empty() {
+        return;
+    }
+    let listed = endpoint.get::<BucketList>("/v1/buckets").ok();
+    let rows = listed.as_ref().map_or(&[][..], |listed| &listed.buckets);
+    for name in buckets.iter().filter(|name| !rows.iter().any(|row| row.name == **name && !row.is_deleted)) {
+        log::say(&match listed.as_ref().is_some_and(|listed| listed.silent_shards.is_empty()) {
+            true => format!("the bucket {name} does not exist; `ringway bucket create {name}` makes it"),
+            false => format!("the bucket {name} may not exist: not every shard answers"),
+        });
+    }
+}
+
 fn remove(args: &RemoveKey, output: Output) -> Result<(), Failure> {
-    let removed =
-        change(&args.node, &KeyBody { id: args.id.trim().to_owned(), remove: true, ..KeyBody::default() })?;
+    let removed = change(
+        &cluster_client(&args.node)?,
+        &KeyBody { id: args.id.trim().to_owned(), remove: true, ..KeyBody::default() },
+    )?;
     print(output, &removed, |out| writeln!(out, "removed key {}", shown(&removed.id)))?;
     if !removed.in_files_of.is_empty() {
         log::say(&format!(
@@ -98,7 +118,7 @@ fn remove(args: &RemoveKey, output: Output) -> Result<(), Failure> {
     }
     let why = format!(
         "node {} has not confirmed the removal; a stopped node never takes the key again, but one that is cut off \
-         does until it is back; `ringway key list` asks again",
+         does until it is back, and a slow one may still commit a write of it; `ringway key list` asks again",
         numbers(&removed.unconfirmed)
     );
     Err(Failure::new(Exit::Incomplete, why))
@@ -115,8 +135,7 @@ fn list(args: &ListKeys, output: Output) -> Result<(), Failure> {
     })
 }
 
-fn change(node: &WriteArgs, body: &KeyBody) -> Result<KeyChanged, Failure> {
-    let endpoint = cluster_client(node)?;
+fn change(endpoint: &Endpoint, body: &KeyBody) -> Result<KeyChanged, Failure> {
     again(|| endpoint.post_patiently("/v1/keys", body))
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct RestoreBucket {
     #[command(flatten)]
     node: WriteArgs,
     /// Name of the bucket. It may be deleted.
-    #[arg(value_parser = bucket_name)]
+    #[arg(value_parser = source_name)]
     name: String,
     /// Time of the state: an age such as 2h, or a time such as 14:05, "yesterday 14:05:30" or 2026-12-24T18:00:00Z. A
     /// time without a zone is local.
@@ -57,11 +57,11 @@ pub(crate) struct RestoreBucket {
     consent: Consent,
 }
 
-/// Time as it was typed, and in seconds since 1970.
+/// Time as it was typed, and since 1970.
 #[derive(Clone, Debug)]
 struct Time {
     words: String,
-    seconds: u64,
+    since_epoch: Duration,
 }
 
 /// Output of the command.
@@ -87,9 +87,7 @@ struct Run<'a> {
 pub(super) fn bucket_name(text: &str) -> Result<String, String> {
     let name = text.trim().trim_start_matches("s3://").trim_end_matches('/');
     match name.split_once('/') {
-        Some((bucket, _)) => {
-            Err(format!("name the bucket {bucket:?} alone; `restore` takes the rest as --prefix"))
-        }
+        Some((bucket, _)) => Err(format!("name the bucket {bucket:?} alone")),
         None => check_bucket(name).map(|()| name.to_owned()).map_err(|error| error.message),
     }
 }
@@ -97,7 +95,8 @@ pub(super) fn bucket_name(text: &str) -> Result<String, String> {
 pub(super) fn run(args: &RestoreBucket, output: Output, quiet: bool) -> Result<(), Failure> {
     // No key begins with a slash.
     let prefix = args.prefix.trim_start_matches('/');
-    let at = args.at.as_ref().map(|time| time.seconds);
+    let at = args.at.as_ref().map(|time| time.since_epoch.as_secs());
+    let exact = args.at.as_ref().filter(|_| args.from.is_none());
     let saved = args
         .from
         .as_ref()
@@ -109,6 +108,7 @@ pub(super) fn run(args: &RestoreBucket, output: Output, quiet: bool) -> Result<(
         target: args.target.clone(),
         prefix: prefix.to_owned(),
         at: saved.as_ref().map_or(at, |saved| saved.time).unwrap_or_default(),
+        at_nanos: exact.map_or(0, |time| time.since_epoch.subsec_nanos().into()),
         words: args.at.as_ref().map(|time| time.words.clone()).unwrap_or_default(),
         backup: saved.as_ref().map(|saved| saved.backup.clone()),
         is_incomplete: !lacking.is_empty(),
@@ -231,8 +231,14 @@ impl Run<'_> {
     }
 }
 
-fn time(text: &str) -> Result<Time, &'static str> {
-    Ok(Time { words: text.trim().to_owned(), seconds: moment::parse(text)? })
+fn source_name(text: &str) -> Result<String, String> {
+    let has_key = text.trim().trim_start_matches("s3://").trim_end_matches('/').contains('/');
+    bucket_name(text)
+        .map_err(|why| if has_key { why + "; `restore` takes the rest as --prefix" } else { why })
+}
+
+fn time(text: &str) -> Result<Time, String> {
+    Ok(Time { words: text.trim().to_owned(), since_epoch: moment::parse(text)? })
 }
 
 fn request_bytes(key: &BucketVersion) -> usize {
@@ -251,7 +257,7 @@ fn subject(order: &Order, progress: &RestoreProgress) -> String {
     let into = order.target.as_ref().map(|target| format!(" into {target}")).unwrap_or_default();
     match &order.backup {
         Some(backup) => format!("{keys} as in backup {}{into}", shown(backup)),
-        None => format!("{keys} as at {}{into}", moment::local_text(progress.at)),
+        None => format!("{keys} as at {}{into}", moment::local_text(progress.time())),
     }
 }
 
@@ -281,6 +287,11 @@ fn write_plan(out: &mut dyn Write, order: &Order, progress: &RestoreProgress) ->
         "  add {}, replace {replaced}, delete {deleted}, leave {unchanged}; {size}",
         count(added, "key")
     )?;
+    if progress.later_in_second > 0 {
+        let keys = count(progress.later_in_second, "key");
+        let next = moment::text(Duration::from_secs(progress.at.saturating_add(1)));
+        writeln!(out, "  {keys} changed later within that second; `--at {next}` includes those writes")?;
+    }
     if progress.failed > 0 || order.is_incomplete {
         writeln!(out, "  some keys are lacking, and stay as they are")?;
     }
@@ -312,7 +323,7 @@ fn write_result(out: &mut dyn Write, order: &Order, progress: &RestoreProgress) 
 fn unfinished(order: &Order) -> String {
     format!(
         "the restore is unfinished, and the same command with `--at {}` resumes it",
-        moment::text(order.at)
+        moment::text(order.time())
     )
 }
 

@@ -56,7 +56,7 @@ pub(crate) struct Selected {
     shard: Option<u32>,
     /// Only files removed since then: an age such as 15m or 1d, or a time such as 14:05, "2026-12-24 18:00" or
     /// 2026-12-24T18:00:00Z. A time without a zone is local.
-    #[arg(long, value_name = "TIME", value_parser = moment::parse)]
+    #[arg(long, value_name = "TIME", value_parser = moment::parse_second)]
     since: Option<u64>,
     /// Only the version with this id, as `list` shows it.
     #[arg(long, value_name = "ID")]
@@ -282,7 +282,7 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
             let nodes: Vec<String> = file.nodes.iter().map(ToString::to_string).collect();
             let none = if file.pending { "pending" } else { "dropped" };
             let nodes = if nodes.is_empty() { none.to_owned() } else { nodes.join(",") };
-            let at = moment::text(file.removed_at);
+            let at = moment::text(Duration::from_secs(file.removed_at));
             let size = bytes(file.bytes);
             let name = shown(&file.name());
             writeln!(
@@ -302,7 +302,11 @@ fn list(args: &Selected, output: Output) -> Result<(), Failure> {
         }
         writeln!(out)?;
         write_unasked(out, listed.unasked.iter())
-    })
+    })?;
+    match listed.unasked.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(Exit::Incomplete, "the list may lack files: not every trash was read")),
+    }
 }
 
 fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {

@@ -114,7 +114,12 @@ fn find_or_begin(engine: &Engine, step: &RestoreStep) -> Result<Arc<Job>, Refusa
         )));
     }
     let shared = Shared {
-        progress: RestoreProgress { node: node.0, at: order.at, ..RestoreProgress::default() },
+        progress: RestoreProgress {
+            node: node.0,
+            at: order.at,
+            at_nanos: order.at_nanos,
+            ..RestoreProgress::default()
+        },
         asked_at: Instant::now(),
         keys: BTreeMap::new(),
         is_listed: false,

@@ -1,5 +1,7 @@
 //! Messages between `ringway bucket restore` and the node that restores (docs/reference/http.md).
 
+use std::time::Duration;
+
 use ringway::internal::buckets::BucketVersion;
 use serde::{Deserialize, Serialize};
 
@@ -34,8 +36,11 @@ pub(crate) struct Order {
     /// Bucket that gets the keys, if that is another one.
     pub(crate) target: Option<String>,
     pub(crate) prefix: String,
-    /// Time in seconds since 1970, and the words that a person gave for it.
+    /// Time in seconds since 1970, its fraction, and the words that a person gave for it. An older node refuses a
+    /// fraction.
     pub(crate) at: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub(crate) at_nanos: u64,
     pub(crate) words: String,
     /// Name of the backup whose keys and contents the command sends.
     pub(crate) backup: Option<String>,
@@ -90,6 +95,11 @@ pub(crate) struct RestoreProgress {
     /// Time of the state, and the last entry of the log in it that has changed these keys.
     pub(crate) at: u64,
     pub(crate) index: Option<u64>,
+    #[serde(default)]
+    pub(crate) at_nanos: u64,
+    /// Number of keys that were written after that time, and within its second.
+    #[serde(default)]
+    pub(crate) later_in_second: u64,
     /// Whether an earlier run has begun this restore.
     pub(crate) is_resumed: bool,
     pub(crate) creates_bucket: bool,
@@ -130,12 +140,20 @@ pub(crate) struct Failure {
 pub(super) struct Stop(pub(super) Phase, pub(super) String);
 
 impl Order {
+    pub(crate) fn time(&self) -> Duration {
+        time_of(self.at, self.at_nanos)
+    }
+
     pub(crate) fn target(&self) -> &str {
         self.target.as_ref().unwrap_or(&self.bucket)
     }
 }
 
 impl RestoreProgress {
+    pub(crate) fn time(&self) -> Duration {
+        time_of(self.at, self.at_nanos)
+    }
+
     pub(crate) fn fail(&mut self, key: &str, why: impl Into<String>) {
         self.failed += 1;
         if self.failures.len() < NAMED_MAX {
@@ -156,6 +174,11 @@ impl From<(u16, String)> for Stop {
     fn from(refusal: (u16, String)) -> Self {
         Self(if refusal.0 == 503 { Phase::Unavailable } else { Phase::Failed }, refusal.1)
     }
+}
+
+/// Returns the time since 1970 that the two fields of a message give.
+pub(super) fn time_of(seconds: u64, nanos: u64) -> Duration {
+    Duration::from_secs(seconds).saturating_add(Duration::from_nanos(nanos))
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

@@ -3,7 +3,7 @@
 //! A version was in that state if its entry precedes the place, and its removal does not. The manifest has the versions
 //! that are still there, and the notes have the others. The state is exact if the notes have no gap since that place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use humantime::format_rfc3339_seconds;
 use ringway::internal::buckets::{
@@ -157,6 +157,18 @@ impl Evidence {
         state
     }
 
+    /// Returns the number of paths with a prefix that were written after a time, and within its second.
+    pub(super) fn written_later_in_second(&self, time: u64, prefix: &str) -> u64 {
+        let live = self.live.versions.iter().map(|(version, began)| (version, *began));
+        let removed = self.removed.values().filter_map(|one| Some((&one.version, one.life?.began)));
+        let later = live.chain(removed).filter(|(version, began)| {
+            *began > time
+                && began / Nanos::SECOND.0 == time / Nanos::SECOND.0
+                && version.path.starts_with(prefix)
+        });
+        BTreeSet::from_iter(later.map(|(version, _)| &version.path)).len() as u64
+    }
+
     /// Returns the removal of a version that has gone since the manifest listed it.
     fn removal_of(&self, version: &BucketVersion, counts: impl Fn(&Life) -> bool) -> Option<Stamp> {
         Some(self.removed.get(&(version.id, version.root.clone()))?.life.filter(counts)?.ended)
@@ -216,7 +228,7 @@ impl Evidence {
 }
 
 /// Returns the first whole second from a time on, as `--at` takes it.
-pub(super) fn text_of(time: u64) -> String {
+fn text_of(time: u64) -> String {
     let seconds = std::time::Duration::from_secs(time.div_ceil(Nanos::SECOND.0));
     format_rfc3339_seconds(std::time::UNIX_EPOCH + seconds).to_string()
 }

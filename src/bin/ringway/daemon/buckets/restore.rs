@@ -1,7 +1,7 @@
 //! Course of one restore: it holds the trash, plans, checks the room, waits for its confirmation, and commits.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use ringway::internal::buckets::{BUCKET_RESTORES, BucketRoom, BucketVersion, LivePage};
 use ringway::{Batch, Engine, LocateError, Nanos, NodeId, Shard, ShardId, block_on, repeat};
@@ -13,8 +13,8 @@ use super::contents::Contents;
 use super::gather;
 use super::job::Job;
 use super::members::{self, Question, ask_each};
-use super::messages::{Order, Phase, Stop};
-use super::past::{PastState, Place, text_of};
+use super::messages::{Order, Phase, Stop, time_of};
+use super::past::{PastState, Place};
 use super::plan::{Plan, Supply};
 use crate::daemon::clock::since_epoch;
 use crate::s3::{key_of, record_of};
@@ -33,6 +33,8 @@ struct Begun {
     backup: Option<String>,
     words: String,
     at: u64,
+    #[serde(default)]
+    at_nanos: u64,
     /// Era of the source's log, and the last entry of the state.
     era: Option<u64>,
     index: Option<u64>,
@@ -76,6 +78,12 @@ pub(super) fn run(engine: &Engine, job: &Job) -> Result<(), Stop> {
     result
 }
 
+impl Begun {
+    fn time(&self) -> Duration {
+        time_of(self.at, self.at_nanos)
+    }
+}
+
 impl Restore<'_> {
     fn run(&mut self) -> Result<(), Stop> {
         let earlier = self.earlier()?;
@@ -110,6 +118,7 @@ impl Restore<'_> {
         drop(present);
         self.job.note(|progress| {
             progress.at = begun.at;
+            progress.at_nanos = begun.at_nanos;
             progress.index = begun.index;
             progress.is_resumed = is_resumed;
             progress.creates_bucket = creates_bucket;
@@ -141,18 +150,18 @@ impl Restore<'_> {
             Err(error) => return Err(members::unread(&self.target, &error).into()),
         };
         let record = find(&self.target, &record_of(self.order.target()))?.map(|record| record.id.to_string());
-        let Order { bucket, prefix, backup, words, at, .. } = self.order;
+        let Order { bucket, prefix, backup, words, .. } = self.order;
         let begun = begun.filter(|begun| {
             (&begun.bucket, &begun.prefix, begun.backup.is_some()) == (bucket, prefix, backup.is_some())
                 && Some(&begun.record) == record.as_ref()
         });
         match begun {
-            Some(begun) if (begun.at, &begun.backup) == (*at, backup) => Ok(Some(begun)),
+            Some(begun) if (begun.time(), &begun.backup) == (self.order.time(), backup) => Ok(Some(begun)),
             // Words such as `2h` mean another time now, and the newest backup may have the half-restored bucket. Only
             // the operator knows which of the two is wanted.
             Some(begun) if begun.words == *words && (backup.is_some() || !words.is_empty()) => {
-                let [earlier, present] =
-                    [begun.at, *at].map(|at| text_of(at.saturating_mul(Nanos::SECOND.0)));
+                let [earlier, present] = [begun.time(), self.order.time()]
+                    .map(|at| humantime::format_rfc3339(UNIX_EPOCH + at.min(Duration::from_nanos(u64::MAX))));
                 let which =
                     begun.backup.map_or_else(|| format!("to {words:?}"), |name| format!("from {name}"));
                 let why = format!(
@@ -166,16 +175,25 @@ impl Restore<'_> {
     }
 
     fn wanted(&self, earlier: Option<Begun>) -> Result<Wanted, Stop> {
-        let Order { bucket, prefix, backup, words, at, partial, .. } = self.order.clone();
-        let fresh =
-            Begun { bucket, prefix, backup, words, at, era: None, index: None, record: String::new() };
+        let Order { bucket, prefix, backup, words, at, at_nanos, partial, .. } = self.order.clone();
+        let fresh = Begun {
+            bucket,
+            prefix,
+            backup,
+            words,
+            at,
+            at_nanos,
+            era: None,
+            index: None,
+            record: String::new(),
+        };
         let mut begun = earlier.unwrap_or(fresh);
         if begun.backup.is_some() {
             let versions = self.job.take_keys()?.into_iter().map(|key| (key.path.clone(), key)).collect();
             return Ok(Wanted { state: PastState { versions, ..PastState::default() }, live: None, begun });
         }
         let present = since_epoch();
-        if begun.at > present.as_secs() {
+        if begun.time() > present {
             let why = format!("that time has not come yet on node {}", self.engine.config().node);
             return Err(Stop(Phase::Failed, why));
         }
@@ -183,7 +201,10 @@ impl Restore<'_> {
             gather::evidence(self.engine, &self.nodes, self.source, &begun.bucket, &begun.prefix)?;
         evidence.silent.extend(self.silent.iter().cloned());
         let ceiling = begun.index.filter(|_| begun.era == evidence.era()).unwrap_or(evidence.live.index);
-        let state = evidence.state_at(begun.at * Nanos::SECOND.0, Nanos::from(present).0, ceiling);
+        let time = Nanos::from(begun.time()).0;
+        let state = evidence.state_at(time, Nanos::from(present).0, ceiling);
+        let later = evidence.written_later_in_second(time, &format!("{}/{}", begun.bucket, begun.prefix));
+        self.job.note(|progress| progress.later_in_second = later);
         match &state.gap {
             Some(gap) if !partial => {
                 return Err(Stop(
