@@ -63,6 +63,17 @@ impl Shard {
         Self { is_stale: true, ..self.clone() }
     }
 
+    /// Waits until this node has applied every change that any node acknowledged before the call. A
+    /// [stale](Self::stale) handle does not wait.
+    ///
+    /// # Errors
+    /// `NoLeader` if the node cannot find out in time what is current.
+    #[doc(hidden)]
+    pub fn become_current(&self) -> Reply<LogIndex, LocateError> {
+        let scope = self.scope();
+        self.ask(async move |shard| enter(shard, &scope).await)
+    }
+
     pub(super) fn scope(&self) -> Scope {
         if self.is_stale { Scope::Stale } else { Scope::Current(self.timeout) }
     }

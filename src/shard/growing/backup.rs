@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::elect::no_quorum;
-use super::end::sealed_history;
+use super::follow::history_for_readers;
 use super::mend::LogUnchecked;
 use super::state::Tails;
 use super::survey::{ANSWER, Survey};
@@ -203,7 +203,7 @@ impl Tails {
         let now = self.entry_at(path).map(|entry| entry.id);
         let tail = self.get(path).filter(|tail| tail.id() == now);
         let history = match sealed {
-            Some(entry) => sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes)),
+            Some(entry) => history_for_readers(&entry),
             None if id.map_or(tail.is_none(), |id| now != Some(id)) => {
                 return Some(GrowingEnd::replaced(path));
             }

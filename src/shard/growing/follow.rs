@@ -123,7 +123,13 @@ impl Tails {
         let Some(entry) = entry.filter(|entry| self.replica.store.is_held(entry.id, entry.root)) else {
             return Ok(None);
         };
-        let history = sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes));
+        // Version 0.1.19 has given out places that name no content.
+        let history = match sealed_history(&entry) {
+            None if place.offset > 0 && (place.epoch, place.generation) == (0, 0) => {
+                History::unknown(entry.bytes, 0)
+            }
+            Some(_) | None => history_for_readers(&entry),
+        };
         let at = place.offset;
         // The reader comes from a later file of this name, of which this node has not heard yet.
         if self.lists_tails() && place.epoch > history.last().0.epoch.max(entry.id.index.0) {
@@ -155,6 +161,13 @@ impl Tails {
         let lag_bytes = entry.bytes - end;
         Ok(Some(TailBytes { bytes, place, is_end: false, lag_bytes, lag_millis: 0 }))
     }
+}
+
+/// Returns the history by which a segment gives its readers their places.
+pub(super) fn history_for_readers(entry: &Entry) -> History {
+    // Six bytes stay exact as a number of JSON.
+    let content = entry.root.0[..6].iter().fold(0, |all, byte| (all << 8) | u64::from(*byte));
+    sealed_history(entry).unwrap_or_else(|| History::unknown(entry.bytes, content))
 }
 
 /// Reads from a copy. Returns `None` if it has no bytes after the place yet.

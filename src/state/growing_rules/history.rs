@@ -75,10 +75,11 @@ impl Term {
 }
 
 impl History {
-    /// Returns the history of a file that was not replicated while it grew.
+    /// Returns the history of a file that was not replicated while it grew. No writer has its epoch 0. The generation
+    /// names its content, so that a reader of another content finds a gap.
     #[must_use]
-    pub fn unknown(len: u64) -> Self {
-        Self { spans: vec![(Term::default(), 0)], len }
+    pub fn unknown(len: u64, content: u64) -> Self {
+        Self { spans: vec![(Term { epoch: 0, generation: content }, 0)], len }
     }
 
     /// Returns the length of the copy.

@@ -230,7 +230,7 @@ fn the_page_has_every_field_of_answers() {
         .chain(under("POST /v1/trash/restore", fields_of::<TrashRestored>()))
         .chain(under("POST /v1/trash/empty", fields_of::<TrashStatus>()))
         .chain(under("every failure", fields_of::<ErrorBody>()))
-        .chain(under("GET /v1/verdict", fields_of::<super::overview::VerdictWord>()))
+        .chain(under("GET /v1/verdict", fields_of::<overview::VerdictWord>()))
         .chain(under("GET /v1/log", fields_of::<LogReport>()))
         .chain(under("GET /v1/segments", fields_of::<SegmentPage>()))
         .chain(
@@ -239,7 +239,10 @@ fn the_page_has_every_field_of_answers() {
                 .map(|line| format!("GET /v1/segments | growing[].{line}"))
                 .collect::<Vec<_>>(),
         )
-        .chain(["GET /v1/segments | segments[].verified | number or null".to_owned()]);
+        .chain(
+            ["segments[].verified | number or null", "current | boolean"]
+                .map(|line| format!("GET /v1/segments | {line}")),
+        );
     same("Answers", &lines("Answers", 3), &told.collect());
 }
 

@@ -9,6 +9,8 @@ mod checker;
 mod commands;
 mod consent;
 #[cfg(feature = "all-tests")]
+mod resumed;
+mod times;
 mod together;
 #[cfg(feature = "all-tests")]
 mod trash;

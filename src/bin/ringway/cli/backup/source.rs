@@ -119,7 +119,9 @@ impl BackupSource for Source {
     fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
         let path = path.to_owned();
         let place = Some(place.to_string());
-        let body = TailBody { shard: shard.0, path, place, reader: None, wait_millis: FOLLOW_MILLIS };
+        // The view has fixed the content.
+        let body =
+            TailBody { shard: shard.0, path, place, reader: None, wait_millis: FOLLOW_MILLIS, stale: true };
         let answer = repeated(|| self.endpoint.post_for_bytes("/v1/tail", &body))?;
         let piece = read(&answer).and_then(|(head, bytes)| Some((head.place.parse().ok()?, bytes.to_vec())));
         // The answer to a gap has no bytes.

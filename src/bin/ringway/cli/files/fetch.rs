@@ -1,6 +1,6 @@
 //! `ringway fetch`: writes the content of one segment, or its end from an offset, to a file or to standard output.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -8,11 +8,11 @@ use clap::Args;
 use ringway::engine::SegmentChunks;
 use ringway::ids::Digest;
 
+use super::stale::{AllowStale, warn_of_stale};
 use super::target::Target;
 use crate::cli::client::args::{OfShard, WriteArgs};
 use crate::cli::client::endpoint::{Endpoint, again, cluster_client};
-use crate::cli::process::exit::{Exit, Failure};
-use crate::cli::process::log;
+use crate::cli::process::exit::{Exit, Failure, at};
 use crate::daemon::units::Unit;
 use crate::daemon::{ChunksBody, ChunksReport, ContentBody};
 
@@ -31,62 +31,62 @@ pub(crate) struct Fetch {
     /// Number of bytes to leave out at the beginning. Also with a unit, as in 10MiB.
     #[arg(long, value_name = "BYTES", default_value_t = 0, value_parser = Unit::Bytes.flag(0..=u64::MAX))]
     from: u64,
-    /// File to create or replace, in one step when the content is complete. With `--from`, the rest is appended to it.
-    /// Without this option, the content goes to standard output.
+    /// File to create or replace, in one step when the content is complete. With `--from`, the rest is appended to it,
+    /// if it is empty or has just the bytes before. Without this option, the content goes to standard output.
     #[arg(long)]
     to: Option<PathBuf>,
+    #[command(flatten)]
+    stale: AllowStale,
+}
+
+/// One version of a path, at a node.
+struct Version<'a> {
+    endpoint: &'a Endpoint,
+    shard: u32,
+    chunks: SegmentChunks,
+    is_current: bool,
 }
 
 pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
-    match &args.to {
-        None => fetch(args, &mut io::stdout().lock()),
-        Some(path) => {
-            warn_of_misfit(path, args.from);
-            let mut target = Target::new(path, args.from > 0);
-            fetch(args, &mut target)?;
-            target.finish().map_err(Failure::failed)
-        }
+    let endpoint = cluster_client(&args.node)?;
+    let version = Version::of(&endpoint, args.shard.id, &args.path, args.stale)?;
+    if !version.is_current {
+        warn_of_stale(args.shard.id);
     }
-}
-
-/// Warns if the appended bytes will not be at their offset. That is no error, because a file may hold only an end.
-fn warn_of_misfit(path: &Path, from: u64) {
-    let bytes = fs::metadata(path).map_or(0, |facts| facts.len());
-    if from > 0 && bytes > 0 && bytes != from {
-        let path = path.display();
-        log::say(&format!(
-            "ringway: {path} has {bytes} bytes, and not {from}; it will not be a copy of the segment"
-        ));
+    if args.from > version.chunks.bytes() {
+        let why = format!("{} has {} bytes, and not {}", args.path, version.chunks.bytes(), args.from);
+        return Err(Failure::new(Exit::Usage, why));
     }
+    let Some(path) = &args.to else { return version.write(args.from, &mut io::stdout().lock()) };
+    check_fit(&version, path, args)?;
+    let mut target = Target::new(path, args.from > 0);
+    version.write(args.from, &mut target)?;
+    target.finish().map_err(Failure::failed)
 }
 
-fn fetch(args: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
-    fetch_segment(&cluster_client(&args.node)?, args.shard.id, &args.path, args.from, out)
+/// Refuses to append to other bytes than those of the version. A file without bytes gets only the end.
+fn check_fit(version: &Version<'_>, path: &Path, args: &Fetch) -> Result<(), Failure> {
+    let bytes = fs::metadata(path).ok().filter(fs::Metadata::is_file).map_or(0, |facts| facts.len());
+    let why = if args.from == 0 || bytes == 0 {
+        return Ok(());
+    } else if bytes != args.from {
+        format!("it has {bytes} bytes, and not {}; give its size as `--from`", args.from)
+    } else if version.begins_with(&mut File::open(path).map_err(at(path))?, bytes)? {
+        return Ok(());
+    } else {
+        format!("it is not the beginning of what {:?} has now; fetch it without `--from`", args.path)
+    };
+    Err(Failure::new(Exit::Usage, why).at(path.display()))
 }
 
-/// Writes the content of a segment from an offset on. No byte is written before its chunk was verified.
+/// Writes the current content of a segment.
 pub(super) fn fetch_segment(
     endpoint: &Endpoint,
     shard: u32,
     path: &str,
-    from: u64,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let chunks = chunks_of(endpoint, shard, path)?;
-    if from > chunks.bytes() {
-        let why = format!("{path} has {} bytes, and not {from}", chunks.bytes());
-        return Err(Failure::new(Exit::Usage, why));
-    }
-    let size = SegmentChunks::CHUNK_BYTES as u64;
-    let first = u32::try_from(from / size).unwrap_or(u32::MAX);
-    let mut skipped = usize::try_from(from % size).expect("less than a chunk");
-    for chunk in first..chunks.count() {
-        let content = chunk_of(endpoint, &chunks, shard, chunk)?;
-        let written = out.write_all(&content[skipped..]);
-        written.map_err(Failure::failed)?;
-        skipped = 0;
-    }
-    out.flush().map_err(Failure::failed)
+    Version::of(endpoint, shard, path, AllowStale::default())?.write(0, out)
 }
 
 /// Reads as many bytes as a segment has, and returns whether they are its content. Only its digests are fetched.
@@ -96,42 +96,68 @@ pub(super) fn compare_segment(
     path: &str,
     file: &mut dyn Read,
 ) -> Result<bool, Failure> {
-    let chunks = chunks_of(endpoint, shard, path)?;
-    let mut rest = file.take(chunks.bytes());
-    let mut content = Vec::new();
-    for chunk in 0..chunks.count() {
-        content.clear();
-        rest.by_ref().take(SegmentChunks::CHUNK_BYTES as u64).read_to_end(&mut content)?;
-        if !chunks.is_chunk(chunk, &content) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+    let version = Version::of(endpoint, shard, path, AllowStale::default())?;
+    version.begins_with(file, version.chunks.bytes())
 }
 
-/// Returns the verified digests of a segment's chunks.
-fn chunks_of(endpoint: &Endpoint, shard: u32, path: &str) -> Result<SegmentChunks, Failure> {
-    let body = ChunksBody { shard, path: path.to_owned() };
-    let report: ChunksReport = again(|| endpoint.post("/v1/chunks", &body))?;
-    read(&report).ok_or_else(|| damaged("the list of chunks"))
+impl<'a> Version<'a> {
+    /// Returns the version that a path has now, with the verified digests of its chunks.
+    fn of(endpoint: &'a Endpoint, shard: u32, path: &str, stale: AllowStale) -> Result<Self, Failure> {
+        let ask = |stale| endpoint.post("/v1/chunks", &ChunksBody { shard, path: path.to_owned(), stale });
+        let report: ChunksReport = again(|| stale.ask(ask))?;
+        let chunks = read(&report).ok_or_else(|| damaged("the list of chunks"))?;
+        Ok(Self { endpoint, shard, chunks, is_current: report.current })
+    }
+
+    /// Writes the content from an offset on. No byte is written before its chunk was verified.
+    fn write(&self, from: u64, out: &mut impl Write) -> Result<(), Failure> {
+        let size = SegmentChunks::CHUNK_BYTES as u64;
+        let first = u32::try_from(from / size).unwrap_or(u32::MAX);
+        let mut skipped = usize::try_from(from % size).expect("less than a chunk");
+        for chunk in first..self.chunks.count() {
+            out.write_all(&self.chunk(chunk)?[skipped..]).map_err(Failure::failed)?;
+            skipped = 0;
+        }
+        out.flush().map_err(Failure::failed)
+    }
+
+    /// Reads so many bytes, which the version has, and returns whether they are its first ones. Only a chunk within
+    /// which they end is fetched.
+    fn begins_with(&self, file: &mut dyn Read, bytes: u64) -> Result<bool, Failure> {
+        let size = SegmentChunks::CHUNK_BYTES as u64;
+        let mut content = Vec::new();
+        for chunk in (0..self.chunks.count()).take_while(|chunk| u64::from(*chunk) * size < bytes) {
+            let wanted = size.min(bytes - u64::from(chunk) * size);
+            content.clear();
+            Read::take(&mut *file, wanted).read_to_end(&mut content)?;
+            let fits = match wanted == size || bytes == self.chunks.bytes() {
+                true => self.chunks.is_chunk(chunk, &content),
+                false => content.len() as u64 == wanted && self.chunk(chunk)?.starts_with(&content),
+            };
+            if !fits {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the verified content of a chunk. A damaged answer is asked for again.
+    fn chunk(&self, chunk: u32) -> Result<Vec<u8>, Failure> {
+        let segment = self.chunks.id().to_string();
+        let body = ContentBody { shard: self.shard, segment, chunk, view: None, further: Vec::new() };
+        for _ in 0..CHUNK_ATTEMPTS {
+            let content = again(|| self.endpoint.post_for_bytes("/v1/content", &body))?;
+            if self.chunks.is_chunk(chunk, &content) {
+                return Ok(content);
+            }
+        }
+        Err(damaged(&format!("chunk {chunk}")))
+    }
 }
 
 fn read(report: &ChunksReport) -> Option<SegmentChunks> {
     let digests = report.chunks.iter().map(|digest| digest.parse().ok()).collect::<Option<Vec<Digest>>>()?;
     SegmentChunks::verify(report.segment.parse().ok()?, report.root.parse().ok()?, report.bytes, digests)
-}
-
-/// Returns the verified content of a chunk. A damaged answer is asked for again.
-fn chunk_of(endpoint: &Endpoint, chunks: &SegmentChunks, shard: u32, chunk: u32) -> Result<Vec<u8>, Failure> {
-    let body =
-        ContentBody { shard, segment: chunks.id().to_string(), chunk, view: None, further: Vec::new() };
-    for _ in 0..CHUNK_ATTEMPTS {
-        let content = again(|| endpoint.post_for_bytes("/v1/content", &body))?;
-        if chunks.is_chunk(chunk, &content) {
-            return Ok(content);
-        }
-    }
-    Err(damaged(&format!("chunk {chunk}")))
 }
 
 fn damaged(what: &str) -> Failure {

@@ -30,7 +30,7 @@ impl TreeSource for Pieces<'_> {
     fn write(&self, path: &str, mut file: &mut dyn Write) -> Result<(), Failure> {
         self.of_files[path]
             .iter()
-            .try_for_each(|piece| fetch_segment(self.endpoint, self.shard, piece, 0, &mut file))
+            .try_for_each(|piece| fetch_segment(self.endpoint, self.shard, piece, &mut file))
     }
 
     fn compare(&self, path: &str, file: &mut dyn Read) -> Result<bool, Failure> {
@@ -50,7 +50,7 @@ impl TreeSource for Pieces<'_> {
 pub(super) fn copy(endpoint: &Endpoint, shard: u32, head: &str, to: &Path) -> Result<Vec<String>, Failure> {
     let read = |path: &str| {
         let mut bytes = Vec::new();
-        fetch_segment(endpoint, shard, path, 0, &mut bytes).map(|()| bytes).map_err(|failure| failure.message)
+        fetch_segment(endpoint, shard, path, &mut bytes).map(|()| bytes).map_err(|failure| failure.message)
     };
     let cut = StoredCut::read([head].into_iter(), &read).map_err(|why| Failure::new(Exit::Failed, why))?;
     let cut = cut.ok_or_else(|| Failure::new(Exit::Failed, "the node's answer names no cut"))?;

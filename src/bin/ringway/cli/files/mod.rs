@@ -8,6 +8,7 @@ pub(super) mod follow;
 mod kept_cut;
 pub(super) mod repair;
 pub(super) mod segments;
+mod stale;
 pub(super) mod sync;
 mod target;
 pub(super) mod trash;

@@ -2,15 +2,17 @@
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ringway::engine::TailStatus;
 use serde::Serialize;
 
 use super::follow::write_tail;
+use super::stale::{AllowStale, warn_of_stale};
 use crate::cli::client::args::{OfShard, ReadArgs};
-use crate::cli::client::endpoint::{PAGE, read_client};
+use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError, read_client};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
-use crate::daemon::SegmentRow;
+use crate::daemon::{SegmentRow, SegmentRows};
 
 /// `ringway segments`.
 #[derive(Args, Debug)]
@@ -25,6 +27,8 @@ pub(crate) struct Segments {
     /// Largest number of segments; all without it.
     #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
     limit: Option<usize>,
+    #[command(flatten)]
+    stale: AllowStale,
 }
 
 /// Segments and growing files of a shard.
@@ -32,21 +36,46 @@ pub(crate) struct Segments {
 struct Listing {
     segments: Vec<SegmentRow>,
     growing: Vec<TailStatus>,
+    current: bool,
+}
+
+fn page(
+    endpoint: &Endpoint,
+    shard: u32,
+    after: Option<&str>,
+    limit: usize,
+    stale: bool,
+) -> Result<SegmentRows, RequestError> {
+    if !stale {
+        return endpoint.segments(shard, after, limit);
+    }
+    let from = after
+        .map(|path| format!("&after={}", utf8_percent_encode(path, NON_ALPHANUMERIC)))
+        .unwrap_or_default();
+    endpoint.get(&format!("/v1/segments?shard={shard}&limit={limit}{from}&stale=true"))
 }
 
 pub(crate) fn run(args: &Segments, output: Output) -> Result<(), Failure> {
-    let mut all = Listing::default();
+    let mut all = Listing { current: true, ..Listing::default() };
     let endpoint = read_client(&args.node)?;
+    let mut is_stale = false;
     let mut after = args.after.clone();
     loop {
         let rest = args.limit.map_or(PAGE, |limit| limit.saturating_sub(all.segments.len()).min(PAGE));
-        let page = endpoint.segments(args.shard.id, after.as_deref(), rest)?;
+        let ask = |stale| Ok((page(&endpoint, args.shard.id, after.as_deref(), rest, stale)?, stale));
+        // Only the first stale page waits for a leader.
+        let (page, stale) = if is_stale { ask(true) } else { args.stale.ask(ask) }?;
+        is_stale = stale;
+        all.current &= page.current;
         all.segments.extend(page.segments);
         all.growing.extend(page.growing);
         after = page.next;
         if after.is_none() || args.limit.is_some_and(|limit| all.segments.len() >= limit) {
             break;
         }
+    }
+    if !all.current {
+        warn_of_stale(args.shard.id);
     }
     print(output, &all, |out| {
         let width =

@@ -9,6 +9,7 @@ use ringway::ids::{SegmentId, ShardId};
 use ringway::internal::{CachedPart, append_segments, cached_segments};
 use serde::{Deserialize, Serialize};
 
+use super::current::become_current;
 use super::health::at_paths;
 use super::views::Views;
 use crate::daemon::http::{Answer, Refusal, not_found, unavailable};
@@ -21,6 +22,9 @@ const BRING_TIME: Duration = Duration::from_secs(5);
 pub(crate) struct ChunksBody {
     pub(crate) shard: u32,
     pub(crate) path: String,
+    /// Takes the node's own state, even if that lacks acknowledged changes.
+    #[serde(default)]
+    pub(crate) stale: bool,
 }
 
 /// Answer to `ChunksBody`.
@@ -33,6 +37,9 @@ pub(crate) struct ChunksReport {
     pub(crate) root: String,
     /// Digest of each chunk. All chunks but the last one have 1 MiB.
     pub(crate) chunks: Vec<String>,
+    /// Whether a leader has confirmed that no acknowledged change is lacking. An older node asks none.
+    #[serde(default)]
+    pub(crate) current: bool,
 }
 
 /// Request for the content of one chunk.
@@ -53,6 +60,7 @@ pub(crate) struct ContentBody {
 
 pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
+    become_current(&shard, args.stale)?;
     let is_it =
         |problem: &Problem| problem.shard == Some(args.shard) && problem.path.as_ref() == Some(&args.path);
     if let Some(lost) = engine.problems().iter().find(|one| one.kind == ProblemKind::FileLost && is_it(one)) {
@@ -67,6 +75,7 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
         bytes: chunks.bytes(),
         root: chunks.root().to_string(),
         chunks: chunks.digests().map(|digest| digest.to_string()).collect(),
+        current: !args.stale,
     })
 }
 

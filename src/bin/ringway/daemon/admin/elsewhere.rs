@@ -14,6 +14,7 @@ use ringway::engine::{ClusterReport, Engine, EngineRequest, NoAnswer, Problem, P
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::Deserialize;
 
+use super::current::become_current;
 use super::views::{ViewBody, Views};
 use super::{content, health, placement, tails, trash};
 use crate::daemon::cuts::run_keeper::{self, Exchange};
@@ -162,16 +163,20 @@ struct SegmentsQuery {
     shard: ShardId,
     after: Option<String>,
     limit: usize,
+    stale: bool,
 }
 
 impl SegmentsQuery {
     fn read(query: &str) -> Result<Self, Refusal> {
-        let mut read = Self { shard: ShardId(0), after: None, limit: 1000 };
+        let mut read = Self { shard: ShardId(0), after: None, limit: 1000, stale: false };
         for (key, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
             let number = || value.parse().map_err(|_| (400, format!("{key} must be a number")));
             match key {
                 "shard" => read.shard = ShardId(number()?),
                 "limit" => read.limit = usize::try_from(number()?).unwrap_or(usize::MAX),
+                "stale" => {
+                    read.stale = value.parse().map_err(|_| (400, "stale is true or false".to_owned()))?
+                }
                 "after" => {
                     read.after = Some(unescape(value).ok_or((400, "after is not a path".to_owned()))?);
                 }
@@ -183,9 +188,10 @@ impl SegmentsQuery {
 }
 
 fn segments(engine: &Engine, query: &str) -> Result<String, Refusal> {
-    let SegmentsQuery { shard, after, limit } = SegmentsQuery::read(query)?;
+    let SegmentsQuery { shard, after, limit, stale } = SegmentsQuery::read(query)?;
     let shard = engine.shard(shard).map_err(not_found)?;
-    health::segments(&shard, after, limit).map(json).map_err(unavailable)
+    become_current(&shard, stale)?;
+    health::segments(&shard, after, limit, !stale).map(json).map_err(unavailable)
 }
 
 /// Answers the requests that other nodes pass on, until the node stops.

@@ -52,6 +52,9 @@ pub(crate) struct SegmentRows {
     /// Growing files of the shard, on the first page. Empty if an older node answers.
     #[serde(default)]
     pub(crate) growing: Vec<TailStatus>,
+    /// Whether a leader has confirmed that no acknowledged change is lacking. An older node asks none.
+    #[serde(default)]
+    pub(crate) current: bool,
 }
 
 /// Returns a page of a manifest, with the times of verification.
@@ -59,6 +62,7 @@ pub(super) fn segments(
     shard: &Shard,
     after: Option<String>,
     limit: usize,
+    current: bool,
 ) -> Result<SegmentRows, ShardError> {
     // A file that is sealed between the two requests is among the segments.
     let growing = if after.is_none() { shard.tails().wait()?.tails } else { Vec::new() };
@@ -66,7 +70,7 @@ pub(super) fn segments(
     let paths = segments.iter().map(|segment| segment.path.clone()).collect();
     let verified = shard.verified_at(paths).or_elsewhere().wait()?;
     let rows = segments.into_iter().zip(verified).map(|(segment, verified)| SegmentRow { segment, verified });
-    Ok(SegmentRows { segments: rows.collect(), next, growing })
+    Ok(SegmentRows { segments: rows.collect(), next, growing, current })
 }
 
 pub(super) fn scrub(engine: &Engine, args: ScrubBody) -> Result<ScrubReport, Refusal> {

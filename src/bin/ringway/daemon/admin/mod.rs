@@ -5,6 +5,7 @@
 pub(super) mod access;
 pub(super) mod change;
 pub(super) mod content;
+mod current;
 pub(super) mod duties;
 pub(crate) mod elsewhere;
 pub(super) mod health;

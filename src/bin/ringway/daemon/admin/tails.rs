@@ -7,6 +7,7 @@ use ringway::engine::{
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
+use super::current::become_current;
 use crate::daemon::http::{Refusal, not_found, unavailable};
 
 /// Longest time to wait for bytes. Each waiting client has a thread.
@@ -26,6 +27,9 @@ pub(crate) struct TailBody {
     #[serde(default)]
     pub(crate) reader: Option<String>,
     pub(crate) wait_millis: u64,
+    /// Takes a sealed file as the node has it, even if an acknowledged change has replaced it.
+    #[serde(default)]
+    pub(crate) stale: bool,
 }
 
 /// First line of the answer to `TailBody`. The bytes follow.
@@ -110,9 +114,16 @@ pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let place = args.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
     let place = place.map_err(|error| (400, error.to_string()))?;
-    let mut follower = shard.follow_tail(args.path).from(place).named(args.reader.unwrap_or_default());
+    let follower = shard.follow_tail(&*args.path).from(place).named(args.reader.unwrap_or_default());
     let wait = Nanos::from_millis(args.wait_millis.min(WAIT_MILLIS_MAX));
-    match block_on(follower.next(wait)) {
+    let mut read = block_on(follower.clone().next(wait));
+    // A growing file is read without a leader. A sealed one has to be current at its first bytes, and at its end.
+    let is_sealed = || shard.stale().get(&*args.path).wait().is_ok();
+    if !args.stale && read.as_ref().is_ok_and(|found| found.is_end || (place.offset == 0 && is_sealed())) {
+        become_current(&shard, false)?;
+        read = block_on(follower.clone().next(Nanos(0)));
+    }
+    match read {
         Ok(TailBytes { bytes, place, is_end, lag_bytes, lag_millis, .. }) => {
             let place = place.to_string();
             Ok((TailHead { place, gap: false, end: is_end, lag_bytes, lag_millis }, bytes))

@@ -72,7 +72,7 @@ pub(crate) fn maybe_not_last(
     if selection.segment.is_some() || !has_buckets {
         return Ok(Vec::new());
     }
-    let nodes = ask_for_figures(engine, &members::all(engine)?).0.remove(&shard.0).unwrap_or_default();
+    let nodes = ask_for_figures(engine, &members::all(engine)?, &[]).0.remove(&shard.0).unwrap_or_default();
     let Some((applied, era)) = nodes.values().filter_map(|one| one.applied.zip(one.era)).max() else {
         return Ok(Vec::new());
     };

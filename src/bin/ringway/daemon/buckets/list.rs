@@ -12,12 +12,15 @@ use crate::daemon::http::{Refusal, unavailable};
 /// Buckets of which a member tells at a time. They fit one message.
 const PAGE_BUCKETS: usize = 2000;
 
+/// Time for the leaders to confirm what is current. The member that asks waits a second longer.
+const LEADER_TIME: Nanos = Nanos::from_secs(4);
+
 /// Buckets of the cluster.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct BucketList {
     /// Buckets in the order of their names, with the deleted ones that a trash still has.
     pub(crate) buckets: Vec<BucketRow>,
-    /// Shards for buckets of which no holder has answered.
+    /// Shards for buckets of which no holder has answered with a current state.
     pub(crate) silent_shards: Vec<u32>,
     /// Members that have not answered. Their trashes do not count.
     pub(crate) silent_nodes: Vec<u64>,
@@ -68,16 +71,17 @@ pub(super) type Told = BTreeMap<u32, BTreeMap<u64, ShardBuckets>>;
 /// Returns the buckets as all members know them.
 pub(crate) fn list(engine: &Engine) -> Result<BucketList, Refusal> {
     let shards = engine.admin().bucket_shards(WITHIN).wait().map_err(unavailable)?;
-    let (told, silent_nodes) = ask_for_figures(engine, &members::all(engine)?);
+    let shards = Vec::from_iter(shards.iter().map(|shard| shard.0));
+    let (told, silent_nodes) = ask_for_figures(engine, &members::all(engine)?, &shards);
     let is_told =
         |shard: &u32| told.get(shard).is_some_and(|nodes| nodes.values().any(|one| one.applied.is_some()));
-    let silent_shards = shards.iter().map(|shard| shard.0).filter(|shard| !is_told(shard)).collect();
+    let silent_shards = shards.into_iter().filter(|shard| !is_told(shard)).collect();
     Ok(BucketList { buckets: with_folders(engine, rows(&told)), silent_shards, silent_nodes })
 }
 
 /// Returns the buckets as these members know them.
 pub(crate) fn of_members(engine: &Engine, nodes: &[NodeId]) -> Vec<BucketRow> {
-    with_folders(engine, rows(&ask_for_figures(engine, nodes).0))
+    with_folders(engine, rows(&ask_for_figures(engine, nodes, &[]).0))
 }
 
 /// Returns the buckets of this node's shards, with its own trash.
@@ -85,6 +89,21 @@ pub(crate) fn of_this_node(engine: &Engine) -> Result<Vec<BucketRow>, Refusal> {
     let figures = LocalBuckets(engine).figures().map_err(unavailable)?;
     let own = engine.config().node.0;
     Ok(rows(&figures.into_iter().map(|one| (one.shard, BTreeMap::from([(own, one)]))).collect()))
+}
+
+/// Returns this node's figures. Of the shards in `current`, a manifest counts only if a leader has confirmed it.
+pub(super) fn figures(engine: &Engine, current: &[u32]) -> Result<Vec<ShardBuckets>, Refusal> {
+    let barrier =
+        |id: &u32| Some((*id, engine.shard(ShardId(*id)).ok()?.within(LEADER_TIME).become_current()));
+    let barriers = Vec::from_iter(current.iter().filter_map(barrier));
+    let stale =
+        BTreeSet::from_iter(barriers.into_iter().filter_map(|(id, passed)| passed.wait().err().map(|_| id)));
+    let mut shards = LocalBuckets(engine).figures().map_err(unavailable)?;
+    for one in shards.iter_mut().filter(|one| stale.contains(&one.shard)) {
+        one.applied = None;
+        one.live.clear();
+    }
+    Ok(shards)
 }
 
 /// Returns the part of a node's figures that is about the first buckets after a name.
@@ -102,11 +121,13 @@ pub(super) fn page_after(mut shards: Vec<ShardBuckets>, after: &str) -> FiguresP
     FiguresPage { shards, next }
 }
 
-/// Returns the figures of the members that answer, and the other members.
-pub(super) fn ask_for_figures(engine: &Engine, nodes: &[NodeId]) -> (Told, Vec<u64>) {
+/// Returns the figures of the members that answer, and the other members. The shards in `current` are not stale.
+pub(super) fn ask_for_figures(engine: &Engine, nodes: &[NodeId], current: &[u32]) -> (Told, Vec<u64>) {
     let mut told = Told::new();
     let mut silent = Vec::new();
-    for (node, first) in ask_each(engine, nodes, &Question::Figures { after: String::new() }) {
+    for (node, first) in
+        ask_each(engine, nodes, &Question::Figures { after: String::new(), current: current.to_vec() })
+    {
         match first.and_then(|first| with_further_pages(engine, node, first)) {
             Ok(shards) => shards
                 .into_iter()
@@ -123,7 +144,7 @@ fn with_further_pages(
     mut all: FiguresPage,
 ) -> Result<Vec<ShardBuckets>, Refusal> {
     while let Some(after) = all.next.take() {
-        let page: FiguresPage = ask(engine, node, &Question::Figures { after })?;
+        let page: FiguresPage = ask(engine, node, &Question::Figures { after, current: Vec::new() })?;
         for more in page.shards {
             if let Some(known) = all.shards.iter_mut().find(|known| known.shard == more.shard) {
                 known.live.extend(more.live);

@@ -29,8 +29,12 @@ pub(super) const PIECE_BYTES: u64 = 1 << 20;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Question {
-    /// Asks for a `FiguresPage` of the buckets after a name.
-    Figures { after: String },
+    /// Asks for a `FiguresPage` of the buckets after a name. The shards in `current` count only after a read barrier.
+    Figures {
+        after: String,
+        #[serde(default)]
+        current: Vec<u32>,
+    },
     /// Asks a holder for a `LivePage`.
     Live { shard: u32, prefix: String, from: String },
     /// Asks a holder for a piece of a live version. The answer is its bytes.
@@ -182,7 +186,9 @@ fn decode<T: DeserializeOwned>(node: NodeId, bytes: &[u8]) -> Result<T, Refusal>
 fn answer(engine: &Engine, question: &Question) -> Result<Vec<u8>, Refusal> {
     let local = LocalBuckets(engine);
     match question {
-        Question::Figures { after } => encode(list::page_after(local.figures().map_err(unavailable)?, after)),
+        Question::Figures { after, current } => {
+            encode(list::page_after(list::figures(engine, current)?, after))
+        }
         Question::Live { shard, prefix, from } => {
             let shard = handle(engine, *shard)?;
             encode(
