@@ -259,6 +259,8 @@ fn wish(
     });
     let back = returning.iter().find_map(|(node, Returned { found, .. })| {
         let known = &state.node(*node)?.record;
+        // The cluster refuses the return of its last recorded voter, so another node is recorded as a voter first.
+        state.nodes().find(|other| other.record.id != *node && other.record.role == Role::Voter)?;
         let role = if known.role == Role::NonVoter { Role::NonVoter } else { Role::Promotable };
         Some(NodeRecord { incarnation: *found, role, ..known.clone() })
     });
@@ -447,6 +449,24 @@ mod tests {
         let seen = state.nodes_changed();
         state.apply(LogIndex(2), &Command::SetNode { record, seen }.encode());
         assert_eq!(wish(&state, &BTreeMap::new(), &mut returning), None);
+    }
+
+    /// The founder lost its disk when the added nodes voted, but were not recorded as voters yet. The leader proposed
+    /// the founder's return for ever, and the cluster refused it each time.
+    #[test]
+    fn the_last_recorded_voter_returns_after_another_node_is_recorded_as_voter() {
+        let mut state = founded();
+        let seen = state.nodes_changed();
+        state.apply(LogIndex(2), &Command::SetNode { record: record(2, Role::Promotable), seen }.encode());
+        let [known, other, found] = [1, 2, 9].map(|life| Incarnation([life; 16]));
+        let voting = BTreeMap::from([(NodeId(1), known), (NodeId(2), other)]);
+        let mut returning = BTreeMap::from([(NodeId(1), Returned { known, found })]);
+        for index in [3, 4] {
+            let record = wish(&state, &voting, &mut returning).expect("a record has to change");
+            let seen = state.nodes_changed();
+            state.apply(LogIndex(index), &Command::SetNode { record, seen }.encode());
+        }
+        assert_eq!(state.node(NodeId(1)).expect("a member").record.incarnation, found);
     }
 
     #[test]
