@@ -5,12 +5,14 @@
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
 use super::forwarded::forward_to_admin;
+use crate::base::ids::Nanos;
 use crate::base::limits::OPEN_ATTEMPTS_MAX;
 use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::{Segment, Shard};
-use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment};
 use crate::shard::types::condition::Condition;
 use crate::shard::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
+use crate::shard::types::reply::Reply;
 use crate::state::health_rules::{VersionOrder, VersionVector};
 
 /// Name of the label with the version of a segment's content.
@@ -67,6 +69,13 @@ impl Shard {
                 VersionOrder::Same | VersionOrder::Newer | VersionOrder::Stale => None,
             };
             if !wins {
+                // An earlier call may have committed this version, or a merged one, that no majority has yet.
+                let is_repeated = order == VersionOrder::Same || (order == VersionOrder::Stale && there.here);
+                let wants_others =
+                    !matches!(options.durability, Durability::Committed | Durability::Landed(..=1));
+                if is_repeated && wants_others {
+                    self.wait_for_majority_of(path, options.timeout).await?;
+                }
                 return Ok(VersionedUpdate { other_content, ..update(order, Some(other), None) });
             }
             let condition = Condition::segment(path, there.id);
@@ -79,6 +88,12 @@ impl Shard {
             }
         }
         Err(last.unwrap_or(ChangeError::TooMany))
+    }
+
+    /// Waits until a majority has the segment of a path. The time-out limits each wait in which no bytes move.
+    fn wait_for_majority_of(&self, path: String, timeout: Nanos) -> Reply<(), ChangeError> {
+        let paths = vec![path];
+        self.ask(async move |shard| shard.objects.wait_for_majority(&paths, timeout).await)
     }
 
     /// Returns the segment of a path. The answer covers every change that was acknowledged before the call.

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::Duration;
 
+use ringway::admin::repair::VersionVector;
 use ringway::engine::{
     Change, ChangeError, ChangeOptions, CommitError, DirectoryAdapter, MemberError, NewSegment, SealRule,
     block_on,
@@ -60,6 +61,28 @@ fn a_registration_and_its_repetition_fail_until_a_majority_has_the_file() {
     }
     unblock(&nodes, 2);
     assert_eq!(register(patient()).map(|done| (done.landed, done.reached)), Ok((2, true)));
+    assert!(has_file(&nodes, 2));
+}
+
+/// A repetition found its own version in the manifest, and succeeded with one copy.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_repeated_update_of_a_version_fails_until_a_majority_has_the_file() {
+    let nodes = with_blocked_file();
+    let shard = nodes.shard(1);
+    let version = VersionVector::default().changed_by(NodeId(1));
+    let update = |options: ChangeOptions| {
+        block_on(shard.admin().update_merged(NewSegment::at(PATH), &version, options, |_| None))
+    };
+    let short = ChangeOptions::default().within(SHORT);
+    until("it is committed", || {
+        update(short).expect_err("one copy");
+        is_registered(&shard, PATH)
+    });
+    update(short).expect_err("still one copy");
+    unblock(&nodes, 2);
+    update(patient()).expect("it has a majority");
     assert!(has_file(&nodes, 2));
 }
 
