@@ -14,7 +14,7 @@ use super::destination::{Destination, open_store, resolve};
 use super::endpoint::SOURCE;
 use super::fetch::{Fetching, Losses};
 use super::helper_cores::PullCores;
-use super::left_out::{LeftOut, LeftOutReason};
+use super::left_out::{LeftOut, LeftOutReason, Omitted};
 use super::listing::Listed;
 use super::other_file_systems::{Places, entries_of, place_of, places, split};
 use super::path_filter::PathFilter;
@@ -125,6 +125,20 @@ impl Pull {
         Ok(listing)
     }
 
+    /// Returns the left-out entries that the patterns may choose, and their number. A source of level 1 names none.
+    fn left_out(&self, listing: &Listing) -> (Vec<LeftOut>, u64) {
+        let is_wanted = |one: &&Omitted| {
+            let path = String::from_utf8_lossy(&one.path);
+            // Any other entry may be a folder with included files. People know an odd name only as it is shown.
+            (one.reason != LeftOutReason::Changing || self.filter.selects(&path))
+                && !self.filter.excludes(&path)
+                && !(one.reason == LeftOutReason::Name && self.request.exclude.contains(&one.shown()))
+        };
+        let wanted: Vec<LeftOut> = listing.left_out.iter().filter(is_wanted).map(LeftOut::from).collect();
+        let unwanted = (listing.left_out.len() - wanted.len()) as u64;
+        (wanted, listing.skipped.saturating_sub(unwanted))
+    }
+
     /// Creates, fetches and deletes for one round.
     async fn change(
         &self,
@@ -135,7 +149,8 @@ impl Pull {
     ) -> Result<(PullOutcome, bool), PullError> {
         let deletes = self.request.options.delete || self.request.delete_all;
         let deletion = deletes.then(|| Deletion::new(&self.transport, self.peer, listing));
-        let mut report = PullReport { skipped: listing.skipped, ..PullReport::default() };
+        let (mut left_out, skipped) = self.left_out(listing);
+        let mut report = PullReport { skipped, ..PullReport::default() };
         for dest in &mut *dests {
             report.removed += dest.make_way(deletion.as_ref()).await?;
         }
@@ -148,7 +163,6 @@ impl Pull {
         if let Some(why) = refused {
             return Err(PullError::Dest { why });
         }
-        let mut left_out: Vec<LeftOut> = listing.left_out.iter().map(LeftOut::from).collect();
         if is_last {
             for (file, _) in &changed {
                 left_out.push(LeftOut { path: file.path.clone(), reason: LeftOutReason::Changing });
@@ -206,8 +220,7 @@ impl Pull {
         plan.delete.sort();
         plan.create.sort();
         plan.update.sort();
-        outcome.left_out = listing.left_out.iter().map(LeftOut::from).collect();
-        outcome.report.skipped = listing.skipped;
+        (outcome.left_out, outcome.report.skipped) = self.left_out(&listing);
         let missing: u64 = plan.fetch.iter().map(|file| file.bytes).sum();
         outcome.report.bytes = outcome.report.bytes_reused + missing;
         outcome.plan = Some(plan);

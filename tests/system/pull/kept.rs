@@ -9,7 +9,8 @@ use std::process::Command;
 use super::rig::Rig;
 use support::background::Background;
 use support::binary::{
-    appending, chmod, content, errors, files, json, refused, reported, ringway, same, succeeded, write,
+    appending, chmod, content, errors, exited, files, json, refused, reported, ringway, same, succeeded,
+    write,
 };
 
 /// Appends to a file without a pause until the work is ended.
@@ -54,7 +55,6 @@ fn slow_a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_na
     let (_server, address) = rig.serve();
     let done = rig.pull(address, &["--delete"]);
     writer.end();
-    succeeded(&done);
     let (report, mut expected) = (json(&done), before.clone());
     expected.remove("gone");
     assert_eq!(report["removed"], 1, "{report}");
@@ -66,6 +66,7 @@ fn slow_a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_na
     let is_carried = |name: &str| fs::read(rig.dest.join(name)).ok() != before.get(name).cloned();
     assert!(named.contains(&"busy.log") || is_carried("busy.log"), "{report}");
     assert!(named.contains(&"secret") || is_readable, "{report}");
+    exited(&done, if named.contains(&"busy.log") || named.contains(&"secret") { 9 } else { 0 });
     named.retain(|name| !["busy.log", "secret"].contains(name));
     assert_eq!(named, ["fifo", "folder", "link"], "{report}");
     let mut plain = ringway();

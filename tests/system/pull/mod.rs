@@ -216,6 +216,26 @@ fn files_that_cannot_be_copied_are_counted_and_named() {
     assert!(!rig.dest.join("link").exists() && !rig.dest.join("bad\nname").exists());
 }
 
+/// A pull that lacked a file exited with 0, so `pull && rm -r` lost that file.
+#[test]
+fn a_pull_that_lacks_a_file_fails_unless_that_is_excluded() {
+    let rig = Rig::new();
+    ["file", "café/bad\nname"].iter().for_each(|name| write(&rig.source, name, b"content"));
+    symlink("file", rig.source.join("link")).expect("made");
+    let (_server, address) = rig.serve();
+    let shown = r"caf\xc3\xa9/bad\nname";
+    for more in [&["--dry-run"][..], &[], &["--exclude", "other"]] {
+        refused(&rig.pull(address, more), 9, "the copy lacks caf");
+    }
+    assert!(rig.dest.join("file").exists());
+    for pattern in ["café", "bad*", shown] {
+        let report = reported(&rig.pull(address, &["--exclude", pattern]));
+        assert_eq!(report["skipped"], 1, "{report}");
+        assert_eq!(report["left_out"][0]["path"], "link", "{report}");
+        succeeded(&rig.pull(address, &["--exclude", pattern, "--dry-run"]));
+    }
+}
+
 #[test]
 fn bad_input_gets_its_exit_code_and_a_clear_line() {
     let dir = tempfile::tempdir().expect("a directory");

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::pulled;
 use super::rig::Rig;
 use support::binary::{
-    chmod, content, copy_tree, errors, json, printed, program, reported, same, succeeded, write,
+    chmod, content, copy_tree, errors, exited, json, printed, program, reported, same, succeeded, write,
 };
 
 /// Pulls, checks that the copy equals the source, and returns the report.
@@ -217,9 +217,12 @@ fn a_destination_below_the_served_folder_is_left_out_and_reported() {
     let (_server, address) = rig.serve();
     let backup = rig.source.join("backup");
     for round in 0..3 {
-        let report = reported(&pulled(address, &backup, &rig.secret, &[]));
+        let done = pulled(address, &backup, &rig.secret, &[]);
+        exited(&done, if round > 0 { 9 } else { 0 });
+        let report = json(&done);
         assert_eq!(report["segments"], 1, "{report}");
         assert_eq!(report["skipped"], u32::from(round > 0), "{report}");
     }
+    succeeded(&pulled(address, &backup, &rig.secret, &["--exclude", "/backup"]));
     assert!(!backup.join("backup").exists());
 }
