@@ -94,6 +94,17 @@ mod tests {
 
     use super::*;
 
+    /// One numbered file of 24 characters stopped the replication of a directory of plain files.
+    #[test]
+    fn a_numbered_file_is_no_sign_of_an_archive() {
+        for name in ["00000000000000000001.log", "0000000000000000001.json", "0000_initial_migrate.sql"] {
+            assert_eq!(recognise(&[name]), None, "{name}");
+        }
+        for name in ["000000010000000000000001", "0000000A0000012F000000FE", "000000010000000000000FFF"] {
+            assert_eq!(recognise(&[name]), Some("postgres-archive"), "{name}");
+        }
+    }
+
     #[test]
     fn every_preset_has_signs_markers_valid_patterns_and_a_recipe() {
         for (name, preset) in &*PRESETS {
