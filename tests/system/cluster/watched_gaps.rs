@@ -162,3 +162,25 @@ fn slow_a_former_watcher_leaves_the_files_of_an_engine_that_registers_them() {
     nodes[0].end(libc::SIGTERM);
     assert!(has_segment(root, 1, "table", b"the engine's"));
 }
+
+/// A registration before the shard was open took the record away. The store, which opened later, was never told.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_former_watcher_keeps_its_record_while_its_shard_is_not_open() {
+    let mut fleet = Fleet::temporary(3);
+    fleet.set_shards("2");
+    add_config(&fleet.root, 3, PLAIN);
+    fleet.found();
+    write(&fleet.segments(3), "watched", b"x");
+    until("the node knows its file", || watcher_knows(&fleet.root, 3, "watched"));
+    fleet.stop(3);
+    reconfigure(&fleet.root, 3, |text| text.replace(PLAIN, ""));
+    fs::write(fleet.root.join("node-3/log-mark.shard-0000"), [0x55; 100]).expect("written");
+    write(&fleet.segments(3), "table", b"the engine's");
+    fleet.start(3);
+    until("the registration is refused", || {
+        errors(&fleet.run(3, &["register", "table"])).contains("cannot open the shard")
+    });
+    assert!(fleet.root.join("node-3/registered-0000.json").exists());
+}

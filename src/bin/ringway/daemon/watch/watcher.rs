@@ -105,8 +105,13 @@ pub(crate) fn end_former_watch(engine: &Engine, shard: &Shard) -> io::Result<()>
     if !record.exists() {
         return Ok(());
     }
-    // The registration reports a shard that is not open.
-    let _told = leave_files_to_engine(shard).wait();
+    // The record stays until the store knows, because only the record makes the next registration tell it.
+    match leave_files_to_engine(shard).wait() {
+        Ok(()) => {}
+        // The registration reports a shard that is not open.
+        Err(NoAnswer::Stopped) => return Ok(()),
+        Err(busy @ NoAnswer::Busy) => return Err(io::Error::other(busy)),
+    }
     fs::remove_file(record)
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
     sync_folder(&engine.config().root)
