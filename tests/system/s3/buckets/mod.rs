@@ -8,9 +8,9 @@ pub mod calls;
 mod checker;
 mod commands;
 mod consent;
-#[cfg(feature = "all-tests")]
 mod resumed;
 mod times;
+#[cfg(feature = "all-tests")]
 mod together;
 #[cfg(feature = "all-tests")]
 mod trash;

@@ -101,3 +101,34 @@ fn slow_a_node_without_a_majority_tells_its_old_state_only_on_request() {
         }
     });
 }
+
+/// A node that was removed while it was down returned a replaced object and listed a deleted one, with exit code 0.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_removed_node_gives_no_old_state() {
+    use support::binary::printed;
+
+    let mut store = with_bucket(3);
+    for key in ["replaced", "deleted"] {
+        store.done(1, &format!("PUT /data/{key}"), b"old");
+        assert_eq!(printed(&store.run(3, &format!("fetch data/{key}"))), "old");
+    }
+    store.fleet.stop(3);
+    store.fleet.retry("node 3 is removed", 1, &["members", "remove", "--node", "3", "--yes"]);
+    store.insist(1, "PUT /data/replaced", &[], b"new").succeeded();
+    store.insist(1, "DELETE /data/deleted", &[], b"").succeeded();
+    store.fleet.start(3);
+    store.fleet.wait("the node knows of its removal", |fleet| {
+        fleet.status(3).is_some_and(|status| status["problems"].to_string().contains("not_a_member"))
+    });
+    let store = &store;
+    std::thread::scope(|threads| {
+        for line in ["fetch data/replaced", "fetch data/deleted", "segments"] {
+            threads.spawn(move || {
+                let done = store.run(3, line);
+                assert!(!done.status.success() && printed(&done).is_empty(), "{line}: {done:?}");
+            });
+        }
+    });
+}
