@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use ringway::engine::admin_token;
@@ -83,6 +84,7 @@ fn tokens_of_both_secrets_let_nodes_join_and_the_previous_one_never_yields_the_n
         running.push(Running::start(join(&fleet, 0, listen)));
         wait_for_voters(&fleet, &[listen]);
         let root = fleet.root.join(listen.port().to_string());
+        assert_eq!(fs::metadata(&root).expect("made").mode() & 0o077, 0, "the root is private");
         let read = |name| fs::read_to_string(root.join(name)).expect("written");
         assert_eq!(read("secret").trim() == new.trim(), is_new);
         assert_eq!(read("node.toml").contains("previous_secret_file"), is_new);

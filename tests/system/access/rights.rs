@@ -167,3 +167,13 @@ fn a_printed_token_closes_its_file_and_join_refuses_an_open_one() {
         ["join", "--seed", &nobody, "--listen", &nobody, "--root", utf8(&root), "--token-file", utf8(&path)];
     refused(&run(&join), 3, "chmod 600");
 }
+
+/// The guides write tokens, keys and roots into this folder, and every user could enter it.
+#[test]
+fn the_folder_of_a_new_configuration_is_private() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let folder = dir.path().join("cluster");
+    let root = folder.join("data");
+    succeeded(&run(&["config", "init", utf8(&folder), "--root", utf8(&root), "--member", "127.0.0.1:7400"]));
+    assert_eq!(fs::metadata(&folder).expect("made").mode() & 0o077, 0);
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::IpAddr;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{self, Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -94,7 +94,7 @@ pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
     let admin_ports = next_ports(&args.member, &mut taken)?;
     let s3_ports = if args.s3 { next_ports(&args.member, &mut taken)? } else { Vec::new() };
     placement::warn_of_few_nodes(args.copies.map(u32::from), args.member.len());
-    fs::create_dir_all(&args.dir).map_err(at(&args.dir))?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&args.dir).map_err(at(&args.dir))?;
     let mut made = Made { cluster: new_cluster_id().to_string(), files: Vec::new() };
     let secret_file = args.dir.join("secret");
     secret::new(&secret_file)?;

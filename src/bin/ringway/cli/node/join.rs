@@ -4,6 +4,7 @@
 //! to another one discards the state that it has made under that number, and asks again.
 
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{self, Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
@@ -171,7 +172,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
     let Invited { invitation, previous, s3 } = invited(&seeds, &tokens)?;
     check_links(args, invitation.members.values().copied())?;
     let former = former_number(args, &invitation)?;
-    fs::create_dir_all(&args.root).map_err(at(&args.root))?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&args.root).map_err(at(&args.root))?;
     write_private(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
     if let Some(previous) = &previous {
         write_private(&args.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
