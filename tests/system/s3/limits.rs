@@ -1,11 +1,12 @@
 //! Tests clients that hold connections and memory, and the stop of a node beside them.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::process::{Command, Stdio};
 use std::thread;
 
 use super::store::Store;
-use support::binary::content;
+use support::binary::{content, program};
 use support::http::exchange;
 use support::wait::PATIENCE;
 
@@ -46,6 +47,37 @@ fn bodies_that_wait_in_memory_have_a_limit_and_other_requests_go_on() {
     }
     let long = store.request(1, "GET /data").with("a", "b".repeat(1 << 18)).try_send(b"", PATIENCE);
     assert_eq!(long.expect("it is answered").status, 431);
+}
+
+/// Regression test: kept connections took all descriptors, so that the node could open no file.
+#[test]
+fn connections_take_no_descriptor_that_the_node_needs() {
+    if support::without::raise_descriptor_limit() < 2048 {
+        return support::skip("this needs 2,048 descriptors");
+    }
+    let (mut store, bytes) = (Store::found(1, "1"), content(1, 1 << 20));
+    store.done(1, "PUT /data", b"");
+    store.fleet.stop(1);
+    let mut limited = Command::new("sh");
+    limited.args(["-c", r#"ulimit -n 320 && exec "$0" "$@""#]).arg(program());
+    limited.stdout(Stdio::null()).stderr(store.fleet.log_file(1));
+    store.fleet.start_by(1, &mut limited);
+    let is_found =
+        |line: &str| store.request(1, line).try_send(b"", PATIENCE).is_ok_and(|reply| reply.status == 200);
+    store.fleet.wait("the node serves", |_| is_found("GET /data"));
+
+    let mut put = hold(&store, 1, &store.request(1, "PUT /data/a").head(&bytes)).remove(0);
+    let kept = hold(&store, 400, "");
+    // The node accepts in order. So it has served or closed all others when this one is answered or closed.
+    let mut last = hold(&store, 1, &store.request(1, "HEAD /data").head(b"")).remove(0);
+    let is_ignored = last.read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+    assert!(!is_ignored, "{}", store.fleet.log(1));
+    let mut answer = String::new();
+    put.write_all(&bytes).and_then(|()| put.read_to_string(&mut answer)).expect("it is answered");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    drop((put, kept, last));
+    store.fleet.wait("the places are free", |_| is_found("GET /data/a"));
+    assert!(!store.fleet.log(1).contains("Too many open files"), "{}", store.fleet.log(1));
 }
 
 /// Asks for a bucket on a kept connection, and returns whether it is answered.
