@@ -124,7 +124,7 @@ fn copy_checkpoint(shard: &Shard, index: LogIndex, to: &Path) -> Result<(), Fail
     let view = shard.view_from(index, Duration::from_secs(30)).wait()?;
     for segment in view.list("checkpoints/").all().wait()? {
         let name = Path::new(&segment.path).file_name().ok_or("a segment has no name")?;
-        let mut file = view.get(segment.id).wait()?.open().wait()?;
+        let mut file = view.get(segment.id).wait()?.open_checked().wait()?;
         std::io::copy(&mut file, &mut fs::File::create(to.join(name))?)?;
     }
     Ok(())

@@ -78,8 +78,8 @@ fn replicate(
     for number in 0..CUTS {
         thread::sleep(WRITING);
         let began = Instant::now();
-        // With all nodes up, wait until the cut has landed on all three. With one node down, two of three can still
-        // commit.
+        // With all nodes up, wait until the cut has landed on all three. With one node down, wait for the default,
+        // which is a majority.
         let options = if third.is_some() { landed(3, 10) } else { ChangeOptions::default() };
         let cut = source.cut(load, options)?;
         let (index, on) = (cut.committed.index, cut.committed.landed);
