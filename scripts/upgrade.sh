@@ -11,7 +11,7 @@
 #
 # While a node of the older build runs, the level of the cluster cannot be raised. Later it is raised, and the older
 # build refuses the nodes' roots. At the end every acknowledged file must exist on every node with the same content, and
-# no registration may have taken longer than 2 seconds.
+# no registration may have taken longer than 2 seconds to commit.
 set -euo pipefail
 from=a1a352f rounds=1 seed=$$ base=$(mktemp -d) nodes=3 most_millis=2000
 while [ $# -gt 0 ]; do
@@ -31,6 +31,9 @@ if [ ! -x "$released" ]; then
     (cd "$sources" && CARGO_TARGET_DIR=${released%/release/ringway} cargo build --release --quiet)
     rm -rf "$sources"
 fi
+# This build's commands send tokens that end, and the first releases refuse these.
+client=$ringway
+"$released" token --help >/dev/null 2>&1 || client=$released
 load=''
 end() {
     [ -z "$load" ] || kill "$load" 2>/dev/null || true
@@ -46,8 +49,8 @@ load() {
         round=$((round + 1)) name=load/$round begun=$(millis) node=$((RANDOM % nodes + 1))
         make_file "$node" "$name"
         # Only a node that has the file can register it, so the file is copied to that node.
-        until "$ringway" register --timeout 1 --endpoint "${admin[$node]}" --secret-file "$root/secret" "$name" \
-            >/dev/null 2>>"$dir/load.log"; do
+        until "$client" register --durability committed --timeout 1 --endpoint "${admin[$node]}" \
+            --secret-file "$root/secret" "$name" >/dev/null 2>>"$dir/load.log"; do
             local other=$((node % nodes + 1))
             mkdir -p "$root/node-$other/shard-0000/segments/load"
             cp "$root/node-$node/shard-0000/segments/$name" "$dir/copy" 2>/dev/null &&

@@ -21,6 +21,8 @@ NODES = (1, 2, 3)
 
 class Cluster:
     shards = 1
+    # Folder of the shard's directory in which `start_client` lets the engine work.
+    folder = ""
 
     def __init__(self, binary, work, engine):
         self.binary, self.work, self.engine = binary, work, engine
@@ -44,7 +46,7 @@ class Cluster:
         self.start("node", node, [self.binary, "node", "--config", self.work / f"{node}.toml", *flags])
 
     def start_client(self, role, node, flags):
-        self.start(role, node, self.client(role, node, flags), RINGWAY_DIRECTORY=self.directory(node))
+        self.start(role, node, self.client(role, node, flags), RINGWAY_DIRECTORY=self.directory(node) / self.folder)
 
     def start_runner(self, node, flags):
         self.start("run", node, [*self.command(node, "run"), "--", *self.client("write", node, flags)])

@@ -58,7 +58,10 @@ class Prometheus(Server):
 
     def read(self):
         lines = call("promtool", "tsdb", "dump", self.path).splitlines()
-        return [int(float(line.split()[1])) for line in lines if '"row"' in line]
+        end = until("the end of the blocks", self.end_of_blocks, 0.01)
+        samples = [line.split()[1:] for line in lines if '"row"' in line]
+        # The last cut of a tenure has the head too, whose batch may be unfinished.
+        return [int(float(row)) for row, millis in samples if int(millis) < end]
 
     def open(self):
         # The head of an earlier tenure may have a batch that the failover has lost.
@@ -80,12 +83,14 @@ class Prometheus(Server):
         # A head of more than three hours gives its first two to a block. It then begins an hour before its last
         # sample, so each excess is larger than the one before.
         self.send(b"clock", [(start + 3 * HOUR_MILLIS + rows[0] // BATCH, 0)])
-        self.until("the next block", lambda: self.has_block_after(start), 0.01)
+        self.until("the next block", lambda: (self.end_of_blocks() or 0) > start, 0.01)
 
-    def has_block_after(self, millis):
+    def end_of_blocks(self):
+        """Returns the time after the last block, or nothing if that is not known."""
         # A compaction may remove a block after the listing.
         with suppress(FileNotFoundError):
-            return any(json.loads(meta.read_text())["maxTime"] > millis for meta in self.directory.glob(self.marker))
+            ends = [json.loads(meta.read_text())["maxTime"] for meta in self.directory.glob(self.marker)]
+            return max(ends, default=None)
 
     def send(self, name, samples):
         self.request("POST", "/api/v1/write", remote_write(name, samples))

@@ -41,6 +41,12 @@ class Trial:
 
     def plain(self):
         self.start_nodes({1: ["[register.0]", "quiet_seconds = 1", f"exclude = {json.dumps(self.cluster.exclude)}"]})
+        # A watcher refuses a known engine at the top of its directory, and the readers would then check nothing.
+        self.cluster.folder = "engine"
+        folder = self.cluster.directory(1) / self.cluster.folder
+        folder.mkdir()
+        if user := ENGINES[self.cluster.engine].user:
+            shutil.chown(folder, user, user)
         self.cluster.start_client("write", 1, [])
         self.start_readers()
         time.sleep(self.asked.seconds)

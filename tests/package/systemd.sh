@@ -47,11 +47,13 @@ sed -i '1i colour = 1' $config
 ends_for_good colour
 cp /root/node.toml $config
 
-: The first start of a cluster founds it.
+: The first start of a cluster founds it, and spends the permit.
+ringway config permit --config $config
 setpriv --reuid ringway --regid ringway --clear-groups ringway node --config $config --bootstrap &
 soon ringway status --check -q
 kill $!
 wait $!
+[ ! -s $config.permit ]
 restart
 ringway status --config $config
 ringway cluster --check-at critical

@@ -191,8 +191,15 @@ impl Node {
             Vec::from_iter(names.flatten().map(|entry| entry.file_name()))
         };
         until_or_tell("no put has left a file", || hidden().is_empty(), || format!("{:?}", hidden()));
-        let problems = || format!("{:#?}", self.engine.problems());
-        until_or_tell("the node has no problem", || self.engine.problems().is_empty(), problems);
+        // The clients delete more files than the trash of so small a disk keeps.
+        let is_overflow = |message: &str| {
+            message.starts_with("the trash has not kept")
+                && ["it has reached its limit", "its disk lacks space"]
+                    .iter()
+                    .any(|why| message.ends_with(why))
+        };
+        let has_none = || self.engine.problems().iter().all(|problem| is_overflow(&problem.message));
+        until_or_tell("the node has no problem", has_none, || format!("{:#?}", self.engine.problems()));
         tell(&Note::Listing { paths, records });
     }
 }

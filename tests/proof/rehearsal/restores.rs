@@ -22,8 +22,8 @@ pub struct Past {
 impl<'a> Restores<'a> {
     pub fn begin(nodes: &mut Nodes<'_>, client: Client<'a>) -> Done<Self> {
         nodes.command(1, &format!("bucket create {BUCKET}"))?;
-        // Otherwise the trash needs a tenth of the machine's disk.
-        nodes.command(1, &format!("bucket set {BUCKET} --keep 1h"))?;
+        // Otherwise the trash needs a tenth of the machine's disk. The command refuses while a trash does not answer.
+        nodes.insist(1, &format!("bucket set {BUCKET} --keep 1h"))?;
         Ok(Self(client))
     }
 
