@@ -274,7 +274,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
     origin.drain(patience).wait()?;
     let meter = taken::Meter::begin(&options.dir)?;
     let each = run(paths)?;
-    let left = origin.drain(patience).wait()?;
+    let left = until_registered(&origin, patience)?;
     meter.end(each);
     assert_eq!(left, 0, "changes that are not registered");
     engines.into_iter().for_each(Engine::shut_down);
@@ -304,7 +304,7 @@ fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
     }
     let count = sample.len();
     Sample(sample).print(&format!("{nodes} nodes, queued one by one, until durable here"));
-    let left = origin.drain(patience).wait()?;
+    let left = until_registered(&origin, patience)?;
     let rate = count as f64 / (begun.elapsed() - making).as_secs_f64();
     println!("{nodes} nodes, queued one by one: {rate:.0} registered in a second, {left} left");
 
@@ -326,7 +326,7 @@ fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
         settle_queued(reply)?;
     }
     let taken = begun.elapsed().as_secs_f64();
-    origin.drain(patience).wait()?;
+    until_registered(&origin, patience)?;
     let after = origin.registrar().wait()?;
     let count = after.applied - before.applied;
     let rate = |seconds: f64| count as f64 / seconds;
@@ -335,6 +335,19 @@ fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
     println!("{nodes} nodes, {IN_FLIGHT} at a time: {registered:.0} registered in a second");
     engines.into_iter().for_each(Engine::shut_down);
     Ok(())
+}
+
+/// Waits until the queue is empty, and returns the number of changes that are left. `drain` would also wait for the
+/// copies, which no figure here includes.
+fn until_registered(origin: &Shard, patience: Duration) -> Result<u64, Failure> {
+    let begun = Instant::now();
+    loop {
+        let left = origin.registrar().wait()?.depth;
+        if left == 0 || begun.elapsed() > patience {
+            return Ok(left);
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 fn settle_queued(

@@ -94,9 +94,10 @@ finish() {
 trap finish EXIT
 
 # Servers listen at $NEAR, and the other side connects to $FAR.
-export NEAR=127.0.0.1 FAR=127.0.0.1
+# Loopback needs no permission for plain links, and older programs refuse the flag.
+export NEAR=127.0.0.1 FAR=127.0.0.1 PLAIN=''
 if [ -n "$delay" ]; then
-    NEAR=10.9.0.1 FAR=10.9.0.2
+    NEAR=10.9.0.1 FAR=10.9.0.2 PLAIN=--plain
     scripts/distant.py $NEAR $FAR "$delay" "$loss" >"$dir/distant" & started+=($!)
     until [ -s "$dir/distant" ]; do kill -0 "${started[-1]}" && sleep 0.1; done
 fi
@@ -130,7 +131,7 @@ missing=()
 has() { [ -n "$(type -P "$1")" ] || { missing+=("$2"); return 1; }; }
 serve_up() {
     "$RINGWAY" secret new "$DIR/secret"
-    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cache" --plain -o json -q >"$DIR/serve" &
+    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cache" $PLAIN -o json -q >"$DIR/serve" &
     server=$!
     started+=("$server")
     ADDRESS=$(listening "$DIR/serve")
@@ -199,13 +200,13 @@ END
 durable() { find "$TARGET" -type f -print0 | xargs -0 -P4 -n64 sync -d && sync -f "$TARGET"; }
 checked() { digests "$TARGET" | cmp - "$DIR/manifest"; }
 rsync_one() { rsync -r -t -W --fsync --checksum-choice=xxh128 "$@" "rsync://$FAR:$RSYNC_PORT/source/" "$TARGET/"; }
-mover_ringway() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" --plain -q; }
-mover_ringway-1() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" --plain -q --cores 1; }
+mover_ringway() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" $PLAIN -q; }
+mover_ringway-1() { "$RINGWAY" pull "$ADDRESS" "$TARGET" --secret-file "$DIR/secret" $PLAIN -q --cores 1; }
 mover_ringway-cold() {
     rm -rf "$DIR/cold" "$DIR/cold-serve"
-    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cold" --plain -o json -q >"$DIR/cold-serve" &
+    "$RINGWAY" serve "$SOURCE" --listen $NEAR:0 --secret-file "$DIR/secret" --cache "$DIR/cold" $PLAIN -o json -q >"$DIR/cold-serve" &
     local server=$! status=0
-    "$RINGWAY" pull "$(listening "$DIR/cold-serve")" "$TARGET" --secret-file "$DIR/secret" --plain -q ||
+    "$RINGWAY" pull "$(listening "$DIR/cold-serve")" "$TARGET" --secret-file "$DIR/secret" $PLAIN -q ||
         status=$?
     kill $server
     return $status

@@ -62,7 +62,7 @@ for count in "${counts[@]}"; do
     wait "${nodes[0]}" 2> /dev/null || true
     nodes=("${nodes[@]:1}") SECONDS=0
     for shard in 0 $((count / 2)) $((count - 1)); do
-        until "$RINGWAY" delete absent --shard "$shard" --endpoint 127.0.0.1:29411 --secret-file "$dir/secret" \
+        until "$RINGWAY" delete --yes absent --shard "$shard" --endpoint 127.0.0.1:29411 --secret-file "$dir/secret" \
             > /dev/null; do
             [ "$SECONDS" -lt 60 ] || exit 1
             sleep 1
