@@ -3,7 +3,8 @@
 //! - `config` reads the configuration file, and `host` opens the node on the configured executor.
 //! - `admin` answers the requests that `http` receives. `metrics` writes the status for Prometheus.
 //! - `overview` gathers and judges the whole cluster, and `page` shows that in a browser.
-//! - `watch` registers the files of a directory, and `cuts` replicates an engine's directory.
+//! - `watch` registers the files of a directory, and `cuts` replicates an engine's directory. `presets` has the
+//!   patterns of the known engines.
 //! - `serving` tells load balancers whether clients should come.
 //! - `buckets` lists, makes and restores buckets for an operator, and lets their objects expire.
 //! - `keys` adds and removes the access keys of the cluster, and compares those of the nodes' files.
@@ -25,6 +26,7 @@ pub(crate) mod names;
 pub(crate) mod overview;
 mod page;
 mod passing;
+pub(crate) mod presets;
 pub(crate) mod recent;
 #[cfg(test)]
 mod reference_tests;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::daemon::cuts::presets;
+use crate::daemon::presets;
 
 /// `ringway up`.
 #[derive(Args, Debug)]

@@ -15,8 +15,8 @@ use super::plan::Plan;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::endpoint::Endpoint;
 use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::cuts::presets;
 use crate::daemon::cuts::requests::{WaitBody, WaitReport};
+use crate::daemon::presets;
 use crate::daemon::{Loaded, NodeFile, Registering, StatusReport};
 
 /// Time for one attempt to get the first cut.

@@ -7,7 +7,7 @@ use ringway::ids::Nanos;
 use ringway::internal::cuts::{Patterns, Rules, Section};
 
 use super::file::{FileError, Registering};
-use crate::daemon::cuts::presets;
+use crate::daemon::presets;
 use crate::daemon::watch::Watched;
 
 /// Time without a write after which a file is registered, unless configured.

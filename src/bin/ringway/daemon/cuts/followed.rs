@@ -10,7 +10,7 @@ use ringway::ids::{NodeId, ShardId};
 use ringway::internal::cuts::tell_followed;
 use ringway::internal::{is_cut_file, walk_readable};
 
-use super::presets;
+use crate::daemon::presets;
 
 /// Shortest pause between two looks, and the further pause in multiples of a look's time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 //! - `threads` gives a keeper to each shard that has a section with markers, or that gets cuts from another node.
 //! - `followed` tells the cluster of files in a directory without a section, before the first cut.
 //! - `host` is the disk, the clock and the notifications of one keeper.
-//! - `presets` has the patterns of the known engines, and `excluded` counts what patterns leave out.
+//! - `excluded` counts what patterns leave out.
 //! - `requests` serves the admin endpoint, and `runners` the processes of `ringway run`, by the `messages`.
 //! - `runs` knows the last run of each engine. `run_keeper` stores that, and tells the other members.
 //! - `stopping` ends the engines and waits for the last cuts, before the node stops.
@@ -12,7 +12,6 @@ mod excluded;
 mod followed;
 mod host;
 pub(crate) mod messages;
-pub(crate) mod presets;
 pub(crate) mod requests;
 pub(crate) mod run_keeper;
 pub(crate) mod runners;

@@ -17,11 +17,11 @@ use ringway::internal::cuts::CutRequest;
 
 use super::Directory;
 use super::messages::{CutAnswer, Message, RunBody, RunReport, RunnerReport, answer};
-use super::presets::{self, Stop};
 use super::requests::{answer_within, with_section};
 use super::run_keeper::change;
 use super::runs::RunState;
 use crate::daemon::http::{Refusal, not_found, unavailable};
+use crate::daemon::presets::{self, Stop};
 
 /// Most runners of a node, each with a thread.
 const RUNNERS_MAX: usize = 1024;

@@ -26,7 +26,7 @@ use super::problems::{EXCLUDE, change_failed, not_registered, nothing_registered
 use super::records::{HeldRecord, Memory, memory_file};
 use super::scan::{Modes, Scan, Scanner, changed_at};
 use crate::daemon::clock::since_epoch;
-use crate::daemon::cuts::presets;
+use crate::daemon::presets;
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

@@ -28,10 +28,10 @@ struct Preset {
 /// Way to stop an engine for which SIGTERM does not do.
 #[derive(Deserialize, Clone, Copy)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Stop {
-    pub(super) signal: i32,
+pub(crate) struct Stop {
+    pub(crate) signal: i32,
     /// Time until SIGKILL.
-    pub(super) seconds: u64,
+    pub(crate) seconds: u64,
 }
 
 /// Returns the names of the engines.
@@ -60,7 +60,7 @@ pub(crate) fn in_last_cut(engine: &str) -> Vec<String> {
 }
 
 /// Returns whether an engine has such a file only beside its data, as it has a lock or a log of messages.
-pub(super) fn is_left_by_readers(path: &str) -> bool {
+pub(crate) fn is_left_by_readers(path: &str) -> bool {
     static FILTER: LazyLock<PathFilter> = LazyLock::new(|| {
         let all = PRESETS.values().flat_map(|preset| preset.exclude.iter().chain(&preset.rewritten));
         // Another engine may keep its data in a folder that one engine excludes.
@@ -71,7 +71,7 @@ pub(super) fn is_left_by_readers(path: &str) -> bool {
 }
 
 /// Returns the way to stop an engine.
-pub(super) fn stop(engine: &str) -> Option<Stop> {
+pub(crate) fn stop(engine: &str) -> Option<Stop> {
     PRESETS.get(engine)?.stop
 }
 
@@ -112,10 +112,7 @@ mod tests {
             assert!(preset.in_last_cut.iter().all(|one| preset.exclude.contains(one)), "{name}");
             PathFilter::new(&preset.signs, &[]).expect(name);
             Rules::new(patterns(name).expect(name)).expect(name);
-            assert!(
-                include_str!("../../../../../docs/engines.md").contains(&format!("### `{name}`")),
-                "{name}"
-            );
+            assert!(include_str!("../../../../docs/engines.md").contains(&format!("### `{name}`")), "{name}");
         }
     }
 }
