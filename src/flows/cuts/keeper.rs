@@ -520,7 +520,7 @@ impl<H: Host> Keeper<H> {
             self.options.note_change(path);
         }
         if self.section.is_some() {
-            self.read_options();
+            self.options.read(&self.listing, self.host.disk(), self.shard.directory());
         }
         Ok(changes)
     }

@@ -6,8 +6,8 @@
 //! - `listing` follows the directory, `tree` follows the cuts, and `memory` knows which file has which content.
 //! - With the writer lease, `tenure` lets `capture` take a cut, `logs` add the ends of deleted logs, and `send` and
 //!   `commit` replicate it. `wait` confirms it, `damage` keeps rot out of it, and `torn` what a power cut has left.
-//!   `writes` tells a write from rot, and `unclosed` finds those without a notification. `rocksdb` finds the options
-//!   that keep commits out of the cuts.
+//!   `writes` tells a write from rot, and `unreported` finds those without a notification, as of `unclosed` files.
+//!   `rocksdb` finds the options that keep commits out of the cuts.
 //! - `kept` keeps the last cut before a large `loss`, and `deletions` brings it back. `hold` does that job below the
 //!   level of kept cuts. `garbage` deletes the segments of the other former cuts.
 //! - Without the lease, `stage` prepares the files of the last cut, `land` gives them their names in the right `order`,
@@ -60,6 +60,7 @@ mod torn;
 mod tree;
 mod trouble;
 mod unclosed;
+mod unreported;
 mod wait;
 mod writes;
 

@@ -5,9 +5,8 @@ use std::path::Path;
 use std::{fs, io, mem};
 
 use super::files::present;
-use super::host::{At, Disk, Host};
-use super::keeper::Keeper;
-use super::listing::UNREADABLE;
+use super::host::{At, Disk};
+use super::listing::{Listing, UNREADABLE};
 use crate::store::blocking::paths::{join, split};
 
 const PREFIX: &str = "OPTIONS-";
@@ -35,36 +34,41 @@ impl Options {
         }
     }
 
+    /// Reads the options that have changed.
+    pub(super) fn read(&mut self, listing: &Listing, disk: &mut impl Disk, directory: &Path) {
+        for folder in mem::take(&mut self.unread) {
+            self.refused.remove(&folder);
+            let is_database = listing.marked.contains_key(&join(&folder, "CURRENT"));
+            let Some(path) = last_numbered(listing, &join(&folder, PREFIX), "").filter(|_| is_database)
+            else {
+                continue;
+            };
+            // Older versions always record `wal_dir`, as the engine's container or working directory names it.
+            let has_log = last_numbered(listing, &join(&folder, ""), ".log").is_some();
+            let is_inside = |logs: &str| has_log || is_below(Path::new(logs), directory);
+            let why = match present(read_start(disk, path)) {
+                Ok(text) => text.and_then(|text| refusal(&text, &is_inside)),
+                Err(_) => {
+                    self.unread.insert(folder.clone());
+                    Some(UNREADABLE)
+                }
+            };
+            self.refused.extend(why.map(|why| (folder, (path.clone(), why))));
+        }
+    }
+
     pub(super) fn refused(&self) -> impl Iterator<Item = (&String, &&'static str)> {
         self.refused.values().map(|(path, why)| (path, why))
     }
 }
 
-impl<H: Host> Keeper<H> {
-    /// Reads the options that have changed.
-    pub(super) fn read_options(&mut self) {
-        for folder in mem::take(&mut self.options.unread) {
-            self.options.refused.remove(&folder);
-            let prefix = join(&folder, PREFIX);
-            let number = |path: &String| path.strip_prefix(&prefix)?.parse::<u64>().ok();
-            let paths = self.listing.entries.range(prefix.clone()..).map(|(path, _)| path);
-            let numbered =
-                paths.take_while(|path| path.starts_with(&prefix)).filter(|path| number(path).is_some());
-            let is_database = self.listing.marked.contains_key(&join(&folder, "CURRENT"));
-            let Some(path) = numbered.max_by_key(|path| number(path)).filter(|_| is_database).cloned() else {
-                continue;
-            };
-            let is_inside = |logs: &str| is_below(Path::new(logs), self.shard.directory());
-            let why = match present(read_start(self.host.disk(), &path)) {
-                Ok(text) => text.and_then(|text| refusal(&text, &is_inside)),
-                Err(_) => {
-                    self.options.unread.insert(folder.clone());
-                    Some(UNREADABLE)
-                }
-            };
-            self.options.refused.extend(why.map(|why| (folder, (path, why))));
-        }
-    }
+/// Returns the path with the highest number between a prefix and a suffix.
+fn last_numbered<'a>(listing: &'a Listing, prefix: &str, suffix: &str) -> Option<&'a String> {
+    let number = |path: &str| path.strip_prefix(prefix)?.strip_suffix(suffix)?.parse::<u64>().ok();
+    let paths = listing.entries.range(prefix.to_owned()..).map(|(path, _)| path);
+    let numbered =
+        paths.take_while(|path| path.starts_with(prefix)).filter_map(|path| Some((number(path)?, path)));
+    numbered.max().map(|(_, path)| path)
 }
 
 fn read_start(disk: &mut impl Disk, path: &str) -> io::Result<String> {

@@ -136,6 +136,9 @@ fn slow_no_wait_confirms_a_rocksdb_whose_logs_are_elsewhere_or_recycled() {
     }
     options(11, &format!("wal_dir={}", utf8(&ours)));
     steer(&fleet, 1, &["cuts", "wait"]);
+    write(&ours, "000012.log", b"");
+    options(13, "wal_dir=/as/a/container/names/it");
+    steer(&fleet, 1, &["cuts", "wait"]);
 }
 
 /// A pull took each file from another cut, and the copy did not open.
