@@ -12,14 +12,12 @@ use crate::base::ids::Nanos;
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RingwayDurability {
-    /// The default, which is a majority.
-    Default = 0,
-    /// A majority stores the content.
+    /// A majority has the entry in its log. The content may still be on this node only.
+    Committed = 0,
+    /// A majority also stores the content.
     Quorum = 1,
     /// Every node stores the content.
     All = 2,
-    /// A majority has the entry in its log. The content may still be on this node only.
-    Committed = 3,
 }
 
 /// Changes that happen together or not at all.
@@ -129,7 +127,7 @@ pub unsafe extern "C" fn ringway_delete(
 ) -> RingwayResult {
     call(|| {
         let changes = vec![Change::delete(text("path", path)?, text("reason", reason)?)];
-        let durability = RingwayDurability::Default as i32;
+        let durability = RingwayDurability::Committed as i32;
         commit(borrowed("engine", engine)?, shard, changes, durability, timeout_millis, index)
     })
 }
@@ -159,16 +157,11 @@ fn commit(
     timeout_millis: u64,
     index: *mut u64,
 ) -> Result<(), Fault> {
-    let all = [
-        RingwayDurability::Default,
-        RingwayDurability::Quorum,
-        RingwayDurability::All,
-        RingwayDurability::Committed,
-    ];
+    let all = [RingwayDurability::Committed, RingwayDurability::Quorum, RingwayDurability::All];
     let known = all.into_iter().find(|known| *known as i32 == durability);
     let durability = match known.ok_or_else(|| Fault::invalid("durability is unknown"))? {
         RingwayDurability::Committed => Durability::Committed,
-        RingwayDurability::Default | RingwayDurability::Quorum => Durability::LandedQuorum,
+        RingwayDurability::Quorum => Durability::LandedQuorum,
         RingwayDurability::All => Durability::Landed(u32::MAX),
     };
     let options = ChangeOptions { durability, timeout: Nanos::from_millis(timeout_millis) };

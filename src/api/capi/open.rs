@@ -11,9 +11,10 @@ use zeroize::Zeroizing;
 
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
-use crate::api::engine::{Access, BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError};
+use crate::api::engine::{
+    Access, BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError, TrashRules,
+};
 use crate::base::ids::{ClusterId, NodeId, ShardId};
-use crate::store::segment::TrashRules;
 
 /// Description of a node that is not open yet.
 pub struct RingwayConfig {

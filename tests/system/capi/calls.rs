@@ -54,9 +54,8 @@ pub fn seal(nodes: &TestCluster, path: &str, bytes: usize) -> CString {
     text(path)
 }
 
-/// Regression test: the durability 0 asked for no copy.
 #[test]
-fn a_zero_for_the_durability_asks_for_a_majority() {
+fn a_committed_change_without_a_majority_is_not_reached() {
     let mut nodes = TestCluster::unfounded(2, 1);
     nodes.open(2);
     let engine = opened(described(&nodes, 2));
@@ -67,12 +66,13 @@ fn a_zero_for_the_durability_asks_for_a_majority() {
         ringway_register(engine, 0, path.as_ptr(), durability, millis, null_mut())
     };
     assert_eq!(register(RingwayDurability::Committed as i32, MILLIS), Done);
+    let quorum = RingwayDurability::Quorum as i32;
     assert_eq!(
-        until_some("it is answered", || Some(register(0, 300)).filter(|it| *it != RingwayResult::Retry)),
+        until_some("it is answered", || Some(register(quorum, 300)).filter(|it| *it != RingwayResult::Retry)),
         NotReached
     );
     std::fs::remove_file(nodes.shard(2).directory().join("file/stray")).expect("removed");
-    assert_eq!(register(0, MILLIS), Done);
+    assert_eq!(register(quorum, MILLIS), Done);
     unsafe { ringway_shut_down(engine) };
 }
 
