@@ -1,6 +1,7 @@
 //! The commands about growing files against plain nodes, while an engine in another process appends to the file.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::Duration;
 
@@ -85,6 +86,9 @@ fn an_operator_sees_an_abandoned_file_and_removes_it() {
     until("the command has the bytes", || {
         fs::metadata(fleet.root.join("copy")).is_ok_and(|copy| copy.len() == 4)
     });
+    for name in ["copy", "copy.place"] {
+        assert_eq!(fs::metadata(fleet.root.join(name)).expect("made").mode() & 0o077, 0, "{name}");
+    }
     for command in ["remove-growing", "accept-loss"] {
         refused(&ask(&["cluster", command, PATH]), 2, "appends of the growing file");
     }

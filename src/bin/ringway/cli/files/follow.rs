@@ -6,7 +6,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -160,7 +160,7 @@ impl<'a> Copy<'a> {
         copy.load()?;
         let Some(path) = &args.to else { return Ok(copy) };
         let mut options = OpenOptions::new();
-        options.read(copy.unproven > 0).append(true).create(true);
+        options.read(copy.unproven > 0).append(true).create(true).mode(0o600);
         let file = options.open(path).map_err(|error| failed(&error, path))?;
         let found = file.metadata().map_err(|error| failed(&error, path))?.len();
         let stored = copy.place.offset.max(copy.unproven);
@@ -247,7 +247,7 @@ impl<'a> Copy<'a> {
         let stored = Stored { shard: self.args.shard.id, path: self.args.path.clone(), place };
         let text = serde_json::to_string(&stored).expect("plain values serialise") + "\n";
         let write = |file: &mut File| file.write_all(text.as_bytes());
-        replace_flushed(path, new.as_ref(), 0o666, write).map_err(|error| failed(&error, path))
+        replace_flushed(path, new.as_ref(), 0o600, write).map_err(|error| failed(&error, path))
     }
 
     /// Returns the refusal to go on at the stored place.

@@ -186,7 +186,7 @@ impl Hold {
             return fs::remove_file(record)
                 .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) });
         }
-        replace_durably(record, &serde_json::to_vec(self).expect("plain values serialise"), 0o666)
+        replace_durably(record, &serde_json::to_vec(self).expect("plain values serialise"), 0o600)
     }
 }
 

@@ -156,7 +156,7 @@ impl Outlines {
         let record = self.record();
         change(&mut memory);
         if memory != self.memory {
-            let stored = replace_durably(&record, &serde_json::to_vec(&memory)?, 0o666);
+            let stored = replace_durably(&record, &serde_json::to_vec(&memory)?, 0o600);
             stored.map_err(|error| format!("{}: {error}", record.display()))?;
             self.memory = memory;
         }

@@ -69,7 +69,7 @@ impl Memory {
             0 if !beside.exists() => Ok(()),
             generation => fs::write(&beside, generation.to_string()),
         };
-        let stored = write_anew(&new, &bytes, 0o666)
+        let stored = write_anew(&new, &bytes, 0o600)
             .and_then(|file| self.complete_to.map_or(Ok(()), |to| file.set_modified(to)))
             .and_then(|()| fs::rename(&new, &self.file))
             .and_then(note_generation);
