@@ -53,7 +53,7 @@ pub struct Builder {
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
     /// Shards in which the node does that in any case.
-    formerly_watched: Vec<ShardId>,
+    formerly_watched: BTreeMap<ShardId, PathBuf>,
     may_have_engine: bool,
     owners: FileOwners,
     founding: Founding,
@@ -100,7 +100,7 @@ impl Default for Builder {
             follows_cuts: false,
             own_data: None,
             removes_deleted: false,
-            formerly_watched: Vec::new(),
+            formerly_watched: BTreeMap::new(),
             may_have_engine: true,
             owners: FileOwners::default(),
             founding: Founding::Together,
@@ -317,11 +317,11 @@ impl Builder {
         Self { follows_cuts: true, ..self }
     }
 
-    /// Names the shards whose directories this node has watched and no longer watches. No engine here removes the files
-    /// that it has registered there, so the node does when they are deleted.
+    /// Names the shards whose directories this node has watched and no longer watches, each with the watcher's record.
+    /// No engine here removes the files that it has registered there, so the node does while that record exists.
     #[doc(hidden)]
     #[must_use]
-    pub fn formerly_watched(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
+    pub fn formerly_watched(self, shards: impl IntoIterator<Item = (ShardId, PathBuf)>) -> Self {
         Self { formerly_watched: shards.into_iter().collect(), ..self }
     }
 

@@ -25,7 +25,7 @@ pub(super) fn store_options(
         kernel: parts.kernel,
         boot: parts.boot,
         scheduler: parts.scheduler.clone(),
-        removes_engine_files: parts.removes_deleted || parts.formerly_watched.contains(&id),
+        removes_engine_files: parts.removes_deleted || was_watched(parts, id),
         is_owned: |path| {
             crate::state::growing_rules::is_log_file(path) || crate::store::segment::is_cut_file(path)
         },
@@ -34,6 +34,10 @@ pub(super) fn store_options(
         keeps_replaced: true,
         whole_files: Some(FirstName::Temporary),
     })
+}
+
+fn was_watched(parts: &CoreParts, id: ShardId) -> bool {
+    parts.formerly_watched.get(&id).is_some_and(|record| record.exists())
 }
 
 pub(super) async fn lock_store(
@@ -59,9 +63,7 @@ pub(super) async fn prepare_store(parts: &CoreParts, id: ShardId, store: &Store)
     if !parts.has_handles {
         return Ok(());
     }
-    let loaded =
-        Box::pin(store.custody.load_custody(parts.may_have_engine && !parts.formerly_watched.contains(&id)))
-            .await;
+    let loaded = Box::pin(store.custody.load_custody(parts.may_have_engine && !was_watched(parts, id))).await;
     loaded.map_err(|why| OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why))
 }
 

@@ -1,5 +1,7 @@
 //! Arguments of a node's cores, and what follows from the configuration.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -52,8 +54,8 @@ pub(crate) struct CoreParts {
     pub(crate) own_data: Option<OwnDataHook>,
     /// Whether the node removes the engine's own files once their segments are deleted.
     pub(crate) removes_deleted: bool,
-    /// Shards in which the node does that in any case.
-    pub(crate) formerly_watched: Vec<ShardId>,
+    /// Shards in which the node does that in any case, each while its watcher's record exists.
+    pub(crate) formerly_watched: BTreeMap<ShardId, PathBuf>,
     /// Whether a storage engine may write to the segments' folders.
     pub(crate) may_have_engine: bool,
     /// Whether the node has the handles that a watcher or an adapter needs. A node without threads has none.
@@ -106,7 +108,7 @@ impl CoreParts {
             scrub_period: Some(SCRUB_PERIOD),
             own_data: None,
             removes_deleted: false,
-            formerly_watched: Vec::new(),
+            formerly_watched: BTreeMap::new(),
             may_have_engine: true,
             has_handles: false,
             owners: FileOwners::default(),

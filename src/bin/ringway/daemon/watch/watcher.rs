@@ -1,6 +1,7 @@
 //! Loop of a watched directory: scans it when it may have changed, and reports each file that is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io, mem, thread};
@@ -90,12 +91,11 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the shards whose directories this node has watched, and no longer watches.
-pub(crate) fn former_shards(node: &NodeConfig, watched: &[Watched]) -> Vec<ShardId> {
-    let is_former = |shard: &u32| {
-        watched.iter().all(|one| one.shard != *shard) && memory_file(&node.root, *shard).exists()
-    };
-    (0..node.shards).filter(is_former).map(ShardId).collect()
+/// Returns the shards whose directories this node has watched, and no longer watches, each with its record.
+pub(crate) fn former_shards(node: &NodeConfig, watched: &[Watched]) -> Vec<(ShardId, PathBuf)> {
+    let unwatched = (0..node.shards).filter(|shard| watched.iter().all(|one| one.shard != *shard));
+    let records = unwatched.map(|shard| (ShardId(shard), memory_file(&node.root, shard)));
+    records.filter(|(_, record)| record.exists()).collect()
 }
 
 /// Forgets that this node has watched a directory, because an engine registers files there. A former watcher would
@@ -331,8 +331,8 @@ impl Watcher {
             });
         }
         let why = "it is never quiet, so the other nodes lack its latest content";
-        let remedy = "let its program begin a new file now and then, lower `quiet_seconds`, or add the path to `exclude` \
-                      in the section `[register.N]`";
+        let remedy = "let its program begin a new file now and then, lower `quiet_seconds`, or add the path to \
+                      `exclude` in the section `[register.N]`";
         files.iter().map(|(path, _)| not_registered(why, remedy).at_path(path)).collect()
     }
 
