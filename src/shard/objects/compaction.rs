@@ -10,7 +10,7 @@ use crate::base::ids::Nanos;
 use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::shard::commits::Patience;
 use crate::shard::hidden::{HiddenPaths, UPLOADS_MAX};
-use crate::shard::replica::{FullDisks, Recognition};
+use crate::shard::replica::{FullDisks, Recognition, disk_failure};
 use crate::shard::types::change::{BatchRequest, Change, ChangeError, Committed, Durability};
 use crate::state::cluster::Level;
 use crate::store::segment::RelativePath;
@@ -68,7 +68,14 @@ impl Objects {
         let secure = async |path: &str, hidden: String| {
             // The commit says what is wrong with a file that cannot be linked.
             let Ok(relative) = RelativePath::parse(path) else { return Ok(None) };
-            match self.replica.store.registration.link_as_private(&relative, bytes_min).await {
+            match self
+                .replica
+                .store
+                .registration
+                .link_as_private(&relative, bytes_min)
+                .await
+                .map_err(disk_failure)?
+            {
                 Some(name) => {
                     self.hidden.upload_private(name, None, path, hidden, true, timeout).await.map(Some)
                 }

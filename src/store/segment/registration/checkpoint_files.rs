@@ -35,15 +35,35 @@ impl Registration {
     }
 
     /// Gives an engine's file a second name in `checkpoints/`, and returns that name. Returns `None` if the path has no
-    /// regular file of at least `bytes_min` bytes, or if it cannot be linked.
-    pub(crate) async fn link_as_private(&self, path: &RelativePath, bytes_min: u64) -> Option<String> {
-        let folder = self.directory.folder_of(path).await.ok()?;
-        let found = look_at(&folder, path.name(), path.as_str()).await.ok()??;
-        (found.bytes >= bytes_min).then_some(())?;
-        let name = private_name();
-        let linked = folder.link(path.name(), &self.private_files.folder, &name).await;
-        linked.inspect_err(|errno| tracing::warn!(%errno, %path, "a file cannot be linked")).ok()?;
-        Some(name)
+    /// regular file of at least `bytes_min` bytes, or if that file can have no further name.
+    ///
+    /// # Errors
+    /// Space, descriptors or memory are lacking.
+    pub(crate) async fn link_as_private(
+        &self,
+        path: &RelativePath,
+        bytes_min: u64,
+    ) -> Result<Option<String>, DiskError> {
+        let link = async {
+            let folder = self.directory.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+            if look_at(&folder, path.name(), path.as_str()).await?.is_none_or(|found| found.bytes < bytes_min)
+            {
+                return Ok(None);
+            }
+            let name = private_name();
+            folder
+                .link(path.name(), &self.private_files.folder, &name)
+                .await
+                .map_err(failed(Doing::Link, path))?;
+            Ok::<_, DiskError>(Some(name))
+        };
+        link.await.or_else(|error| {
+            if error.is_disk_full() || error.errno.is_shortage() {
+                return Err(error);
+            }
+            tracing::warn!(%error, "a file cannot be linked");
+            Ok(None)
+        })
     }
 
     /// Digests a file as `digest_taken` does. Fails with `EBADMSG` if the digested bytes have another CRC-32.

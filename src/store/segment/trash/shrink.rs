@@ -22,7 +22,7 @@ impl Trash {
     /// could not be looked at for lack of descriptors or memory.
     pub async fn shrink(&self, lacks_space: bool) -> bool {
         let mut is_short = false;
-        self.unlink_left().await;
+        let _reported = self.unlink_left().await;
         for number in self.devices() {
             let Some((path, bytes, refused, part)) =
                 self.index().lock().devices.get_mut(&number).map(|device| {
@@ -126,7 +126,7 @@ impl Trash {
     pub async fn empty(&self, only: Option<ShardId>) -> Result<TrashStatus, Errno> {
         let shards: Vec<ShardId> = self.index().lock().bins.keys().copied().collect();
         let mut gone = TrashStatus::default();
-        let mut result = Ok(());
+        let mut result = self.unlink_left().await;
         for shard in shards.into_iter().filter(|shard| only.is_none_or(|only| only == *shard)) {
             let mut after = None;
             loop {
@@ -181,15 +181,15 @@ impl Trash {
     }
 
     /// Unlinks the files that have left the table during a shortage of descriptors or memory.
-    async fn unlink_left(&self) {
+    async fn unlink_left(&self) -> Result<(), Errno> {
         let mut files = self.left().take();
         if files.is_empty() {
-            return;
+            return Ok(());
         }
         files.retain(|(shard, version)| {
             self.index().lock().item(*shard, *version).is_none_or(|(_, state)| *state == TrashState::Dropped)
         });
-        let _reported = self.unlink(&files, true).await;
+        self.unlink(&files, true).await
     }
 
     async fn unlink_in(
