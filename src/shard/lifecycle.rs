@@ -178,8 +178,11 @@ impl Shard {
     /// Tells other nodes from now on which files this one has. `refuses_changes` returns whether this node refuses new
     /// changes of the shard.
     pub(crate) fn serve_holdings(&self, refuses_changes: Box<dyn Fn() -> bool>) {
-        let registrar = Rc::clone(self.registrar());
-        self.copies.serve(Box::new(move || refuses_changes() && registrar.is_empty()));
+        // The registrar holds the commits, and these hold the copies.
+        let registrar = Rc::downgrade(self.registrar());
+        self.copies.serve(Box::new(move || {
+            refuses_changes() && registrar.upgrade().is_some_and(|one| one.is_empty())
+        }));
     }
 
     /// Stops all tasks of the shard and shuts its group down. Staged files stay.
