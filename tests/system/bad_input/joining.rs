@@ -7,7 +7,9 @@ use crate::bad_input::tools::{Logged, cluster};
 use crate::processes::{
     Place, finish, is_ready, node_command, pids_of, same_on_every_node, setting, status_of, status_or_null,
 };
-use support::binary::{content, copy_tree, errors, json, refused, ringway, secret, send_signal, write};
+use support::binary::{
+    content, copy_tree, errors, json, refused, reported, ringway, run, secret, send_signal, utf8, write,
+};
 use support::ports;
 use support::wait::until;
 
@@ -51,7 +53,7 @@ fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_ou
         !stranger.log().contains(word.trim()) && !cluster.log().contains(word.trim()),
         "no secret in any log"
     );
-    let status = status_of(root, 3);
+    let status = reported(&run(&["status", "--config", utf8(&bad), "-o", "json"]));
     assert_eq!(status["ready"], false, "{status}");
     drop(stranger);
     until_free();

@@ -88,7 +88,8 @@ fn agrees_with(folder: &str) {
     let functions =
         &header[header.find("#ifdef __cplusplus").expect("there")..header.rfind("#endif").expect("there")];
     let words = || header.split(|other: char| !other.is_ascii_alphanumeric() && other != '_');
-    let values = words().filter(|word| word.starts_with("RINGWAY_") && *word != "RINGWAY_H");
+    let values = words()
+        .filter(|word| word.starts_with("RINGWAY_") && !["RINGWAY_H", "RINGWAY_INTERFACE"].contains(word));
     let mut facts: Vec<_> = values.chain(["sizeof(RingwaySegment)"]).map(str::to_owned).collect();
     facts.extend(["path", "bytes", "root"].map(|field| format!("offsetof(RingwaySegment, {field})")));
     facts.extend(["cursor", "kind", "path", "index"].map(|field| format!("offsetof(RingwayEvent, {field})")));

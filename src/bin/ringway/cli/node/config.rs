@@ -35,8 +35,8 @@ pub(crate) enum ConfigCommand {
     },
     /// Let the only first member of a new cluster found it, once.
     ///
-    /// The node empties the permit when it founds, so it founds no second cluster after a lost disk. `config init` writes
-    /// a permit too. Make none for a node whose cluster still exists on other nodes.
+    /// The node empties the permit when it founds, so it founds no second cluster after a lost disk. `config init`
+    /// writes a permit too. Make none for a node whose cluster still exists on other nodes.
     ///
     /// The permit is the file CONFIG.permit. If that folder is read-only, it is the file `permit` in the data root.
     Permit {

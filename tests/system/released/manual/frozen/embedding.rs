@@ -40,6 +40,8 @@ pub mod start_a_cluster {
         for member in 1..=3 {
             builder = builder.member(NodeId(member.into()), address(member));
         }
+        // Upgrade step of 0.1.20.
+        builder = builder.plain_beyond_loopback(true);
         builder.node(NodeId(node.into()), address(node)).start()
     }
 }

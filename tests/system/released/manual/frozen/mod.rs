@@ -6,7 +6,14 @@
 //!
 //! The text differs from the manual's in its modules, in its line breaks, and in `pub` where a test calls it.
 
-#![allow(unused, deprecated, unsafe_code, clippy::all, reason = "a user's program follows its own rules")]
+#![allow(
+    unused,
+    deprecated,
+    unsafe_code,
+    clippy::all,
+    clippy::multiple_unsafe_ops_per_block,
+    reason = "a user's program follows its own rules"
+)]
 
 pub mod embedding;
 #[cfg(feature = "all-tests")]
