@@ -3,21 +3,27 @@
 use std::net::SocketAddr;
 
 use super::level::reach_level;
-use super::question::commit_current;
+use super::question::{RETRY, commit_current};
 use crate::base::broken::{self, Broken};
 use crate::base::config::TlsMode;
 use crate::base::ids::{LogIndex, Nanos};
 use crate::node::state::control::Control;
-use crate::raft::CommandFormat;
+use crate::raft::{CommandFormat, GroupRole};
 use crate::shard::types::duties::DutyError;
 use crate::state::cluster::{AccessKeys, CommandV11, KeyChange, KeyCommand, Level};
-use crate::uring::Core;
+use crate::uring::{Core, sleep};
 
 /// Returns the keys, with every change that was committed before the call.
 pub(crate) async fn current_keys(control: &Control, within: Nanos) -> Result<AccessKeys, DutyError> {
     let group = &control.group;
-    if !broken::is(Broken::KeysUnconfirmed) {
-        group.read_barrier(within).await.map_err(|_| DutyError::NoLeader { last: group.leader() })?;
+    let until = Core::current().now().plus(within);
+    let left = || until.since(Core::current().now());
+    // A barrier fails at once during an election.
+    while !broken::is(Broken::KeysUnconfirmed) && group.read_barrier(left()).await.is_err() {
+        if left() <= RETRY || group.watermarks().role == GroupRole::Stopped {
+            return Err(DutyError::NoLeader { last: group.leader() });
+        }
+        sleep(RETRY).await;
     }
     Ok(known_keys(control))
 }

@@ -21,7 +21,7 @@ use crate::state::cluster::{
 use crate::uring::{Core, deadline, sleep};
 
 /// Pause between attempts to reach a leader.
-const RETRY: Nanos = Nanos::from_millis(50);
+pub(super) const RETRY: Nanos = Nanos::from_millis(50);
 /// Time-out of one answer of a leader, or of a member with which this node has no connection.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time-out of a member's answer about its trash.

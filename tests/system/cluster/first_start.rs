@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::processes::{Place, edit_config, start, status_of, status_or_null, up};
+use crate::processes::{Place, config, edit_config, start, status_of, up};
 use support::binary::{errors, json, pull, ringway, run, secret, succeeded, utf8};
 use support::ports;
 use support::wait::until;
@@ -36,7 +36,8 @@ fn slow_a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
     let mut nodes = [1, 2, 3].map(|node| start(root, node));
     let mut warnings = String::new();
     until("it names the cause", || {
-        warnings = status_or_null(root, 3)["warnings"].to_string();
+        let status = run(&["status", "-o", "json", "--config", utf8(&config(root, 3))]);
+        warnings = String::from_utf8_lossy(&status.stdout).into_owned();
         warnings.contains("Their secrets differ")
     });
     assert!(!warnings.contains("ringway recover"), "{warnings}");

@@ -154,7 +154,7 @@ fn slow_a_former_watcher_leaves_the_files_of_an_engine_that_registers_them() {
     steer(root, &["register", "table"]);
     assert!(!root.join("node-1/registered-0000.json").exists());
     until("node 2 has the file", || has_segment(root, 2, "table", b"the engine's"));
-    steer(root, &["delete", "table"]);
+    steer(root, &["delete", "table", "--yes"]);
     until("the node has removed its copy", || {
         steer(root, &["trash", "list"]).to_string().contains("table")
             && !segments(root, 2).join("table").exists()

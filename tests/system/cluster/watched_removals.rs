@@ -148,7 +148,7 @@ fn slow_a_write_under_the_old_size_and_time_is_found_at_the_start_and_stays_unti
     let numbers = [0, 2];
     let is_old = |number: u64| has_segment(root, 2, &old(number), &content(number, 30_000));
     until("node 2 has the files", || numbers.into_iter().all(is_old));
-    steer(root, &["delete", &old(1)]);
+    steer(root, &["delete", &old(1), "--yes"]);
     let other = content(9, 30_000);
     while_stopped(root, &mut nodes, |ours| {
         overwrite(&ours.join(old(0)), 0, &other);

@@ -254,7 +254,8 @@ impl Checker {
         let target = if is_in_place { name.to_owned() } else { format!("copy-{}", self.chance.u64()) };
         let before = if is_in_place { self.present(bucket) } else { None };
         let node = self.any_node();
-        let line = format!("bucket restore {name} --at {} --as {target} --prefix={prefix}", text_of(time));
+        let line =
+            format!("bucket restore {name} --at {} --as {target} --prefix={prefix} --yes", text_of(time));
         let began = SystemTime::now();
         let output = self.store.run(node, &line);
         let said = format!("{line}: {}", both_outputs(&output));

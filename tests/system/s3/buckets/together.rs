@@ -54,7 +54,7 @@ fn slow_a_key_that_changes_after_the_plan_stays_and_a_restore_resumes_after_a_ki
     (2..=3).for_each(|node| store.fleet.start(node));
     store.put(2, "sea/t/new", 98, 10);
     refused(&store.run(3, "bucket restore lake --as sea --at 10m"), 1, &format!("`--at {at}` resumes it"));
-    assert_eq!(store.told(3, &format!("bucket restore lake --as sea --at {at}"))["is_resumed"], true);
+    assert_eq!(store.told(3, &format!("bucket restore lake --as sea --at {at} --yes"))["is_resumed"], true);
     assert!(store.keys(2, "sea") == Some(before));
     store.fleet.wait("the restore has ended", |_| store.row(2, "sea")["is_restoring"] == false);
 }
