@@ -54,6 +54,7 @@ pub struct Builder {
     removes_deleted: bool,
     /// Shards in which the node does that in any case.
     formerly_watched: BTreeMap<ShardId, PathBuf>,
+    watched: Vec<ShardId>,
     may_have_engine: bool,
     owners: FileOwners,
     founding: Founding,
@@ -101,6 +102,7 @@ impl Default for Builder {
             own_data: None,
             removes_deleted: false,
             formerly_watched: BTreeMap::new(),
+            watched: Vec::new(),
             may_have_engine: true,
             owners: FileOwners::default(),
             founding: Founding::Together,
@@ -317,6 +319,14 @@ impl Builder {
         Self { follows_cuts: true, ..self }
     }
 
+    /// Names the shards whose directories this node watches. A repair replaces none of their files before the watcher
+    /// has told which ones a user has written to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watched(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
+        Self { watched: shards.into_iter().collect(), ..self }
+    }
+
     /// Names the shards whose directories this node has watched and no longer watches, each with the watcher's record.
     /// No engine here removes the files that it has registered there, so the node does while that record exists.
     #[doc(hidden)]
@@ -440,6 +450,7 @@ impl Builder {
             own_data: self.own_data,
             removes_deleted: self.removes_deleted,
             formerly_watched: self.formerly_watched,
+            watched: self.watched,
             may_have_engine: self.may_have_engine,
             has_handles: true,
             owners: self.owners,

@@ -60,6 +60,9 @@ pub(super) async fn lock_store(
 /// Gives an open store its owner, and the custody of its watcher or adapter if the node can still have one.
 pub(super) async fn prepare_store(parts: &CoreParts, id: ShardId, store: &Store) -> Result<(), OpenError> {
     store.permissions.give_files_to(parts.owners.of(id));
+    if parts.watched.contains(&id) {
+        store.directory.doubt_all_files();
+    }
     if !parts.has_handles {
         return Ok(());
     }

@@ -56,6 +56,8 @@ pub(crate) struct CoreParts {
     pub(crate) removes_deleted: bool,
     /// Shards in which the node does that in any case, each while its watcher's record exists.
     pub(crate) formerly_watched: BTreeMap<ShardId, PathBuf>,
+    /// Shards that have a watcher on this node.
+    pub(crate) watched: Vec<ShardId>,
     /// Whether a storage engine may write to the segments' folders.
     pub(crate) may_have_engine: bool,
     /// Whether the node has the handles that a watcher or an adapter needs. A node without threads has none.
@@ -109,6 +111,7 @@ impl CoreParts {
             own_data: None,
             removes_deleted: false,
             formerly_watched: BTreeMap::new(),
+            watched: Vec::new(),
             may_have_engine: true,
             has_handles: false,
             owners: FileOwners::default(),

@@ -24,8 +24,8 @@ pub struct Directory {
     pub(super) has_engine: Cell<bool>,
     /// Folders in which an engine has had files, each with a slash at its end.
     pub(super) engine_folders: RefCell<BTreeSet<String>>,
-    /// Paths whose files a user may have written to, whatever their metadata says.
-    doubted: RefCell<BTreeSet<String>>,
+    /// Paths whose files a user may have written to, whatever their metadata says. `None` means all paths.
+    doubted: RefCell<Option<BTreeSet<String>>>,
     /// Whether an engine registers its files in a directory that this node has watched before.
     has_new_engine: Cell<bool>,
     /// Whether the caller removes folders and sets their modes.
@@ -51,7 +51,7 @@ impl Directory {
             names: Locks::default(),
             has_engine: Cell::default(),
             engine_folders: RefCell::default(),
-            doubted: RefCell::default(),
+            doubted: RefCell::new(Some(BTreeSet::new())),
             has_new_engine: Cell::default(),
             leaves_folders: Cell::default(),
             folder_removal: Locks::default(),
@@ -70,11 +70,16 @@ impl Directory {
 
     /// Sets the paths whose files a user may have written to. A repair leaves these names alone.
     pub(crate) fn doubt_files(&self, paths: BTreeSet<String>) {
-        self.doubted.replace(paths);
+        self.doubted.replace(Some(paths));
+    }
+
+    /// Doubts every file until a watcher has looked, and calls `doubt_files`.
+    pub(crate) fn doubt_all_files(&self) {
+        self.doubted.take();
     }
 
     pub(in crate::store::segment) fn is_doubted(&self, path: &RelativePath) -> bool {
-        self.doubted.borrow().contains(path.as_str())
+        self.doubted.borrow().as_ref().is_none_or(|paths| paths.contains(path.as_str()))
     }
 
     /// Makes the store leave an engine's deleted files to that engine from now on.

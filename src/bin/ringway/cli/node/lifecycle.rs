@@ -226,7 +226,8 @@ fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
         .fold(builder, |builder, &(shard, user, group)| builder.file_owner(shard, user, group));
     let builder = builder.scrub_period(loaded.scrub_period).health_rules(loaded.health).copies(loaded.copies);
     let builder = builder.trash(loaded.trash.clone());
-    let builder = builder.pin_shards(loaded.register.iter().map(|watched| ShardId(watched.shard)));
+    let watched = loaded.register.iter().map(|watched| ShardId(watched.shard));
+    let builder = builder.pin_shards(watched.clone()).watched(watched);
     let builder = builder.cut_shards(loaded.cuts.iter().map(|(shard, _)| ShardId(*shard))).follows_cuts();
     let builder = builder.formerly_watched(watch::former_shards(&loaded.node, &loaded.register));
     let builder =

@@ -63,8 +63,6 @@ pub(super) struct Watcher {
     pub(super) has_new_owners: bool,
     pub(super) damage: Damage,
     busy: Busy,
-    /// Files that the store may not repair, as it was last told.
-    doubted: BTreeSet<String>,
     /// Modes of the last scan.
     pub(super) modes: Option<Modes>,
     pub(super) folder_modes: BTreeMap<String, u32>,
@@ -145,7 +143,6 @@ impl Watcher {
             has_new_owners: false,
             damage: Damage::default(),
             busy: Busy::default(),
-            doubted: BTreeSet::new(),
             modes: None,
             folder_modes: BTreeMap::new(),
             bare: BTreeSet::new(),
@@ -288,18 +285,14 @@ impl Watcher {
     }
 
     /// Tells the store of the registered files that may have a user's bytes. A scrub would take these for rot.
-    fn tell_doubts(&mut self, scan: &Scan) {
+    fn tell_doubts(&self, scan: &Scan) {
         let is_doubted = |(path, found): &(&String, &Facts)| {
             self.plan.known.contains_key(*path) && self.is_new(path, **found)
         };
         let changed = scan.files.iter().filter(is_doubted).map(|(path, _)| path);
         let doubted = BTreeSet::from_iter(changed.chain(&self.unseen).chain(self.foreign.doubted()).cloned());
-        // A shard that has opened again has forgotten them.
-        if (doubted != self.doubted || !doubted.is_empty())
-            && doubt_files(&self.shard, doubted.clone()).wait().is_ok()
-        {
-            self.doubted = doubted;
-        }
+        // A shard that opens again doubts all files, until the next scan.
+        let _told = doubt_files(&self.shard, doubted).wait();
     }
 
     /// Returns whether the files are those of a known engine, and adds the problem. Single files of an engine make a
