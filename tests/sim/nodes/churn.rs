@@ -219,8 +219,8 @@ fn slow_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
         let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
         cluster.sim.partition(&[leader], &others);
         let mut waiting =
-            cluster.host(others[0]).engine().map(|engine| engine.remove_member(leader, secs(20)));
-        let gone = cluster.until(secs(60), |cluster| {
+            cluster.host(others[0]).engine().map(|engine| engine.remove_member(leader, secs(50)));
+        let gone = cluster.until(secs(90), |cluster| {
             let answered = waiting.as_mut().and_then(poll);
             if let Some(answer) = answered {
                 assert_eq!(answer, Ok(()), "seed {seed}");

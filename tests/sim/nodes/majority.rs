@@ -14,7 +14,7 @@ use super::workload::content;
 use super::{secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
-const BYTES: usize = 3 << 20;
+const BYTES: usize = 6 << 20;
 
 /// Founds a cluster at the newest level. Returns it with its nodes, the shard's leader first.
 fn cluster(seed: u64) -> Result<(Cluster, [NodeId; 3]), Found> {

@@ -1,6 +1,6 @@
 //! Faults of a group's log that last are problems of the group, until they end.
 
-use ringway::engine::ProblemKind;
+use ringway::engine::{Problem, ProblemKind};
 use ringway::ids::{Nanos, NodeId};
 use ringway::uring::Errno;
 
@@ -13,13 +13,20 @@ const ONE: NodeId = NodeId(1);
 
 /// Returns the kinds of a node's present problems.
 pub fn kinds(cluster: &Cluster, node: NodeId) -> Vec<ProblemKind> {
-    cluster.group(node).problems().iter().map(|problem| problem.kind).collect()
+    problems(cluster, node)().iter().map(|problem| problem.kind).collect()
+}
+
+/// Returns a function that gives a node's present problems. These depend on the time of the node's core.
+fn problems(cluster: &Cluster, node: NodeId) -> impl Fn() -> Vec<Problem> + use<> {
+    let group = cluster.group(node);
+    let core = cluster.running[&node].core.clone();
+    move || core.enter(|| group.problems())
 }
 
 /// Runs until a node has a problem, and returns the kinds of its problems.
 fn next_kinds(cluster: &mut Cluster, node: NodeId) -> Vec<ProblemKind> {
-    let group = cluster.group(node);
-    cluster.sim.run_until(|| !group.problems().is_empty(), secs(10));
+    let problems = problems(cluster, node);
+    cluster.sim.run_until(|| !problems().is_empty(), secs(10));
     kinds(cluster, node)
 }
 
@@ -59,23 +66,23 @@ fn a_log_that_lacks_descriptors_or_memory_is_a_problem_and_then_goes_on_without_
     for (errno, kind, path) in [
         (Errno::TOO_MANY_FILES, OpKind::Open, "log.new"),
         (Errno(libc::ENFILE), OpKind::Open, "log-mark"),
-        (Errno::NO_MEMORY, OpKind::Write, "log-0"),
-        (Errno::NO_MEMORY, OpKind::Truncate, "log-0"),
+        (Errno::NO_MEMORY, OpKind::Write, "log"),
+        (Errno::NO_MEMORY, OpKind::Truncate, "log"),
         (Errno::NO_MEMORY, OpKind::Rename, "log"),
     ] {
+        println!("{kind:?} of {path}");
         let mut cluster = Cluster::new(1, SimOptions::default(), 1);
         cluster.config.log_file_bytes = 256 * 1024;
         cluster.bootstrap(1);
         cluster.sim.fault(ONE, Rule::new(Fault::Fail(errno)).on(kind).path(path).times(u64::MAX));
         cluster.client(ONE, Nanos::from_millis(200), 60_000);
-        assert_eq!(next_kinds(&mut cluster, ONE), [ProblemKind::LogFull], "{kind:?} of {path}");
-        let group = cluster.group(ONE);
-        assert!(group.problems()[0].message.contains(&errno.to_string()));
+        assert_eq!(next_kinds(&mut cluster, ONE), [ProblemKind::LogFull]);
+        let problems = problems(&cluster, ONE);
+        assert!(problems()[0].message.contains(&errno.to_string()));
         cluster.sim.clear_faults(ONE);
-        cluster.sim.run_until(|| group.problems().is_empty(), secs(5));
+        cluster.sim.run_until(move || problems().is_empty(), secs(5));
         cluster.propose(b"afterwards");
-        let applied = group.machine().borrow().commands().len();
-        drop(group);
+        let applied = cluster.group(ONE).machine().borrow().commands().len();
         cluster.power_cut(ONE);
         cluster.restart(ONE);
         cluster.propose(b"after the power cut");

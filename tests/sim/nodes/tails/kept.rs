@@ -1,6 +1,6 @@
 //! Copies of a growing file that stay although other voters lack the file, or the disk fails for a while.
 
-use ringway::engine::{ChangeOptions, NewSegment};
+use ringway::engine::{Durability, NewSegment};
 use ringway::ids::NodeId;
 use ringway::uring::Errno;
 use support::seeds::Seeds;
@@ -95,7 +95,7 @@ fn a_copy_that_cannot_land_stays_and_lands_later() {
             tails.cluster.sim.fault(node, failing(OpKind::Open, ".data"));
             tails.cluster.sim.fault(node, failing(OpKind::Write, "/staging/"));
         }
-        let sealing = tail.seal(NewSegment::at(PATH), ChangeOptions::default());
+        let sealing = tail.seal(NewSegment::at(PATH), Durability::Committed.into());
         tails.cluster.answer_of(sealing)?.expect("it seals");
         tails.cluster.power_cut(writer, secs(120));
         tails.cluster.go_on(secs(10))?;
