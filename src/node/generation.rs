@@ -14,7 +14,7 @@ use crate::base::limits::CHUNK_BYTES;
 use crate::base::wire::{Body, ProposeReply};
 use crate::net::transport::{Peer, Stream, Transport};
 use crate::node::offline::generation::query::{
-    COPIES, FOUNDING, NoStanding, PIECE, TAKEN, ask, ask_founding, ask_growing, asking_transport,
+    COPIES, FOUNDING, NoStanding, OURS, PIECE, TAKEN, ask, ask_founding, ask_growing, asking_transport, tell,
 };
 use crate::node::offline::generation::taken::{Extent, Taken};
 use crate::node::offline::growing::StoppedShard;
@@ -42,7 +42,8 @@ pub(crate) async fn watch(node: Rc<CoreNode>, mut unanswered: Unanswered) {
     let mut unheard: BTreeMap<NodeId, Nanos> = BTreeMap::new();
     let mut is_noted = other_founding::load(&node.generation.root).await.is_ok_and(|note| note.is_some());
     while control.group.watermarks().role != GroupRole::Stopped && node.generation.left_behind().is_none() {
-        if let Some(later) = unanswered.ask_for(LOOK_INTERVAL, &node.transport).await {
+        let asked = unanswered.ask_for(LOOK_INTERVAL, &node.transport).await;
+        if let Some(later) = asked.or_else(|| told_later(&node, control)) {
             leave(&node, &later).await;
             continue;
         }
@@ -70,6 +71,16 @@ pub(crate) async fn watch(node: Rc<CoreNode>, mut unanswered: Unanswered) {
         note_other_founding(&node, control, &mut is_noted).await;
     }
     transport.shut_down();
+}
+
+/// Returns the later generation that a member has told a node with an empty root. Such a node may know no member that
+/// it could ask.
+fn told_later(node: &CoreNode, control: &Control) -> Option<Later> {
+    let lineage = node.generation.told.take().filter(|_| control.began_empty && is_outside(node))?;
+    match node.generation.lineage.compare(&lineage, node.parts.config.cluster) {
+        Relation::Later(next) => Some(Later { member: next.node, next, lineage, taken: None }),
+        Relation::Same | Relation::Earlier | Relation::Parted => None,
+    }
 }
 
 /// Keeps a note in the root from the time at which members of another founding leave this node without a majority,
@@ -136,6 +147,10 @@ async fn judge(node: &Rc<CoreNode>, member: NodeId, transport: &Transport, peer:
             return leave(node, &Later { member, next, lineage: standing.lineage, taken }).await;
         }
         Relation::Earlier => {
+            if !has_log(&standing) {
+                let own = Standing { cluster, lineage: generation.lineage.clone(), ends: Vec::new() };
+                tell(transport, peer, &own, Core::current().now().plus(QUERY_TIMEOUT)).await;
+            }
             "that node still runs as before the cluster was recovered; it stops when it hears of the recovery"
                 .to_owned()
         }
@@ -199,6 +214,11 @@ pub(crate) async fn answer(node: Rc<CoreNode>, stream: Stream) {
                 }
             }
             continue;
+        }
+        if let Some(Ok(theirs)) = asked.bytes.strip_prefix(OURS).map(Standing::decode)
+            && theirs.cluster == node.parts.config.cluster
+        {
+            node.generation.told.replace(Some(theirs.lineage));
         }
         let mut ends = Vec::new();
         for core in &node.parts.cores {

@@ -20,6 +20,8 @@ pub(crate) struct CurrentGeneration {
     pub(crate) others: RefCell<BTreeMap<NodeId, String>>,
     /// Those of them that belong to another founding.
     pub(crate) foreign: RefCell<BTreeSet<NodeId>>,
+    /// Generations that another node has told this one unasked.
+    pub(crate) told: RefCell<Option<Lineage>>,
 }
 
 impl CurrentGeneration {
@@ -31,6 +33,7 @@ impl CurrentGeneration {
             waiting: RefCell::default(),
             others: RefCell::default(),
             foreign: RefCell::default(),
+            told: RefCell::default(),
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
 
-use crate::cluster::asked::index;
+use crate::cluster::asked::{Asked, index};
 use crate::cluster::fleet::Fleet;
 use crate::processes::edit_config;
 use support::binary::{refused, run, succeeded, utf8, write};
@@ -82,11 +82,11 @@ fn slow_a_first_node_with_a_new_disk_waits_for_the_cluster_that_grew_from_it() {
         let address = fleet.listen[index(node)];
         fleet.retry_line(1, &format!("members add --node {node} --address {address}"));
     }
-    let votes = |node| {
+    let votes = |fleet: &Asked, node| {
         let groups = fleet.status(node).and_then(|status| status["groups"].as_array().cloned());
         groups.is_some_and(|all| all.iter().all(|group| group["voters"] == serde_json::json!([1, 2, 3])))
     };
-    fleet.wait("all vote", |_| (1..=3).all(votes));
+    fleet.wait("all vote", |fleet| (1..=3).all(|node| votes(fleet, node)));
     write(&fleet.segments(2), "before", b"before");
     fleet.register_to(2, "before", "all", PATIENCE).expect("registered");
     (1..=3).for_each(|node| fleet.kill(node));
@@ -97,5 +97,14 @@ fn slow_a_first_node_with_a_new_disk_waits_for_the_cluster_that_grew_from_it() {
     write(&disk.join("shard-0000/segments"), "after", b"after");
     assert!(fleet.register(1, "after", Duration::from_millis(300)).is_err());
     [2, 3].into_iter().for_each(|node| fleet.start(node));
-    fleet.wait("node 1 has the file again", |fleet| fleet.run(1, &["fetch", "before"]).stdout == b"before");
+    let has_file = |fleet: &Asked| fleet.run(1, &["fetch", "before"]).stdout == b"before";
+    fleet.wait("node 1 has the file again", has_file);
+
+    // After a recovery the others refused the node, which knew no member that it could ask for the generation.
+    fleet.wait("all vote again", |fleet| (1..=3).all(|node| votes(fleet, node)));
+    (1..=3).for_each(|node| fleet.stop(node));
+    fs::remove_dir_all(&disk).expect("removed");
+    succeeded(&run(&["recover", "--config", utf8(&fleet.config(2)), "--yes"]));
+    (1..=3).for_each(|node| fleet.start(node));
+    fleet.wait("node 1 has the file after the recovery", has_file);
 }

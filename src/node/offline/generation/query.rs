@@ -18,6 +18,8 @@ pub(crate) const TAKEN: &[u8] = b"taken";
 pub(crate) const COPIES: &[u8] = b"copies";
 /// Question for the id of the cluster's founding. The answer is empty if the node knows none.
 pub(crate) const FOUNDING: &[u8] = b"founding";
+/// Beginning of a question that tells the asker's own `Standing`. The answer is that of an empty question.
+pub(crate) const OURS: &[u8] = b"ours";
 /// Status of a reply with a piece of the answer to these questions. An empty piece is the last one.
 pub(crate) const PIECE: u8 = 16;
 
@@ -38,13 +40,27 @@ pub(crate) fn asking_transport(secrets: SecretSet) -> Transport {
 
 /// Asks the node at `peer` for its generation.
 pub(crate) async fn ask(transport: &Transport, peer: Peer, until: Nanos) -> Result<Standing, NoStanding> {
+    ask_with(transport, peer, &[], until).await
+}
+
+/// Tells the node at `peer` this node's generation.
+pub(crate) async fn tell(transport: &Transport, peer: Peer, own: &Standing, until: Nanos) {
+    let _told_again_later = ask_with(transport, peer, &[OURS, &own.encode()].concat(), until).await;
+}
+
+async fn ask_with(
+    transport: &Transport,
+    peer: Peer,
+    question: &[u8],
+    until: Nanos,
+) -> Result<Standing, NoStanding> {
     let open = transport.open_stream(peer, GroupId::CLUSTER, Class::Control, Purpose::Manifest);
     let mut stream = match deadline(until, open).await {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) if error.is_refusal() => return Err(NoStanding::Untold),
         Ok(Err(_)) | Err(_) => return Err(NoStanding::Silent),
     };
-    if stream.send(Propose { id: 1, bytes: &[] }).await.is_err() {
+    if stream.send(Propose { id: 1, bytes: question }).await.is_err() {
         return Err(NoStanding::Untold);
     }
     let Ok(Ok(message)) = deadline(until, stream.receive()).await else { return Err(NoStanding::Untold) };
