@@ -3,6 +3,8 @@
 //! Each result is a hidden segment first, which on this node is a second name of the engine's file. After the entry,
 //! the other nodes take the result from that segment, and need this node no more.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
 
 use super::state::Objects;
@@ -32,6 +34,7 @@ impl Objects {
         recognition: Recognition,
     ) -> Result<Committed, ChangeError> {
         let BatchRequest { changes, options, is_patient, .. } = &request;
+        refuse_deleted_result(changes)?;
         let registered = changes.iter().filter(|change| matches!(change, Change::Register(_)));
         let paths = registered.map(Change::path).collect();
         let results = Results { paths, changes: changes.len(), durability: options.durability };
@@ -102,4 +105,18 @@ impl Objects {
             Some(at) => Err(ChangeError::NoMajority { path: secured[at].to_owned() }),
         }
     }
+}
+
+/// Refuses a compaction that deletes a file after it has registered it.
+fn refuse_deleted_result(changes: &[Change]) -> Result<(), ChangeError> {
+    let mut results = BTreeSet::new();
+    for (ordinal, change) in (0..).zip(changes) {
+        if matches!(change, Change::Register(_)) {
+            results.insert(change.path());
+        } else if matches!(change, Change::Delete { .. }) && results.contains(change.path()) {
+            let why = format!("{:?} is both a result and a source of the compaction", change.path());
+            return Err(ChangeError::Refused { ordinal: Some(ordinal), why });
+        }
+    }
+    Ok(())
 }

@@ -308,6 +308,9 @@ fn a_compaction_replaces_segments_over_http_and_by_command() {
         fleet.register(1, name, PATIENCE).expect("registered");
     }
     let compact = ["compact", "--job", "7", "--source", "a", "--source", "b", "ab"];
+    let sources = &compact[..7];
+    refused(&fleet.run(1, sources), 2, "this deletes \"a\" and 1 more");
+    refused(&fleet.run(1, &[sources, &["a"]].concat()), 1, "both a result and a source");
     succeeded(&fleet.run(1, &compact));
     let all = fleet.told(1, &["segments"]);
     let paths: Vec<_> = all["segments"].as_array().expect("a list").iter().map(|one| &one["path"]).collect();

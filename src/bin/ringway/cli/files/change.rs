@@ -88,6 +88,8 @@ pub(crate) struct Compact {
     /// Path of a segment that the new files replace. Can be repeated.
     #[arg(long, required = true)]
     source: Vec<String>,
+    #[command(flatten)]
+    consent: Consent,
     /// Paths of the new files, relative to the shard's directory.
     paths: Vec<String>,
 }
@@ -133,7 +135,7 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
         return would_delete(args, output);
     }
     let endpoint = cluster_client(&args.node)?;
-    args.consent.ask(|| loss_by_deletion(&endpoint, args))?;
+    args.consent.ask(|| loss_by_deletion(&endpoint, args.shard, &args.paths, args.strict))?;
     let mut body = ChangeBody::new(args.shard.id, "delete", args.paths.clone(), args.within.millis());
     (body.reason, body.strict) = (args.reason.clone(), args.strict);
     let report: ChangeReport = endpoint.post_patiently("/v1/change", &body)?;
@@ -145,23 +147,28 @@ pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
 }
 
 /// Says which files a deletion would remove, if any.
-fn loss_by_deletion(endpoint: &Endpoint, args: &Delete) -> Result<Option<String>, Failure> {
-    let found = registered(endpoint, args)?;
-    let is_refused = args.strict && found.len() < named(args).len();
+fn loss_by_deletion(
+    endpoint: &Endpoint,
+    shard: OfShard,
+    paths: &[String],
+    is_strict: bool,
+) -> Result<Option<String>, Failure> {
+    let found = registered(endpoint, shard, paths)?;
+    let is_refused = is_strict && found.len() < named(paths).len();
     let Some(first) = found.first().filter(|_| !is_refused) else { return Ok(None) };
     let more = if found.len() > 1 { format!(" and {} more", found.len() - 1) } else { String::new() };
-    Ok(Some(format!("this deletes {:?}{more} of shard {} on every node", first.segment.path, args.shard.id)))
+    Ok(Some(format!("this deletes {:?}{more} of shard {} on every node", first.segment.path, shard.id)))
 }
 
-fn named(args: &Delete) -> BTreeSet<&str> {
-    args.paths.iter().map(|path| path.trim_start_matches("./")).collect()
+fn named(paths: &[String]) -> BTreeSet<&str> {
+    paths.iter().map(|path| path.trim_start_matches("./")).collect()
 }
 
 /// Returns the segments that a deletion names.
-fn registered(endpoint: &Endpoint, args: &Delete) -> Result<Vec<SegmentRow>, Failure> {
-    let named = named(args);
+fn registered(endpoint: &Endpoint, shard: OfShard, paths: &[String]) -> Result<Vec<SegmentRow>, Failure> {
+    let named = named(paths);
     let mut found = Vec::new();
-    let page = |after: Option<&str>| endpoint.segments(args.shard.id, after, PAGE);
+    let page = |after: Option<&str>| endpoint.segments(shard.id, after, PAGE);
     each_segment(page, |row| {
         found.extend(Some(row).filter(|row| named.contains(row.segment.path.as_str())))
     })?;
@@ -170,7 +177,7 @@ fn registered(endpoint: &Endpoint, args: &Delete) -> Result<Vec<SegmentRow>, Fai
 
 /// Lists the segments that a deletion would remove.
 fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
-    let found = AllSegments { segments: registered(&cluster_client(&args.node)?, args)? };
+    let found = AllSegments { segments: registered(&cluster_client(&args.node)?, args.shard, &args.paths)? };
     print(output, &found, |out| {
         found.segments.iter().try_for_each(|row| writeln!(out, "would delete {}", row.segment.path))?;
         let absent = args.paths.len().saturating_sub(found.segments.len());
@@ -195,6 +202,9 @@ pub(crate) fn compact(args: &Compact, output: Output) -> Result<(), Failure> {
         impatient: limit::end().is_some(),
     };
     let endpoint = write_client(&args.node)?;
+    if args.paths.is_empty() {
+        args.consent.ask(|| loss_by_deletion(&endpoint, args.shard, &args.source, false))?;
+    }
     let mut report: ChangeReport = endpoint.post_patiently("/v1/compact", &body)?;
     // A node of 0.1.19 answers at the commit. It waits for the copies when the files are registered again.
     let is_alone = report.landed == 1 && report.replicas > 1 && !args.paths.is_empty();
