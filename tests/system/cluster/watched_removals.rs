@@ -138,6 +138,24 @@ fn slow_a_file_of_another_watcher_is_named_if_it_was_removed_or_overwritten_whil
     until("the problem ends", || named(root) == ["overwritten"]);
 }
 
+/// The file stayed on the replicas and away from the watcher, and the cluster was healthy.
+#[cfg(feature = "all-tests")]
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_file_that_goes_together_with_the_record_of_the_watcher_is_named() {
+    let Place { root, .. } = &Place::new();
+    let mut nodes = watched(root, 2, "");
+    while_stopped(root, &mut nodes, |ours| {
+        remove(&root.join("node-1"), &["registered-0000.json"]);
+        remove(ours, &[&old(0)]);
+    });
+    until("the file is named", || named(root) == [old(0)]);
+    steer(root, &["deletions", "discard"]);
+    until("the file is back", || {
+        has_segment(root, 1, &old(0), &content(0, 30_000)) && named(root).is_empty()
+    });
+}
+
 /// After `cp -p` or `tar -x`, the node put the old content back, and the user's into the quarantine.
 #[cfg(feature = "all-tests")]
 #[test]

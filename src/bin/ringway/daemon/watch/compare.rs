@@ -34,6 +34,7 @@ impl Watcher {
         }
         let mut manifest = self.manifest()?;
         self.take_over(scan, &manifest);
+        self.note_forgotten(scan, &manifest);
         let mut gone = if is_due {
             self.plan.judge(scan, &manifest, &mut self.directory.hold(), !sealed.is_empty(), wall_clock())
         } else {
@@ -125,6 +126,18 @@ impl Watcher {
                 self.has_new_owners = true;
             }
         }
+    }
+
+    /// Notes the missing files that this node has registered before it lost its record of them.
+    fn note_forgotten(&mut self, scan: &Scan, manifest: &Manifest) {
+        let is_forgotten = |(path, one): &(&String, &Registered)| {
+            (one.is_own && !one.is_taken_over && one.attributes.is_some())
+                && !self.plan.known.contains_key(*path)
+                && (scan.lacks(path) && !is_cut_file(path))
+                && self.directory.rules.filter().selects(path)
+                && !is_file(&self.shard, path)
+        };
+        manifest.iter().filter(is_forgotten).for_each(|(path, _)| self.foreign.note_removed(path));
     }
 
     /// Returns the segments in the manifest.

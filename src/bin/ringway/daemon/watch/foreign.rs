@@ -46,6 +46,11 @@ impl ForeignFiles {
         self.differing.retain(|path| scan.files.contains_key(path));
     }
 
+    /// Notes a registered file that no scan of this process has shown.
+    pub(super) fn note_removed(&mut self, path: &str) {
+        self.removed.insert(path.to_owned());
+    }
+
     /// Notes that a file may have been written to in place.
     pub(super) fn doubt(&mut self, path: &str) {
         self.written.extend(self.undecided.get(path).cloned());
@@ -130,7 +135,7 @@ impl ForeignFiles {
                 }
             }
         }
-        let why = "the file is removed here only, as it was not registered from this directory";
+        let why = "the file is removed here only, as this node has no record of registering it";
         let id = shard.id();
         let remedy = format!(
             "`ringway delete --shard {id} PATH` deletes it on every node, and `ringway deletions discard --shard {id}` \
