@@ -13,7 +13,6 @@ use std::{fs, thread};
 
 use crate::base::config::NodeConfig;
 use crate::base::ids::{GroupId, Incarnation};
-use crate::flows::cuts::saved::holds_cuts;
 use crate::flows::pull::digest_directory::{DigestProgress, Scanner};
 use crate::flows::pull::endpoint;
 use crate::flows::pull::helper_cores::PullCores;
@@ -33,6 +32,7 @@ use crate::node::offline::seal::{SealError, seal_root, take_seal};
 use crate::node::offline::stopped_root::RootError;
 use crate::node::root::boot_id::boot_id;
 use crate::shard::types::access::Access;
+use crate::store::blocking::cut_folder::holds_cuts;
 use crate::uring::mailbox;
 
 /// Results of scans that wait for the serving core.

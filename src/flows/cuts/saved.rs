@@ -1,8 +1,6 @@
 //! Cuts as other parts of the node see them, without a keeper: backups, the trash, and the watcher of plain files.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
 
 use super::format::{Basis, Head, Record};
 use super::tree::Tree;
@@ -84,14 +82,6 @@ pub fn has_cuts(shard: &Shard) -> Result<bool, NoAnswer> {
         .segments
         .iter()
         .any(|one| is_head(&one.path)))
-}
-
-/// Returns whether a directory follows cuts or gives them, judging by its hidden folder. That is closed to other users.
-pub(crate) fn holds_cuts(directory: &Path) -> bool {
-    let folder = directory.join(CUTS_FOLDER);
-    // A head is away for a moment with each cut, and a record stays.
-    let is_record = |entry: fs::DirEntry| entry.file_name().as_encoded_bytes().starts_with(b"record-");
-    fs::read_dir(&folder).map_or_else(|_| folder.is_dir(), |entries| entries.flatten().any(is_record))
 }
 
 /// Tells the cluster whether a directory without a section has files of its own, if a leader has asked for that.

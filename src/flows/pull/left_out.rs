@@ -31,7 +31,7 @@ pub enum LeftOutReason {
     Unreadable,
     /// The file changed while it was read.
     Changing,
-    /// A folder that holds a `.ringway`: the destination of a pull, or a node's root.
+    /// A folder that holds a `.ringway` or cuts: the destination of a pull, a node's root, or an engine's directory.
     Replica,
     /// A reason that only a newer release knows.
     Other,
@@ -68,7 +68,9 @@ impl fmt::Display for LeftOutReason {
             Self::Name => "the name is not UTF-8 or has control characters",
             Self::Unreadable => "the source cannot read it",
             Self::Changing => "it changed while the source read it",
-            Self::Replica => "the folder holds a .ringway: it is the destination of a pull, or a node's root",
+            Self::Replica => {
+                "the folder holds a .ringway or cuts: it is the destination of a pull, or a node's"
+            }
             Self::Other => "the source gives a reason that this release does not know",
         })
     }

@@ -17,6 +17,7 @@ use super::other_file_systems::PART;
 use crate::base::log_target;
 use crate::flows::pull::archive::entry::{Entries, ROOT, attributes_of};
 use crate::state::manifest::{RESERVED_COMPONENT, SafePath};
+use crate::store::blocking::cut_folder::holds_cuts;
 use crate::store::segment::{Attributes, CUTS_FOLDER, is_put_file};
 use crate::uring::Acl;
 
@@ -31,7 +32,7 @@ pub(crate) enum Rules {
     Manifest,
     /// Names that `serve` lists. A folder below the root that holds a `.ringway` is left out as a whole, because it is
     /// a pull's destination or a node's root. A folder on another disk that belongs to the surveyed destination is not
-    /// left out. The folder of the cuts at the root is omitted, like `.ringway`.
+    /// left out. A folder with cuts is. The folder of the cuts at the root is omitted, like `.ringway`.
     Served,
 }
 
@@ -182,7 +183,8 @@ impl Surveyor<'_> {
             Err(error) => return self.fail(dir, path.into_bytes(), &error),
         };
         let has_state = entries.iter().any(|(name, _)| name == RESERVED_COMPONENT);
-        if self.rules == Rules::Served && has_state && !is_part(folder) {
+        let has_cuts = entries.iter().any(|(name, _)| name == CUTS_FOLDER) && holds_cuts(&folder.path());
+        if self.rules == Rules::Served && (has_cuts || (has_state && !is_part(folder))) {
             return self.leave_out(path.into_bytes(), LeftOutReason::Replica);
         }
         if let Err(error) = self.note_folder(&path, folder) {
@@ -252,6 +254,18 @@ mod tests {
         let mut surveyor = Surveyor { rules: Rules::Manifest, take: &mut take, found: Survey::default() };
         surveyor.descend(&folder, &inner, "inner".to_owned(), 1);
         assert_eq!(paths, ["inner/ours"]);
+    }
+
+    /// The pull of the folder above an engine's directory took each file from another cut.
+    #[test]
+    fn a_folder_with_cuts_is_not_served() {
+        let dir = tempfile::tempdir().expect("a directory");
+        fs::create_dir_all(dir.path().join("engine").join(CUTS_FOLDER)).expect("made");
+        for name in ["engine/table", "engine/.ringway-cuts/record-1"] {
+            fs::write(dir.path().join(name), name).expect("written");
+        }
+        let found = survey(dir.path(), Rules::Served, &mut |path, _| panic!("{path}")).expect("readable");
+        assert_eq!(Vec::from_iter(found.left_out.iter().map(Omitted::shown)), ["engine"]);
     }
 
     #[test]
