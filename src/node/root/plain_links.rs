@@ -24,8 +24,8 @@ use crate::state::cluster::Level;
 /// Level of the roots that keep their plain links.
 pub(crate) const KEEPING_LEVEL: Level = Level::TEAMS;
 
-const REMEDY: &str = "set `tls` with certificates of `ringway certs`, or `plain_beyond_loopback = true` where the \
-                      network is trusted";
+const REMEDY: &str = "set `tls` with certificates of `ringway certs DIR`, or `plain_beyond_loopback = true` where \
+                      the network is trusted";
 
 /// Returns whether the root of a configuration keeps its plain links.
 #[must_use]
@@ -54,7 +54,7 @@ pub(crate) fn check(config: &NodeConfig, secrets: &SecretSet) -> Result<(), Open
         Ok(Some(KEEPING_LEVEL)) | Err(_) => return Ok(()),
         Ok(None) => format!(
             "{REMEDY}. The data root is new. If it replaces a disk in a cluster with plain links, give the \
-             permission; `ringway join` takes it as --plain"
+             permission; a node that joins takes it as --plain"
         ),
         Ok(Some(level)) if level < KEEPING_LEVEL => format!(
             "{REMEDY}. The data root has level {level}, and is unchanged. To keep the configuration and a way back, \
@@ -107,7 +107,8 @@ pub(crate) fn obstacle(
         return is_open.then_some(("links beyond loopback are not encrypted", REMEDY));
     }
     let Some(tls) = secrets.tls() else {
-        let remedy = "correct the files that `ringway config check` names, or remove their keys";
+        let remedy =
+            "correct the files that `ringway config check --config CONFIG` names, or remove their keys";
         return Some(("the configured certificates cannot be used", remedy));
     };
     let seen = tls.seen_nodes();

@@ -12,7 +12,7 @@ const SIGNS: [&str; 5] = ["Problem::new(", "Trouble::new(", "Trouble::at(", "fn 
 /// Values that the list of problems puts in.
 const FILLED: [&str; 3] = ["N", "PATH", "FILE"];
 /// Values that only the operator knows.
-const CHOSEN: [&str; 6] = ["CONFIG", "DIR", "ZONE", "NODE", "COMMAND", "ID"];
+const CHOSEN: [&str; 7] = ["CONFIG", "DIR", "ZONE", "NODE", "COMMAND", "ID", "NAME"];
 
 fn sources(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).expect("a folder").map(|entry| entry.expect("an entry").path());

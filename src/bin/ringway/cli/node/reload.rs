@@ -156,7 +156,8 @@ impl Running {
         if let Some(new) = &read.tls {
             new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
         } else if read.unstated.implies_tls && state.read.tls.is_some() {
-            return Err("the certificates cannot be used; `ringway config check` says why".to_owned());
+            let why = "the certificates cannot be used; `ringway config check --config CONFIG` says why";
+            return Err(why.to_owned());
         }
         // The node keeps the addresses of its start, and its next start has those of the file.
         for config in [self.engine.config(), &loaded.node] {
