@@ -20,6 +20,7 @@ impl Watcher {
         self.follow_recovery()?;
         self.follow_modes(scan)?;
         self.follow_unseen()?;
+        self.follow_forgotten(scan)?;
         self.plan.note_new(scan, &self.foreign.received, wall_clock());
         let sealed = self.plan.sealed(scan, &self.foreign.received, Instant::now(), wall_clock());
         self.plan.note_missing(scan, &mut self.directory.hold(), self.directory.rules.filter());
@@ -34,7 +35,6 @@ impl Watcher {
         }
         let mut manifest = self.manifest()?;
         self.take_over(scan, &manifest);
-        self.note_forgotten(scan, &manifest);
         let mut gone = if is_due {
             self.plan.judge(scan, &manifest, &mut self.directory.hold(), !sealed.is_empty(), wall_clock())
         } else {
@@ -129,7 +129,13 @@ impl Watcher {
     }
 
     /// Notes the missing files that this node has registered before it lost its record of them.
-    fn note_forgotten(&mut self, scan: &Scan, manifest: &Manifest) {
+    fn follow_forgotten(&mut self, scan: &Scan) -> Result<(), ChangeError> {
+        if self.recall_at.is_none_or(|at| Instant::now() < at)
+            || self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait().is_err()
+        {
+            return Ok(());
+        }
+        let manifest = self.manifest()?;
         let is_forgotten = |(path, one): &(&String, &Registered)| {
             (one.is_own && !one.is_taken_over && one.attributes.is_some())
                 && !self.plan.known.contains_key(*path)
@@ -137,7 +143,15 @@ impl Watcher {
                 && self.directory.rules.filter().selects(path)
                 && !is_file(&self.shard, path)
         };
-        manifest.iter().filter(is_forgotten).for_each(|(path, _)| self.foreign.note_removed(path));
+        self.recall_at = None;
+        for (path, one) in manifest.iter().filter(is_forgotten) {
+            match one.is_here {
+                true => self.foreign.note_removed(path),
+                // The node may still fetch the file, or find its pin.
+                false => self.recall_at = Some(Instant::now() + RETRY),
+            }
+        }
+        Ok(())
     }
 
     /// Returns the segments in the manifest.

@@ -72,6 +72,8 @@ pub(super) struct Watcher {
     has_scanned: bool,
     /// Known files that may have been written to before the start, until the manifest is up to date.
     pub(super) unseen: Vec<String>,
+    /// Time of the next search for files that a watcher without a record has registered, until one was complete.
+    pub(super) recall_at: Option<Instant>,
     /// Whether the last check has left nothing to wait for.
     is_settled: bool,
     /// Time at which the manifest was last read.
@@ -136,6 +138,7 @@ impl Watcher {
             node: engine.config().node.0,
             configured_quiet: quiet,
             directory,
+            recall_at: known.is_empty().then(Instant::now),
             plan: Plan::new(known, quiet, holds_deletions, Instant::now()),
             memory,
             foreign: ForeignFiles::default(),
@@ -245,7 +248,7 @@ impl Watcher {
             self.busy.note(new.into_iter(), self.plan.now);
             problems.extend(is_compared.then(|| self.busy_files(&scan)).into_iter().flatten());
             has_news = is_compared.then_some(!scan.written.is_empty() || !scan.arrived.is_empty());
-            self.is_settled = is_compared && !self.is_waiting(&scan);
+            self.is_settled = is_compared && !self.is_waiting(&scan) && self.recall_at.is_none();
             problems.extend(compared.err().map(|error| change_failed(&error, &self.engine, self.shard.id())));
             problems.extend(self.publish_outline(&scan, is_compared));
             unregistered = unregistered.or_else(|| self.unpublished(&scan));
