@@ -6,6 +6,7 @@ use super::state::Replication;
 use crate::base::broken::{self, Broken};
 use crate::base::buckets::is_bucket_state;
 use crate::base::ids::LogIndex;
+use crate::state::growing_rules::{LOG_TRIMMED, is_log_file};
 use crate::state::manifest::{Change, Entry, State};
 use crate::store::segment::{
     ATTRIBUTES_LABEL, CUT_OUTDATED, Past, SegmentVersion, TrashCause, TrashNote, is_cut_file,
@@ -36,6 +37,13 @@ impl Replication {
             }
             Change::Deleted { entry, reason } if reason.starts_with(COMPACTION) => {
                 (entry, TrashCause::Replaced)
+            }
+            // A busy log would push every other deleted file out of the trash.
+            Change::Deleted { entry, reason }
+                if is_log_file(entry.path().as_str()) && **reason == *LOG_TRIMMED =>
+            {
+                self.replica.store.trash.skip_trash(entry.id, true);
+                (entry, TrashCause::Deleted)
             }
             Change::Deleted { entry, .. } => (entry, TrashCause::Deleted),
             Change::Registered(_) | Change::Unchanged { .. } => return,

@@ -94,6 +94,9 @@ pub fn parse_log_path(path: &str) -> Option<(&str, u64)> {
     Some((log, digits.parse().ok().filter(|_| is_plain)?))
 }
 
+/// Reason with which a trim deletes the files of a log.
+pub const LOG_TRIMMED: &str = "the log was trimmed";
+
 /// Returns whether the path is one of a log. Ringway owns such a file on every node.
 #[must_use]
 pub fn is_log_file(path: &str) -> bool {

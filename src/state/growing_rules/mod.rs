@@ -35,8 +35,8 @@ pub use copy::{Ballot, Copy};
 pub use election::{Election, fewest_copies, listed_quorum, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
 pub use log_format::{
-    LOG_HEADER_BYTES, Records, RecordsStop, encode_log_end, encode_log_record, first_log_record, is_log_file,
-    log_path, log_prefix, parse_log_path,
+    LOG_HEADER_BYTES, LOG_TRIMMED, Records, RecordsStop, encode_log_end, encode_log_record, first_log_record,
+    is_log_file, log_path, log_prefix, parse_log_path,
 };
 pub use progress::{Progress, VoterSet};
 pub use record::{Listing, TailRecord};

@@ -108,6 +108,10 @@ fn slow_records_of_many_threads_are_read_on_every_node_across_files_until_they_a
     log.trim(log.rotate().wait().expect("a majority runs")).wait().expect("a majority runs");
     let is_gone = |node, number| !nodes.shard(node).directory().join(log_path(NAME, number)).exists();
     until("the files are gone", || (1..=3).all(|node| (1..end.file).all(|number| is_gone(node, number))));
+    for node in 1..=3 {
+        let trash = fs::read_dir(nodes.root(node).join("shard-0000/.ringway/trash")).into_iter().flatten();
+        assert_eq!(trash.flatten().filter(|entry| entry.file_name() != "notes").count(), 0, "node {node}");
+    }
     let next = open(&nodes.shard(2), options());
     assert_eq!(replay(&next, end), []);
     assert_eq!(block_on(next.replay(START).next(PATIENCE)), Err(LogError::Trimmed { first: end }));

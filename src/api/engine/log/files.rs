@@ -12,7 +12,7 @@ use crate::shard::types::log::LogError;
 use crate::shard::types::reply::{Replier, Reply};
 use crate::shard::types::tail::TailError;
 use crate::shard::{self};
-use crate::state::growing_rules::{log_path, log_prefix, parse_log_path};
+use crate::state::growing_rules::{LOG_TRIMMED, log_path, log_prefix, parse_log_path};
 use crate::state::manifest::{SafePath, State};
 use crate::uring::Core;
 
@@ -99,7 +99,7 @@ impl Files {
             }
             let growing = listing.growing.into_keys().find(|number| (ANCHOR + 1..before).contains(number));
             let sealed = listing.sealed.into_iter().take_while(|number| *number < growing.unwrap_or(before));
-            let delete = |number| Change::delete(self.path(number), "the log was trimmed");
+            let delete = |number| Change::delete(self.path(number), LOG_TRIMMED);
             let changes: Vec<Change> = sealed.take(BATCH_OPERATIONS_MAX / 10).map(delete).collect();
             match growing {
                 _ if !changes.is_empty() => {
