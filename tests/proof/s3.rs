@@ -295,6 +295,10 @@ impl Client<'_> {
         self.doubts.iter().for_each(|began| self.note(key, *began, doubt));
         let op = match (&outcome, from) {
             (Outcome::Done(_), None) => Op::Write { to, is_certain: true },
+            // An older node also lets the conditional deletion of an absent key succeed.
+            (Outcome::Done(_), Some(_)) if to == 0 && began < self.endpoints.history.lock().older_until => {
+                doubt
+            }
             (Outcome::Done(_), Some(from)) => Op::Swap { from, to, is_applied: Some(true) },
             (Outcome::Refused, Some(from)) => Op::Swap { from, to, is_applied: Some(false) },
             (Outcome::Absent, Some(1..)) => Op::Read(0),

@@ -62,6 +62,7 @@ fn rehearse(options: &Options) -> ExitCode {
     let [id, secret] = &key;
     let addresses = options.nodes().into_iter().map(|node| nodes.endpoint(node)).collect();
     let endpoints = Endpoints::new(&history, addresses, (id, secret), options.buckets());
+    history.lock().older_until = if options.older.is_some() { u64::MAX } else { 0 };
     let mut own = Client::new(&endpoints, CLIENTS + 2, options.seed);
     stage(&mut nodes, &history, |nodes| {
         nodes.until_healthy()?;

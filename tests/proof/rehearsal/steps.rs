@@ -76,6 +76,7 @@ impl Steps<'_, '_> {
         self.work(None)?;
         if self.options.older.is_some() {
             all.iter().try_for_each(|node| self.take(Step::Upgrade, *node))?;
+            self.history.lock().older_until = now();
         }
         let mut round = self.options.round.clone();
         for step in round.drain(..) {
