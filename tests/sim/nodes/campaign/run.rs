@@ -12,7 +12,7 @@ use ringway::engine::{
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
-use ringway::manifest::{Change, State};
+use ringway::manifest::{Change, State, is_below_puts};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::{Cluster, poll_call};
@@ -105,7 +105,9 @@ fn check_writer(shard: ShardId, changes: &[Change], state: &State) -> Result<(),
         let (Change::Registered(entry) | Change::Updated { entry, .. }) = change else { continue };
         let (fence, path) = (state.fence(), entry.path().as_str());
         let right = if path.starts_with(COMPACTED) { fence.compactor } else { fence.writer };
-        if !entry.is_object() && ![NodeId(0), entry.origin].contains(&right.holder) {
+        // A compaction first registers its results under hidden paths.
+        let is_result = is_below_puts(path) && fence.compactor.holder == entry.origin;
+        if !entry.is_object() && !is_result && ![NodeId(0), entry.origin].contains(&right.holder) {
             let what = format!("node {} registers {path} in shard {shard} under {fence:?}", entry.origin);
             return Err(found("one_writer", what));
         }
