@@ -134,8 +134,8 @@ impl Tail {
         let written = file.write_durably(buffer, 0..place.len(), place.start as u64).await.0;
         let mut state = self.state.borrow_mut();
         match written {
-            // The slots have their blocks, so a record needs no space.
-            Err(errno) if errno.is_disk_full() => return Ok(false),
+            // A record takes the entry's place. The slots have their blocks, so it needs no space.
+            Err(errno) if errno.is_disk_full() || errno.is_shortage() => return Ok(false),
             Err(errno) => {
                 state.has_failed = true;
                 return Err(errno);
