@@ -65,6 +65,7 @@ impl Commits {
 
     /// Returns the error of a commit whose files no majority is known to have.
     pub(super) fn not_on_majority(&self, committed: Committed) -> ChangeError {
+        self.proposals.release_success(committed.index);
         let is_full = self.replication.lacks_majority_with_space();
         ChangeError::NotOnMajority { committed: Box::new(committed), is_full }
     }

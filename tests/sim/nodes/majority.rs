@@ -1,7 +1,9 @@
 //! Calls with their defaults while the origin serves its files slowly, and the removal of a silent node.
 
 use ringway::config::Rates;
-use ringway::engine::{Batch, ChangeError, ChangeOptions, Durability, MemberError, NewSegment};
+use ringway::engine::{
+    Batch, Change, ChangeError, ChangeOptions, Condition, Durability, MemberError, NewSegment, Shard,
+};
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
@@ -58,6 +60,22 @@ fn slow_a_registration_waits_for_a_majority_for_as_long_as_bytes_move() {
         seal_slowly_served(&mut cluster, origin, "b", seed + 100)?;
         let hasty = cluster.answer_of(shard.impatient().register(NewSegment::at("b"), options))?;
         assert!(matches!(hasty, Err(ChangeError::NotOnMajority { .. })), "{hasty:?}");
+        Ok(())
+    });
+}
+
+/// The repetition that the error asks for was taken for another caller, and told that its condition had failed.
+#[test]
+fn a_conditional_change_without_a_majority_succeeds_when_it_is_repeated() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let (mut cluster, [_, origin, _]) = cluster(seed)?;
+        seal_slowly_served(&mut cluster, origin, "a", seed)?;
+        let options = ChangeOptions::default().within(secs(3));
+        let create =
+            |shard: Shard| shard.apply_if([Condition::not_registered("a")], [Change::register("a")], options);
+        let first = cluster.answer_of(create(handle(&cluster, origin).impatient()))?;
+        assert!(matches!(first, Err(ChangeError::NotOnMajority { .. })), "{first:?}");
+        cluster.answer_of(create(handle(&cluster, origin)))?.expect("it is recognised");
         Ok(())
     });
 }

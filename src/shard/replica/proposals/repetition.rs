@@ -53,6 +53,11 @@ impl Winners {
 }
 
 impl Proposals {
+    /// Takes the success at `index` back, because its caller gets an error and is to repeat the batch.
+    pub(crate) fn release_success(&self, index: LogIndex) {
+        self.winners.0.borrow_mut().remove(&index);
+    }
+
     /// Returns the name under which a batch leaves a receipt, if it leaves one.
     pub(super) fn name_of(&self, batch: &Prepared) -> Option<BatchName> {
         let Prepared { conditions, operations, rules, recognition, identities, copies, .. } = batch;
