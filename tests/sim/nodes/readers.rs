@@ -134,11 +134,11 @@ async fn files_are_there(
         let mut is_there = false;
         for place in places.into_iter().flatten() {
             let (folder, name) = place.rsplit_once('/').expect("it is absolute");
-            if let Ok(folder) = Dir::open_root(folder).await
-                && let Ok(stat) = folder.stat_name(name).await
-            {
-                is_there |= stat.bytes == entry.bytes;
-            }
+            is_there |= match Dir::open_root(folder).await {
+                Ok(folder) => folder.stat_name(name).await.is_ok_and(|stat| stat.bytes == entry.bytes),
+                // The checker shares the shortage of its node.
+                Err(errno) => errno.is_shortage(),
+            };
         }
         // A listed segment whose file was damaged is fetched again.
         let is_listed = shard.group().machine().borrow().entry(&entry.id).is_some();
