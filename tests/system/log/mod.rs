@@ -110,7 +110,10 @@ fn slow_records_of_many_threads_are_read_on_every_node_across_files_until_they_a
     until("the files are gone", || (1..=3).all(|node| (1..end.file).all(|number| is_gone(node, number))));
     for node in 1..=3 {
         let trash = fs::read_dir(nodes.root(node).join("shard-0000/.ringway/trash")).into_iter().flatten();
-        assert_eq!(trash.flatten().filter(|entry| entry.file_name() != "notes").count(), 0, "node {node}");
+        let names = trash.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
+        // A replica that lags may have a copy of the growing file instead, which has no log index.
+        let mut sealed = names.filter(|name| name != "notes" && !name.starts_with("0000000000000000-"));
+        assert_eq!(sealed.next(), None, "node {node}");
     }
     let next = open(&nodes.shard(2), options());
     assert_eq!(replay(&next, end), []);
