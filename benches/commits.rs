@@ -21,10 +21,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{
-    Change, ChangeOptions, Durability, Engine, NewSegment, SegmentStatus, Shard, block_on,
-};
-use ringway::ids::{Nanos, ShardId};
+use ringway::status::SegmentStatus;
+use ringway::{Change, ChangeOptions, Durability, Engine, Nanos, NewSegment, Shard, ShardId, block_on};
 
 mod cluster;
 mod led;
@@ -350,14 +348,12 @@ fn until_registered(origin: &Shard, patience: Duration) -> Result<u64, Failure> 
     }
 }
 
-fn settle_queued(
-    reply: ringway::engine::Reply<ringway::engine::Ticket, ringway::engine::EnqueueError>,
-) -> Result<(), Failure> {
+fn settle_queued(reply: ringway::Reply<ringway::Ticket, ringway::EnqueueError>) -> Result<(), Failure> {
     reply.wait()?;
     Ok(())
 }
 
-type Registered = ringway::engine::Reply<ringway::engine::Committed, ringway::engine::ChangeError>;
+type Registered = ringway::Reply<ringway::Committed, ringway::ChangeError>;
 
 fn settle(reply: Registered) -> Result<(), Failure> {
     reply.wait()?;

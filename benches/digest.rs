@@ -14,8 +14,8 @@ use ringway::digest::{
     ChunkList, Kernel, TreeAndFlat, TreeHasher, chunk_digest, chunk_digests, root_digest, sidecar_decode,
     sidecar_encode,
 };
-use ringway::ids::{Digest, Nanos};
 use ringway::limits::{CHUNK_BYTES, LEAF_BYTES};
+use ringway::{Digest, Nanos};
 
 mod machine;
 

@@ -7,11 +7,12 @@ use std::borrow::Cow;
 use std::hint::black_box;
 
 use criterion::{Criterion, Throughput, criterion_group};
-use ringway::ids::{Digest, Incarnation, LogIndex, ShardId};
 use ringway::limits::{CHUNK_BYTES, FRAME_DIGESTS_MAX};
+use ringway::status::Incarnation;
 use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Envelope, HEADER_BYTES, Header, Kind, Ping, RaftRequest,
 };
+use ringway::{Digest, LogIndex, ShardId};
 
 mod machine;
 

@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Durability, Engine, MemberRole, NewSegment, Shard};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::admin::members::MemberRole;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Change, ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, Shard, ShardId};
 
 mod cluster;
 mod machine;
@@ -60,7 +61,7 @@ fn main() -> Result<(), Failure> {
     let first = &addresses[..MEMBERS];
     let engines: Vec<Engine> =
         (1..=MEMBERS).map(|node| cluster::open(&options.dir, node, first)).collect::<Result<_, _>>()?;
-    engines[0].bootstrap().wait()?;
+    engines[0].admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait()?;
     let bulk = fill(&engines[0].shard(ShardId(0))?, options.mib)?;
 
     let stop = AtomicBool::new(false);
@@ -89,7 +90,7 @@ fn main() -> Result<(), Failure> {
         print(name, samples.iter().filter(|(asked, _)| phase(*asked) == number).copied().collect());
     }
     let shard = joined.shard(ShardId(0))?;
-    let synced = shard.sync(PATIENCE).wait()?;
+    let synced = shard.admin().sync(PATIENCE).wait()?;
     let there = joined.status().wait()?.shards[0].segments;
     let expected = (samples.len() + bulk) as u64;
     println!(

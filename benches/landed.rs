@@ -18,9 +18,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ringway::Batch;
-use ringway::engine::{Change, ChangeOptions, Durability, Engine, Shard, block_on};
-use ringway::ids::{Nanos, ShardId};
+use ringway::{Batch, Change, ChangeOptions, Durability, Engine, Nanos, Shard, ShardId, block_on};
 
 mod cluster;
 mod led;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use criterion::{BenchmarkId, Criterion, Throughput};
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::{CHUNK_BYTES, RING_ENTRIES};
 use ringway::manifest::State;
 use ringway::raft::{CommandBytes, Group, GroupConfig, GroupRole};

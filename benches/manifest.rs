@@ -11,9 +11,10 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
-use ringway::ids::{Digest, LogIndex, SegmentId, SessionId, UnixNanos};
 use ringway::limits::ENTRIES_MAX;
 use ringway::manifest::{Batch, Command, Installer, Operation, Outcome, Reason, Refusal, State, difference};
+use ringway::status::{SessionId, UnixNanos};
+use ringway::{Digest, LogIndex, SegmentId};
 
 use segments::registration;
 

@@ -13,10 +13,11 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ringway::ids::{Nanos, SessionId, UnixNanos};
+use ringway::Nanos;
 use ringway::limits::{CHUNK_BYTES, RING_ENTRIES};
 use ringway::manifest::{Batch, Command, Operation, State, difference};
 use ringway::raft::{Group, GroupConfig, GroupRole};
+use ringway::status::{SessionId, UnixNanos};
 use ringway::uring::{Core, KernelOptions, KernelRing};
 
 mod group;

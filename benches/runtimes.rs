@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group};
 use futures_util::future::join_all;
+use ringway::Digest;
 use ringway::digest::{Kernel, chunk_digest};
-use ringway::ids::Digest;
 use ringway::limits::CHUNK_BYTES;
 use ringway::uring::{Core, Dir, File, KernelOptions, KernelRing, OpenOptions, Priority, Turn};
 use tempfile::TempDir;

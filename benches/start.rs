@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Durability, Engine, NewSegment, Shard};
-use ringway::ids::{Nanos, ShardId};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Change, ChangeOptions, Durability, Engine, Nanos, NewSegment, Shard, ShardId};
 
 #[allow(dead_code, reason = "the benchmarks of segments use the rest")]
 mod cluster;
@@ -85,7 +85,7 @@ fn fill(dir: &Path, files: usize, bytes: usize) -> Result<(), Failure> {
     std::fs::create_dir_all(dir)?;
     std::fs::write(dir.join("address"), cluster::addresses(1)?[0].to_string())?;
     let (engine, shard) = open(dir)?;
-    engine.bootstrap().wait()?;
+    engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait()?;
     for number in 0..files {
         let file = shard.directory().join(path(number));
         if let Some(folder) = file.parent().filter(|_| number % BATCH == 0) {

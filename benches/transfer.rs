@@ -17,7 +17,8 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
-use ringway::engine::{PullOptions, ServeOptions, pull, serve};
+use ringway::admin::access::Access;
+use ringway::admin::copy::{PullOptions, PullRequest, ServeOptions, pull_secured, serve_renewing};
 use tempfile::TempDir;
 
 mod machine;
@@ -53,7 +54,7 @@ impl Source {
             let listen = "127.0.0.1:0".parse().expect("an address");
             let options = ServeOptions { dir: source, listen, cache: None };
             let tell = move |address| ready.send(address).expect("somebody waits");
-            serve(&options, SECRET, &theirs, &|_| {}, tell).expect("served");
+            serve_renewing(&options, access(), mpsc::channel().1, &theirs, &|_| {}, tell).expect("served");
         });
         let address = told.recv().expect("it listens");
         Self { dir, files, address, stop, serving: Some(serving), pulls: 0 }
@@ -67,7 +68,9 @@ impl Source {
     fn pulled(&self, dest: PathBuf, cores: Option<NonZeroU16>) {
         let options =
             PullOptions { address: self.address, dest, delete: false, wait_for_space: false, cores };
-        let report = pull(options, SECRET, &AtomicBool::new(false), |_| {}).expect("pulled");
+        let report = pull_secured(PullRequest::new(options), access(), &AtomicBool::new(false), |_| {})
+            .expect("pulled")
+            .report;
         assert_eq!(report.segments, self.files as u64);
     }
 
@@ -97,6 +100,10 @@ impl Drop for Source {
             serving.join().expect("it ends");
         }
     }
+}
+
+fn access() -> Access {
+    Access::new(SECRET, None).expect("a valid secret")
 }
 
 fn copy(source: &Path, target: &Path) -> std::io::Result<()> {

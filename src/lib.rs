@@ -63,22 +63,35 @@
 pub struct EmbeddingPage;
 
 // The names of an embedder. tests/tidy/public_api limits their number.
-#[doc(inline)]
-pub use api::engine::{
-    Batch, Builder, Change, ChangeError, ChangeOptions, CheckedFile, Committed, Condition, Content,
-    Durability, Engine, EnqueueError, Event, EventCursor, EventKind, EventSegment, EventsError, FollowError,
-    Follower, Listing, LocateError, Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, NewFile,
-    NewSegment, NoAnswer, NoSuchShard, Object, OpenError, PinnedSegment, Reply, Segment, SegmentFilter,
-    SegmentInfo, SegmentRef, Shard, Tail, TailBytes, TailError, TailOptions, TailPlace, Ticket, View,
-    ViewError, block_on,
-};
-#[doc(inline)]
+pub use api::engine::builder::Builder;
+pub use api::engine::log::{Log, LogReader};
 pub use base::ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+pub use handles::checked_file::CheckedFile;
+pub use handles::engine::Engine;
+pub use handles::follower::Follower;
 pub use handles::listing::Listed;
+pub use handles::listing::Listing;
+pub use handles::object::Object;
 pub use handles::repeat::{Repeatable, repeat};
+pub use handles::shard::{PinnedSegment, Segment, Shard};
+pub use handles::tail::Tail;
 pub use handles::upload::Upload;
+pub use handles::view::View;
+pub use shard::types::batch::Batch;
+pub use shard::types::change::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment};
+pub use shard::types::condition::Condition;
+pub use shard::types::content::{Content, NewFile};
+pub use shard::types::error::{EventsError, LocateError, NoSuchShard, OpenError, ViewError};
+pub use shard::types::event::{Event, EventCursor, EventKind, EventSegment};
+pub use shard::types::log::{LogError, LogOptions, LogPosition, LogRecord};
+pub use shard::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
+pub use shard::types::registrar::{EnqueueError, Ticket};
+pub use shard::types::reply::{NoAnswer, Reply};
+pub use shard::types::tail::{FollowError, TailBytes, TailError, TailOptions};
+pub use state::growing_rules::TailPlace;
+pub use uring::block_on;
 
-// The public modules. The hidden ones are released too: programs that use them keep compiling.
+// The public modules.
 #[cfg(all(feature = "capi", not(test)))]
 #[doc(inline)]
 pub use api::capi;
@@ -88,15 +101,13 @@ pub use api::testing;
 #[doc(inline)]
 pub use api::{admin, status};
 #[doc(hidden)]
-pub use api::{engine, internal};
-#[doc(hidden)]
-pub use base::{config, ids, limits, stats};
+pub use api::{internal, old_examples::engine};
 
 // The feature `sim` opens the inside to the crate's own tests and benches.
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub use {
-    base::{broken, digest, wire},
+    base::{broken, digest, limits, stats, wire},
     net::{auth, transfer, transport},
     state::{cluster, growing_rules, health_rules, manifest},
     store::{records, segment},

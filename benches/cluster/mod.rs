@@ -4,8 +4,7 @@ use std::error::Error;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-use ringway::engine::Engine;
-use ringway::ids::{ClusterId, NodeId};
+use ringway::{ClusterId, Engine, NodeId};
 
 type Failure = Box<dyn Error + Send + Sync>;
 

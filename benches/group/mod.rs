@@ -6,11 +6,12 @@ use std::path::Path;
 use std::rc::Rc;
 
 use ringway::auth::{Secret, SecretSet};
-use ringway::ids::{ClusterId, GroupId, Incarnation, NodeId};
 use ringway::manifest::State;
 use ringway::raft::{Group, GroupConfig, GroupOptions, Member};
+use ringway::status::{GroupId, Incarnation};
 use ringway::transport::{Transport, TransportOptions};
 use ringway::uring::{Core, Dir, Priority, Turn};
+use ringway::{ClusterId, NodeId};
 
 const NODE: NodeId = NodeId(1);
 const SECRET: &[u8] = b"0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";

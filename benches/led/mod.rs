@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringway::engine::Engine;
-use ringway::ids::{NodeId, ShardId};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Engine, NodeId, ShardId};
 
 use crate::{Failure, cluster};
 
@@ -13,7 +13,7 @@ pub fn open(dir: &Path, nodes: usize) -> Result<Vec<Engine>, Failure> {
     let addresses = cluster::addresses(nodes)?;
     let engines: Vec<Engine> =
         (1..=nodes).map(|node| cluster::open(dir, node, &addresses)).collect::<Result<_, _>>()?;
-    engines[0].bootstrap().wait()?;
+    engines[0].admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait()?;
     let group = ShardId(0).group();
     loop {
         let status = engines[0].status().wait()?;

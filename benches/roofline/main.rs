@@ -20,8 +20,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use ringway::digest::{Kernel, chunk_digest};
-use ringway::ids::{Digest, Nanos};
 use ringway::limits::CHUNK_BYTES;
+use ringway::{Digest, Nanos};
 
 #[path = "../machine/mod.rs"]
 mod machine;

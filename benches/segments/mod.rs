@@ -1,7 +1,8 @@
 //! Generates manifest entries that look like Arc's: a path of about 70 bytes, three labels, a flat digest.
 
-use ringway::ids::{Digest, NodeId, UnixNanos};
 use ringway::manifest::{Label, Registration, Tier};
+use ringway::status::UnixNanos;
+use ringway::{Digest, NodeId};
 
 fn mix(number: u64) -> u64 {
     let mixed = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -4,8 +4,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Log, LogOptions};
-use ringway::ids::ShardId;
+use ringway::{Log, LogOptions, ShardId};
 
 use super::{Failure, Options, PATIENCE, WARM_UP, replicated, taken};
 

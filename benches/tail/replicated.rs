@@ -7,8 +7,8 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Instant;
 
-use ringway::engine::{Engine, Tail, TailOptions, block_on};
-use ringway::ids::ShardId;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Engine, ShardId, Tail, TailOptions, block_on};
 
 use super::{Arrivals, Failure, Log, PATIENCE, cluster};
 
@@ -27,7 +27,7 @@ pub fn engines(dir: &Path) -> Result<Vec<Engine>, Failure> {
     let addresses = cluster::addresses(MEMBERS)?;
     let engines =
         (1..=MEMBERS).map(|node| cluster::open(dir, node, &addresses)).collect::<Result<Vec<_>, _>>()?;
-    engines[0].bootstrap().wait()?;
+    engines[0].admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait()?;
     Ok(engines)
 }
 

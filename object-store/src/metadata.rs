@@ -4,8 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, ObjectMeta, Result};
-use ringway::ids::Digest;
-use ringway::{SegmentId, SegmentInfo};
+use ringway::{Digest, SegmentId, SegmentInfo};
 
 use crate::errors::refused;
 

@@ -7,9 +7,10 @@ use std::sync::{Arc, OnceLock};
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::path::Path;
 use object_store::{Attributes, Error, Extensions, PutMode, PutPayload, PutResult, Result};
-use ringway::ids::Digest;
 use ringway::internal::PutStream;
-use ringway::{Batch, ChangeError, Committed, Condition, Content, LocateError, SegmentId, Shard, repeat};
+use ringway::{
+    Batch, ChangeError, Committed, Condition, Content, Digest, LocateError, SegmentId, Shard, repeat,
+};
 
 use crate::{errors, metadata};
 

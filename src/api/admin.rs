@@ -12,23 +12,23 @@
 //! # }
 //! ```
 
-#[doc(inline)]
-pub use crate::api::engine::{EngineAdmin, ShardAdmin, ShardError, new_cluster_id, new_secret};
+pub use crate::handles::admin::{EngineAdmin, ShardAdmin};
+pub use crate::shard::types::presence::ShardError;
+pub use crate::store::blocking::random::{new_cluster_id, new_secret};
 
 /// Secrets, certificates, and the tokens of the admin endpoint.
 pub mod access {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        Access, CertificateFacts, CertificateRole, Certificates, CertificatesError, TokenError, TokenRight,
-        admin_token, limited_token, same_token, token_right,
+    pub use crate::api::engine::token::{
+        TokenError, TokenRight, admin_token, limited_token, same_token, token_right,
     };
+    pub use crate::net::auth::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
+    pub use crate::shard::types::access::Access;
 }
 
 /// Backups as plain files, and their restoration. Begin with `Backups`.
 #[cfg(feature = "backup")]
 pub mod backup {
-    #[doc(inline)]
-    pub use crate::api::engine::{
+    pub use crate::flows::backup::{
         BackupCheck, BackupError, BackupGap, BackupList, BackupNote, BackupOptions, BackupReport,
         BackupSource, BackupSummary, Backups, GapKind, GrowingFile, HeldShard, NodeError, RestoreOptions,
         RestoreReport, RestoreTarget, ShardLeft, SourceCluster, SourceFile, SourceVersion,
@@ -37,110 +37,120 @@ pub mod backup {
 
 /// Checkpoints of files that an engine still writes to, for [`ShardAdmin::checkpoint`].
 pub mod checkpoint {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Checkpointed, Checkpointing, Frozen,
+    pub use crate::api::engine::checkpoint::{
+        ActiveFile, ActiveFiles, CaptureMode, Checkpointed, Checkpointing, Frozen,
     };
+    pub use crate::shard::types::checkpoint::CheckpointError;
 }
 
 /// Settings of a node.
 pub mod config {
-    #[doc(inline)]
-    pub use crate::api::engine::{HealthRules, RatesError};
-    #[doc(inline)]
     pub use crate::base::config::{
         CONGESTION_AUTO, CONGESTION_CONTROLS, ConfigError, ConnectionTimeouts, CoreConfig, DIGEST_KERNELS,
         DigestConfig, Direction, NodeConfig, RaftConfig, Rates, Spread, TlsMode, TransferConfig,
         UNKNOWN_HOST, Work, WorkShares,
     };
+    pub use crate::shard::types::error::RatesError;
+    pub use crate::state::cluster::HealthRules;
 }
 
 /// Copies of a directory between two hosts without a cluster, as by `ringway serve` and `ringway pull`.
 pub mod copy {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        DigestProgress, FileFailure, LeftOut, LeftOutReason, PathFilter, PatternError, PlannedFile,
-        PullError, PullOptions, PullOutcome, PullPlan, PullProgress, PullReport, PullRequest, ServeError,
-        ServeOptions, pull_secured, serve_renewing,
+    pub use crate::api::engine::commands::{ServeOptions, pull_secured, serve_renewing};
+    pub use crate::flows::pull::digest_directory::DigestProgress;
+    pub use crate::flows::pull::left_out::{LeftOut, LeftOutReason};
+    pub use crate::flows::pull::path_filter::{PathFilter, PatternError};
+    pub use crate::flows::pull::report::{
+        FileFailure, PlannedFile, PullError, PullOptions, PullOutcome, PullPlan, PullProgress, PullReport,
+        PullRequest,
     };
+    pub use crate::flows::pull::serve::ServeError;
 }
 
 /// Registration of the files of an engine that does not call Ringway. Begin with `DirectoryAdapter`.
 pub mod directory {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, Facts, SealRule, SkipReason,
-        Skipped,
+    pub use crate::api::engine::legacy::adapter::{
+        CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule,
     };
+    pub use crate::flows::pull::walk::{Facts, SkipReason, Skipped};
 }
 
 /// Duties and leases of the members' engines, and the routing of requests by them.
 pub mod duties {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        Capability, Duty, DutyError, EngineRequest, HookRunner, LeaseKind, LeaseMode, LeaseRule, NotAllowed,
-        PlanChange, Route, RouteError, Router, Strategy,
-    };
+    pub use crate::api::engine::hooks::HookRunner;
+    pub use crate::handles::router::{Route, RouteError, Router, Strategy};
+    pub use crate::shard::types::duties::{DutyError, EngineRequest, NotAllowed, PlanChange};
+    pub use crate::state::cluster::{Capability, Duty, LeaseKind, LeaseMode, LeaseRule};
 }
 
-/// Cores that run in the embedder's executor, for [`Builder::open_guest`](crate::api::engine::Builder::open_guest).
+/// Cores that run in the embedder's executor, for [`Builder::open_guest`](crate::Builder::open_guest).
 pub mod guest {
-    #[doc(inline)]
-    pub use crate::api::engine::{GuestCore, GuestError, GuestNode};
+    pub use crate::api::engine::guest::{GuestCore, GuestError, GuestNode};
 }
 
 /// Checks of the host, and digests and durable placing of its files.
 pub mod host {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        CheckStatus, DoctorError, Errno, FilePlacer, HostCheck, PlaceError, Placed, doctor, flat_digest,
-        tree_digest,
-    };
+    pub use crate::api::engine::commands::doctor;
+    pub use crate::node::host::doctor::{CheckStatus, DoctorError, HostCheck};
+    pub use crate::store::blocking::digests::{flat_digest, tree_digest};
+    pub use crate::store::blocking::placer::{FilePlacer, PlaceError, Placed};
+    pub use crate::uring::Errno;
 }
 
 /// Changes of the cluster's members, level, leaders and placement.
 pub mod members {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        BootstrapError, Invitation, JoinRefused, JoinRequest, JoinToken, LevelError, MemberError, MemberRole,
-        PlacementChange, RemovalOptions, TransferLeaderError,
-    };
+    pub use crate::handles::join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};
+    pub use crate::shard::types::copies::RemovalOptions;
+    pub use crate::shard::types::error::{BootstrapError, TransferLeaderError};
+    pub use crate::shard::types::members::{LevelError, MemberError, MemberRole};
+    pub use crate::shard::types::placement::PlacementChange;
 }
 
 /// Work on the data root of a stopped node.
 pub mod offline {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        AdoptError, Adopted, Damage, Damaged, FurtherCopy, IdentityError, OnDisk, OnDiskError, RecoverError,
-        RecoverRequest, Recovery, RecoveryFile, RecoveryGroup, RejoinError, Rejoining, RootError, SealError,
-        Verified, adopt, is_root, last_applied_on_disk, recover_secured, rejoin, seal, segment_bytes,
-        shards_of, take, verify_segments,
+    pub use crate::api::engine::commands::{adopt, recover_secured, rejoin, seal, take};
+    pub use crate::node::offline::adopt::{AdoptError, Adopted};
+    pub use crate::node::offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
+    pub use crate::node::offline::generation::growing::{FurtherCopy, RecoveryFile};
+    pub use crate::node::offline::generation::recover::{
+        RecoverError, RecoverRequest, Recovery, RecoveryGroup,
     };
+    pub use crate::node::offline::rejoin::{RejoinError, Rejoining};
+    pub use crate::node::offline::seal::SealError;
+    pub use crate::node::offline::stopped_root::RootError;
+    pub use crate::node::offline::verify::{
+        Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments,
+    };
+    pub use crate::node::root::identity::IdentityError;
 }
 
 /// Errors of reading ids, cursors and positions from text.
 pub mod parse {
-    #[doc(inline)]
-    pub use crate::api::engine::{ParseCursorError, ParsePlaceError, ParsePositionError, ParseVersionError};
-    #[doc(inline)]
     pub use crate::base::ids::ParseIdError;
+    pub use crate::shard::types::event::ParseCursorError;
+    pub use crate::shard::types::log::ParsePositionError;
+    pub use crate::state::growing_rules::ParsePlaceError;
+    pub use crate::state::health_rules::ParseVersionError;
 }
 
 /// Repair of replicas that lag or differ: shards, versions of a file, and the engine's own data.
 pub mod repair {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        DataError, FetchedData, OwnData, ReplicaData, SegmentChunks, ShardRecoveryError,
-        ShardRecoveryOptions, SyncError, SyncManager, SyncedData, VERSION_LABEL, VersionOrder, VersionVector,
-        VersionedUpdate,
+    pub use crate::api::engine::legacy::replica_data::{
+        DataError, FetchedData, ReplicaData, SyncManager, SyncedData,
     };
+    pub use crate::handles::legacy::versioned::{VERSION_LABEL, VersionedUpdate};
+    pub use crate::shard::types::health::OwnData;
+    pub use crate::shard::types::recovery::{ShardRecoveryError, ShardRecoveryOptions};
+    pub use crate::shard::types::sync::SyncError;
+    pub use crate::state::health_rules::{VersionOrder, VersionVector};
+    pub use crate::store::blocking::segment_chunks::SegmentChunks;
 }
 
 /// Files that the nodes keep after their removal, for [`EngineAdmin::restore_trashed`].
 pub mod trash {
-    #[doc(inline)]
-    pub use crate::api::engine::{
-        NotRestored, TrashCause, TrashError, TrashListing, TrashRestored, TrashRules, TrashSelection,
-        TrashSource, TrashedFile, UnaskedNode,
+    pub use crate::flows::undelete::{TrashSelection, TrashSource};
+    pub use crate::shard::types::trash::{
+        NotRestored, TrashError, TrashListing, TrashRestored, TrashedFile, UnaskedNode,
     };
+    pub use crate::store::segment::{TrashCause, TrashRules};
 }

@@ -10,7 +10,6 @@ use crate::node::control::duties::report::report_cluster;
 use crate::node::control::duties::send::{check_member, read_at};
 use crate::node::state::request::{Request, ask, ask_control, ask_shard, read_control};
 use crate::node::state::section::HandOverDelay;
-use crate::shard::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::shard::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, EngineStats, NotAllowed, PlanChange,
 };
@@ -61,7 +60,7 @@ impl Engine {
         ask_control(self.first_core(), async move |control| Ok(control.duties.event_after(after).await))
     }
 
-    /// Returns the next request that a [`Router`](crate::api::engine::Router) on another node has sent to this node's
+    /// Returns the next request that a [`Router`](crate::admin::duties::Router) on another node has sent to this node's
     /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
     /// sender of that request is told that the engine has refused it.
     pub fn next_request(&self) -> Reply<EngineRequest> {
@@ -218,27 +217,8 @@ impl Shard {
         self.duties.held(LeaseId::of_shard(LeaseKind::Writer, self.id()))
     }
 
-    /// Replaces segments by their compaction: registers the new files and deletes the sources, as one log entry. The
-    /// reason of the deletions is `compaction:` and the job. Unless the options ask for less, a majority gets the new
-    /// files before that entry.
-    ///
-    /// While the compactor lease is on, only its holder may compact.
-    #[doc(hidden)]
-    pub fn compact(
-        &self,
-        job: &str,
-        outputs: Vec<NewSegment>,
-        sources: Vec<String>,
-        options: ChangeOptions,
-    ) -> Reply<Committed, ChangeError> {
-        let reason = format!("compaction:{job}");
-        let deleted = sources.into_iter().map(|path| Change::delete(path, reason.clone()));
-        let changes = outputs.into_iter().map(Change::Register).chain(deleted).collect();
-        self.change(BatchRequest { compacts: true, ..options.batch(Vec::new(), changes) }, None)
-    }
-
     /// Tells the cluster whether this node can write a shard of
-    /// [`cut_shards`](crate::api::engine::Builder::cut_shards). The offer counts until the next one, or until the node
+    /// [`cut_shards`](crate::Builder::cut_shards). The offer counts until the next one, or until the node
     /// stops. A node without a copy may offer its files too.
     #[doc(hidden)]
     pub fn offer_writer(&self, offer: WriterOffer) {
@@ -253,7 +233,7 @@ impl Shard {
     }
 
     /// Makes a hand-over of the writer lease wait until the guard is dropped, in a shard of
-    /// [`cut_shards`](crate::api::engine::Builder::cut_shards). Check [`writer`](Self::writer) afterwards: it returns
+    /// [`cut_shards`](crate::Builder::cut_shards). Check [`writer`](Self::writer) afterwards: it returns
     /// `None` if the hand-over has gone ahead already.
     ///
     /// A holder has ten seconds to make its guard after a start, or after a time without a majority.

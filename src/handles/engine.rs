@@ -11,7 +11,7 @@ use super::stop_signal::StopOnDrop;
 use crate::base::broken::{self, Broken};
 use crate::base::config::{NodeConfig, Rates};
 use crate::base::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
-use crate::base::limits::{BOOTSTRAP_TIMEOUT, OBJECT_TIMEOUT};
+use crate::base::limits::OBJECT_TIMEOUT;
 use crate::base::problems::{Problem, ProblemReporter, Problems};
 use crate::net::auth::{Secret, SecretSet};
 use crate::node::control::level::raise_level;
@@ -90,7 +90,7 @@ impl Engine {
     }
 
     /// Founds or finds the cluster, and waits until this node takes every call.
-    /// [`Builder::start`](crate::api::engine::Builder::start) makes this call by itself.
+    /// [`Builder::start`](crate::Builder::start) makes this call by itself.
     ///
     /// - The first member with the lowest id founds the cluster, once all first members run. A program with several
     ///   nodes therefore opens all of them, and calls that one first.
@@ -246,20 +246,13 @@ impl Engine {
         ask(self.first_core(), |replier| Request::call(|node| node.generation.wait(replier)))
     }
 
-    /// Founds the cluster with the first members of the configuration, all of which have to be up. Call it once, on one
-    /// node. Every later call answers `AlreadyFounded`.
-    #[doc(hidden)]
-    pub fn bootstrap(&self) -> Reply<(), BootstrapError> {
-        self.bootstrap_within(BOOTSTRAP_TIMEOUT)
-    }
-
     /// Stops the node. The node refuses new requests, completes the operations in flight, and closes its files and
     /// sockets. Acknowledged changes are durable before this call. Afterwards the other clones and the shards report
     /// that the node has stopped. The call blocks the thread until the node has stopped, as does dropping the last
     /// clone.
     ///
     /// If the cores are guests, the call does not block: it only asks the node to stop. The node has stopped when the
-    /// futures of its [`GuestCore`](crate::api::engine::GuestCore)s have ended.
+    /// futures of its [`GuestCore`](crate::admin::guest::GuestCore)s have ended.
     pub fn shut_down(self) {
         self.0.shut_down();
     }
@@ -272,7 +265,7 @@ impl Engine {
 }
 
 impl EngineAdmin<'_> {
-    /// Returns the user id and group id that [`Builder::file_owner`](crate::api::engine::Builder::file_owner) has set.
+    /// Returns the user id and group id that [`Builder::file_owner`](crate::Builder::file_owner) has set.
     #[must_use]
     pub fn file_owner(self, shard: ShardId) -> (Option<u32>, Option<u32>) {
         self.engine.0.owners.of(shard)

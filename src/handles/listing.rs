@@ -23,7 +23,7 @@ const PAGE_ENTRIES_FIRST: usize = 32;
 /// after an error.
 ///
 /// The version is chosen at the first poll. A listing keeps no files: a listed object may be deleted by the time of its
-/// `get`. A [`View`](crate::api::engine::View) keeps them.
+/// `get`. A [`View`](crate::View) keeps them.
 #[derive(Debug)]
 #[must_use = "a listing does nothing until it is polled"]
 pub struct Listing {

@@ -15,6 +15,7 @@ pub(crate) mod checked_file;
 pub(crate) mod custody;
 pub(crate) mod duties;
 pub(crate) mod engine;
+pub(crate) mod files;
 pub(crate) mod follower;
 mod health;
 pub(crate) mod join_token;

@@ -30,7 +30,7 @@ const PIECES_AHEAD: usize = 2;
 ///
 /// The node keeps its file of the version for as long as the object or a clone exists. That delays the removal of a
 /// deleted file, and of a shard that has moved away. If the file has not reached this node, the other nodes keep it
-/// from the first read on, within the limits of a [`View`](crate::api::engine::View). A version that is overwritten or
+/// from the first read on, within the limits of a [`View`](crate::View). A version that is overwritten or
 /// deleted before that read may be [`Gone`](LocateError::Gone): get the path again, as [`repeat`](crate::repeat) does.
 #[derive(Clone, Debug)]
 pub struct Object {

@@ -51,7 +51,7 @@ pub enum Cause {
 /// - A change that runs into its time-out gets three attempts.
 ///
 /// Each attempt gets the same token, and no other call gets it. A change passes it to
-/// [`Batch::once`](crate::api::engine::Batch::once), and so happens at most once. The attempts are made only while the
+/// [`Batch::once`](crate::Batch::once), and so happens at most once. The attempts are made only while the
 /// future is polled.
 ///
 /// ```no_run

@@ -1,4 +1,4 @@
-//! Handle of a shard, with its calls about segments: changes, look-ups, files and events.
+//! Handle of a shard, with its calls about segments: look-ups, files and events.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -16,9 +16,7 @@ use crate::node::calls::find::{Located, are_registered, chunks, find, land_and_l
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
-use crate::shard::types::batch::EMPTY_TOKEN;
-use crate::shard::types::change::{BatchRequest, Change, ChangeError, ChangeOptions, Committed};
-use crate::shard::types::condition::Condition;
+use crate::shard::types::change::ChangeError;
 use crate::shard::types::error::{EventsError, LocateError};
 use crate::shard::types::event::{Event, EventCursor};
 use crate::shard::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
@@ -115,20 +113,8 @@ impl Shard {
         Self { is_patient: false, ..self.clone() }
     }
 
-    /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
-    #[doc(hidden)]
-    pub fn delete(
-        &self,
-        path: impl Into<String>,
-        reason: impl Into<String>,
-        options: ChangeOptions,
-    ) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::delete(path, reason)], options)
-    }
-
     /// Returns for each path whether it is registered. The answer covers every change that any node acknowledged before
     /// the call.
-    #[doc(hidden)]
     pub fn are_registered(
         &self,
         paths: Vec<String>,
@@ -143,12 +129,6 @@ impl Shard {
             Some(_) | None => error,
         };
         Reply::of(async move { asked.await.map_err(explained) })
-    }
-
-    /// Performs changes as one log entry: either all of them or none.
-    #[doc(hidden)]
-    pub fn batch(&self, changes: Vec<Change>, options: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.change(options.batch(Vec::new(), changes), None)
     }
 
     /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
@@ -169,20 +149,10 @@ impl Shard {
     /// follow the shard, call this again with the cursor of the last event. Cursors stay valid across restarts. The
     /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`. Dropping the reply ends
     /// the wait, and loses no event.
-    #[doc(hidden)]
-    pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
+    pub(crate) fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
         self.ask_with(Need::Read, async move |shard, replier| {
             answer_events(shard, after, None, replier).await
         })
-    }
-
-    /// Opens a segment's verified file, as [`open_file`](Self::open_file) does.
-    ///
-    /// # Errors
-    /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
-    #[doc(hidden)]
-    pub async fn open_segment(&self, which: SegmentRef) -> Result<Segment, LocateError> {
-        self.open_file(which).await
     }
 
     /// Returns the location of a segment's verified file.
@@ -223,59 +193,6 @@ impl Shard {
     pub(crate) async fn lacks_space(&self) -> bool {
         self.ask(async |shard| Ok::<_, ChangeError>(shard.replication.look_at_space().await)).await
             == Ok(true)
-    }
-
-    /// Performs changes as one log entry: either all of them or none.
-    #[doc(hidden)]
-    pub fn apply(
-        &self,
-        changes: impl IntoIterator<Item = Change>,
-        options: impl Into<ChangeOptions>,
-    ) -> Reply<Committed, ChangeError> {
-        self.batch(changes.into_iter().collect(), options.into())
-    }
-
-    /// Performs changes as one log entry, if all conditions hold. Otherwise the call fails with
-    /// [`ChangeError::ConditionFailed`], and nothing is changed.
-    ///
-    /// A call whose answer is unknown or lost can be repeated on the same node, also after a restart. From level 9 on,
-    /// the repetition succeeds if the first attempt was applied. It must have the same conditions and changes, and
-    /// register the very same files. Changes that only delete need [`apply_once`](Self::apply_once) for that.
-    #[doc(hidden)]
-    pub fn apply_if(
-        &self,
-        conditions: impl IntoIterator<Item = Condition>,
-        changes: impl IntoIterator<Item = Change>,
-        options: impl Into<ChangeOptions>,
-    ) -> Reply<Committed, ChangeError> {
-        let conditions = conditions.into_iter().collect();
-        let changes = changes.into_iter().collect();
-        self.change(options.into().batch(conditions, changes), None)
-    }
-
-    /// Performs changes as [`apply_if`](Self::apply_if) does, at most once for this token. If they were applied with it
-    /// before, on any node, the call changes nothing and returns that commit. The conditions may be empty.
-    ///
-    /// The token names one batch of one caller, such as the id of a job. Callers that race need different tokens. A
-    /// shard remembers its latest 16,384 batches that had a token, or conditions and a file.
-    ///
-    /// # Errors
-    /// `Refused` if the token is empty, or other changes were applied with it. `LevelTooLow` below level 9.
-    #[doc(hidden)]
-    pub fn apply_once(
-        &self,
-        token: &str,
-        conditions: impl IntoIterator<Item = Condition>,
-        changes: impl IntoIterator<Item = Change>,
-        options: impl Into<ChangeOptions>,
-    ) -> Reply<Committed, ChangeError> {
-        if token.is_empty() {
-            let why = EMPTY_TOKEN.to_owned();
-            return Reply::of(std::future::ready(Err(ChangeError::Refused { ordinal: None, why })));
-        }
-        let conditions = conditions.into_iter().collect();
-        let changes = changes.into_iter().collect();
-        self.change(options.into().batch(conditions, changes), Some(token.to_owned()))
     }
 
     /// Opens the verified file of a segment, by its path for the latest content or by its id. The opened file is always
@@ -327,7 +244,7 @@ impl Shard {
 
 impl ShardAdmin<'_> {
     /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
-    /// [recovery](crate::api::engine::EngineAdmin::recover_shard), after which the manifest may lack acknowledged
+    /// [recovery](crate::admin::EngineAdmin::recover_shard), after which the manifest may lack acknowledged
     /// changes.
     #[must_use]
     pub fn generation(self) -> LogIndex {
@@ -382,7 +299,7 @@ impl Shard {
     }
 
     /// Runs work like `ask`, for any need. The work answers by itself.
-    pub(super) fn ask_with<T: Send + 'static, E: ShardFailure>(
+    pub(crate) fn ask_with<T: Send + 'static, E: ShardFailure>(
         &self,
         need: Need,
         work: impl AsyncFnOnce(&shard::Shard, Replier<Result<T, E>>) + Send + 'static,
@@ -409,13 +326,6 @@ impl Shard {
             }
         });
         self.core.try_send(call).is_ok()
-    }
-
-    /// Applies a batch, at most once for a token.
-    pub(super) fn change(&self, batch: BatchRequest, token: Option<String>) -> Reply<Committed, ChangeError> {
-        let watch = self.presence.watch();
-        let batch = BatchRequest { is_patient: self.is_patient, ..batch };
-        ask(&self.core, |replier| Request::Change(self.id, batch, token, replier)).of_shard(watch)
     }
 
     /// Runs work like `ask`. Released programs match `NotAMember` for a shard that is away.

@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-use ringway::engine::{PullOptions, ServeOptions, pull, serve};
+use ringway::admin::access::Access;
+use ringway::admin::copy::{PullOptions, PullRequest, ServeOptions, pull_secured, serve_renewing};
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const CHUNK_BYTES: usize = 1 << 20;
@@ -27,6 +28,10 @@ thread_local! {
     static COUNT: Cell<u64> = const { Cell::new(0) };
     /// Value of `COUNT` when the source began to listen.
     static READY: Cell<u64> = const { Cell::new(0) };
+}
+
+fn access() -> Access {
+    Access::new(SECRET, None).expect("a valid secret")
 }
 
 /// Returns the number of allocations of this thread so far.
@@ -78,7 +83,7 @@ fn allocations(dir: &Path, chunks: usize) -> (u64, u64) {
             READY.with(|at| at.set(count()));
             tell.send(address).expect("somebody waits");
         };
-        serve(&options, SECRET, &STOP, &|_| {}, ready).expect("served");
+        serve_renewing(&options, access(), mpsc::channel().1, &STOP, &|_| {}, ready).expect("served");
         count() - READY.with(Cell::get)
     });
     let address = told.recv().expect("it serves");
@@ -91,7 +96,7 @@ fn allocations(dir: &Path, chunks: usize) -> (u64, u64) {
     };
     let pulling = thread::spawn(move || {
         let never = AtomicBool::new(false);
-        pull(options, SECRET, &never, |_| {}).expect("pulled");
+        pull_secured(PullRequest::new(options), access(), &never, |_| {}).expect("pulled");
         count()
     });
     let target = pulling.join().expect("the pull ends");

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use io_uring::IoUring;
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::OPERATIONS_IN_FLIGHT_MAX;
 use ringway::uring::{
     Buffer, Core, Guest, Hosting, KernelOptions, OpenOptions, Priority, SignalReads, Socket, SocketOptions,

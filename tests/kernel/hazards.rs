@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::process::{Command, Stdio};
 use std::task::{Context, Waker};
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{
     Buffer, Core, Errno, KernelOptions, Listener, OpenOptions, Priority, Socket, SocketOptions, deadline,
     sleep, timeout,

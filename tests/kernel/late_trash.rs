@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use ringway::ids::ShardId;
+use ringway::ShardId;
 use ringway::segment::{SegmentVersion, Trash, TrashIndex, TrashRules};
 
 use super::segments::segment;

@@ -6,6 +6,8 @@
 #![expect(missing_docs, reason = "a test binary has no readers of its items")]
 
 // The simulator runs the same scenes of connections, with the same certificates.
+#[path = "../support/calls.rs"]
+mod calls;
 #[path = "../sim/transport/certificates.rs"]
 mod certificates;
 mod distance;
@@ -30,7 +32,7 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{Core, Dir, KernelOptions, KernelRing, Priority, RingError, Turn, open_ring, sleep};
 use support::skip;
 

@@ -4,13 +4,16 @@
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
+use std::sync::mpsc;
 
-use ringway::engine::{
-    self, Builder, ChangeOptions, Damage, Damaged, Engine, NewSegment, OpenError, PullError, PullOptions,
-    RejoinError, RootError, ServeError, ServeOptions, verify_segments,
+use ringway::admin::access::Access;
+use ringway::admin::copy::{
+    PullError, PullOptions, PullRequest, ServeError, ServeOptions, pull_secured, serve_renewing,
 };
-use ringway::ids::{ClusterId, NodeId};
+use ringway::admin::offline::{Damage, Damaged, RejoinError, RootError, verify_segments};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::uring::{Core, Errno, KernelOptions, KernelRing, OpenOptions, REGISTERED_BUFFERS, RingError};
+use ringway::{Builder, ChangeOptions, ClusterId, Engine, NewSegment, NodeId, OpenError};
 
 use super::{drive, open, scratch, skip};
 use support::again::without_io_uring;
@@ -19,6 +22,10 @@ use support::wait::PATIENCE;
 use support::without::{Forbidden, REGISTER_BUFFERS, give_up_rights, memlock};
 
 const SETUP: Forbidden = Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM);
+
+fn access() -> Access {
+    Access::new(SECRET, None).expect("a valid secret")
+}
 
 #[test]
 fn a_seccomp_filter_gives_an_error_that_says_what_to_allow() {
@@ -139,7 +146,7 @@ fn every_call_that_needs_a_ring_reports_its_absence_and_what_to_allow() {
         Forbidden::always(libc::SYS_openat2, libc::ENOSYS).here();
         let (stop, any) = (AtomicBool::new(false), "127.0.0.1:0".parse().expect("an address"));
         let serve = ServeOptions { dir: dir.join("source"), listen: any, cache: Some(dir.join("cache")) };
-        let served = engine::serve(&serve, SECRET, &stop, &|_| {}, |_| {});
+        let served = serve_renewing(&serve, access(), mpsc::channel().1, &stop, &|_| {}, |_| {});
         let pull = PullOptions {
             address: any,
             dest: dir.join("dest"),
@@ -147,8 +154,8 @@ fn every_call_that_needs_a_ring_reports_its_absence_and_what_to_allow() {
             wait_for_space: false,
             cores: None,
         };
-        let pulled = engine::pull(pull, SECRET, &stop, |_| {});
-        let rejoined = engine::rejoin(config, Vec::new());
+        let pulled = pull_secured(PullRequest::new(pull), access(), &stop, |_| {});
+        let rejoined = ringway::admin::offline::rejoin(config, Vec::new());
         (served, pulled, rejoined, node(&root).open().map(drop))
     });
     let whys = match thread.join().expect("it ends") {
@@ -169,7 +176,7 @@ fn every_call_that_needs_a_ring_reports_its_absence_and_what_to_allow() {
 fn a_segment_without_read_permission_is_reported_as_that_and_not_as_other_damage() {
     let folder = scratch();
     let engine = node(&folder.path().join("node")).open().expect("this machine has io_uring");
-    engine.bootstrap().wait().expect("founded");
+    engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let shard = engine.shards().next().expect("one");
     for name in ["a", "b"] {
         // The file is too large to travel in the Raft log, so the cluster's level makes no difference.

@@ -5,11 +5,11 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks};
-use ringway::ids::{LogIndex, SegmentId};
 use ringway::internal::ImportWriter;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, Health, Ownership, RelativePath, Shared, Sharing, Store, StoreOptions, Want};
 use ringway::uring::{Buffer, WriteScheduler};
+use ringway::{LogIndex, SegmentId};
 
 use super::{on_core, scratch, skip};
 
@@ -62,7 +62,7 @@ async fn land(store: &Store, want: &Want, chunks: &VerifiedChunks, bytes: &[u8])
 }
 
 async fn read(store: &Store, id: SegmentId) -> Vec<u8> {
-    let reader = store.files.open_segment(id).await.expect("it is held");
+    let reader = store.files.open_file(id).await.expect("it is held");
     let mut all = Vec::new();
     for index in 0..reader.chunk_count() {
         let (count, buffer) = reader.read_chunk(index, Buffer::heap(CHUNK_BYTES)).await;

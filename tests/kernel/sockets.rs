@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{
     Buffer, Congestion, Core, Errno, Extent, File, Listener, OpenOptions, Priority, Socket, SocketOptions,
     sleep, timeout,

@@ -5,8 +5,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use ringway::admin::config::TlsMode;
 use ringway::auth::{Certificates, Tls};
-use ringway::config::TlsMode;
 use ringway::transport::{Peer, SendPath, TransportOptions, WhyCopy};
 use ringway::uring::Priority;
 use rustls::crypto::ring;

@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::mpsc::{TryRecvError, channel};
 
-use ringway::ids::{GroupId, Nanos};
+use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::stats::Sent;
+use ringway::status::GroupId;
 use ringway::transport::{
     Carry, Class, ConnectionInfo, Purpose, RefusedCode, SendPath, Timeouts, Transport, TransportOptions,
     WhyCopy,

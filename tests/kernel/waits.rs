@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::UNACKNOWLEDGED_TIMEOUT;
 use ringway::uring::{
     Buffer, Core, KernelOptions, OpenOptions, Priority, Socket, SocketOptions, open_ring, sleep, timeout,

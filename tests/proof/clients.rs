@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ringway::engine::{
+use ringway::{
     Change, ChangeError, ChangeOptions, Committed, Condition, Durability, LocateError, Log, LogError,
     LogOptions, SegmentFilter,
 };
@@ -147,7 +147,8 @@ impl Client<'_> {
         let deletions = || old.iter().map(|old| Change::delete(old, "swapped"));
         let changes = || [Change::register(&*new)].into_iter().chain(deletions());
         let has_receipts = self.node.has_receipts.load(Relaxed);
-        let takes_tokens = || self.node.engine.level().wait().is_ok_and(|now| now.level >= TOKEN_LEVEL);
+        let takes_tokens =
+            || self.node.engine.admin().level().wait().is_ok_and(|now| now.level >= TOKEN_LEVEL);
         let has_token = if has_receipts { self.chance.below(2) == 0 } else { takes_tokens() };
         for attempt in 1..=ATTEMPTS {
             let answer = match has_token {
@@ -196,7 +197,7 @@ impl Client<'_> {
     /// Reads the register and its file after a `sync`. The file of a value that was known before has to be here.
     fn read_content(&self, key: u64, known: u64) -> Option<u64> {
         let began = now();
-        self.node.shard.sync(TIMEOUT).wait().ok()?;
+        self.node.shard.admin().sync(TIMEOUT).wait().ok()?;
         let value = self.look(key, began).filter(|value| *value != 0)?;
         let (path, mut bytes) = (path(key, value), Vec::new());
         match self.node.shard.open_file(&*path).wait() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ringway::engine::{Backups, RestoreOptions};
+use ringway::admin::backup::{Backups, RestoreOptions};
 use ringway::growing_rules::{LOG_HEADER_BYTES, Records, first_log_record, parse_log_path};
 use ringway::manifest::{PUTS_FOLDER, UPLOADS_PREFIX};
 use support::binary::files;

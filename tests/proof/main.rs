@@ -11,6 +11,8 @@
 //! `scripts/rehearse.sh` runs the `rehearsal`. There these clients reach nodes with default settings by a `balancer`.
 
 mod balancer;
+#[path = "../support/calls.rs"]
+mod calls;
 mod clients;
 mod cluster;
 mod copies;

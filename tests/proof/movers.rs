@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use ringway::engine::{Backups, RestoreOptions};
+use ringway::admin::backup::{Backups, RestoreOptions};
 use support::binary::{
     Running, awkward_tree, content, copy_tree, files, program, ringway, secret, serve, utf8, write,
 };

@@ -5,13 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fs, io, panic, process, thread};
 
-use ringway::config::{RaftConfig, TlsMode};
-use ringway::engine::{
-    BackupError, BackupOptions, Backups, Certificates, Engine, LogOptions, LogPosition, SegmentFilter, Shard,
-    block_on,
-};
-use ringway::ids::{ClusterId, NodeId, ShardId};
+use ringway::admin::access::Certificates;
+use ringway::admin::backup::{BackupError, BackupOptions, Backups};
+use ringway::admin::config::{RaftConfig, TlsMode};
 use ringway::manifest::PUTS_FOLDER;
+use ringway::{ClusterId, Engine, LogOptions, LogPosition, NodeId, SegmentFilter, Shard, ShardId, block_on};
 use support::ports::until_free;
 use support::wait::{PATIENCE, until, until_or_tell};
 use tracing_subscriber::filter::Targets;
@@ -73,7 +71,7 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
         for line in io::stdin().lines() {
             let order = serde_json::from_str(&line.expect("a pipe")).expect("an order");
             match order {
-                Order::Found => node.engine.bootstrap_within(PATIENCE).wait().expect("the founding"),
+                Order::Found => node.engine.admin().bootstrap_within(PATIENCE).wait().expect("the founding"),
                 Order::RaiseLevel { may_stay } => raise_level(&node.engine, may_stay),
                 Order::Backup => {
                     clients.push(scope.spawn(|| back_up(&node.engine, dir)));
@@ -123,14 +121,14 @@ fn open(number: usize, dir: &Path) -> Engine {
 }
 
 fn raise_level(engine: &Engine, may_stay: bool) {
-    let before = engine.level().wait().expect("the node runs");
+    let before = engine.admin().level().wait().expect("the node runs");
     assert!(
         may_stay || before.level < before.supported,
         "nothing was upgraded: the cluster has level {}",
         before.level
     );
     until("the level is raised", || {
-        engine.raise_level(Duration::from_secs(5)).wait() == Ok(before.supported)
+        engine.admin().raise_level(Duration::from_secs(5)).wait() == Ok(before.supported)
     });
     count(&format!("rolling upgrades from level {} to {}", before.level, before.supported));
 }
@@ -163,7 +161,7 @@ impl Node {
     }
 
     fn list(&self) {
-        until("the node has caught up", || self.shard.sync(Duration::from_secs(5)).wait().is_ok());
+        until("the node has caught up", || self.shard.admin().sync(Duration::from_secs(5)).wait().is_ok());
         let (mut paths, mut after) = (Vec::new(), None);
         loop {
             let page = self.shard.find(SegmentFilter::All, after).wait().expect("the node runs");

@@ -7,9 +7,9 @@ use std::io::{Read, Write};
 use std::sync::atomic::Ordering::Relaxed;
 
 use ringway::cluster::Level;
-use ringway::engine::{ChangeError, Committed, Condition, LocateError, SegmentInfo, Shard};
-use ringway::ids::SegmentId;
-use ringway::{Batch, Content};
+use ringway::{
+    Batch, ChangeError, Committed, Condition, Content, LocateError, SegmentId, SegmentInfo, Shard,
+};
 
 use crate::clients::{ATTEMPTS, KEY_NANOS, TIMEOUT};
 use crate::node::{Node, count, tell};
@@ -118,7 +118,8 @@ impl Client<'_> {
         token: Option<&str>,
         batch: impl Fn() -> Result<Batch, ChangeError>,
     ) -> Option<Option<Committed>> {
-        let has_level = self.node.engine.level().wait().is_ok_and(|now| now.level >= Level::OBJECTS.0);
+        let has_level =
+            self.node.engine.admin().level().wait().is_ok_and(|now| now.level >= Level::OBJECTS.0);
         for _ in 0..if token.is_some() { ATTEMPTS } else { 1 } {
             let batch = batch().map(|batch| token.into_iter().fold(batch, Batch::once));
             match batch.and_then(|batch| self.shard.commit(batch).wait()) {

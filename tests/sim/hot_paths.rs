@@ -6,9 +6,10 @@
 
 use std::process::Command;
 
+use ringway::LogIndex;
 use ringway::digest::{Kernel, TreeHasher};
-use ringway::ids::{LogIndex, SessionId, UnixNanos};
 use ringway::manifest::{Batch, Command as ManifestCommand, Operation, State};
+use ringway::status::{SessionId, UnixNanos};
 use ringway::uring::FirstName;
 
 use crate::raft::log_entries;

@@ -2,6 +2,8 @@
 
 #![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
 
+#[path = "../support/calls.rs"]
+mod calls;
 mod self_test;
 mod simulator;
 

@@ -8,6 +8,8 @@
 #![cfg_attr(not(feature = "all-tests"), allow(unused, reason = "the other tests use these items"))]
 
 // Small disks, clusters in this process, and clusters of processes.
+#[path = "../support/calls.rs"]
+mod calls;
 mod disk;
 mod nodes;
 mod processes;

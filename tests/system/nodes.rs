@@ -4,12 +4,11 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use ringway::engine::{
-    BackupOptions, Backups, ChangeOptions, Committed, Durability, NewSegment, Shard, Tail, TailOptions,
-};
-use ringway::ids::ClusterId;
+use ringway::admin::access::Access;
+use ringway::admin::backup::{BackupOptions, Backups};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::testing::TestCluster;
+use ringway::{ChangeOptions, ClusterId, Committed, Durability, NewSegment, Shard, Tail, TailOptions};
 
 use support::wait::PATIENCE;
 
@@ -18,6 +17,11 @@ pub const CLUSTER: ClusterId = TestCluster::ID;
 
 /// Size of the smallest file that is fetched from a source. Smaller files travel in the log.
 pub const FETCHED_BYTES: usize = INLINE_FILE_BYTES_MAX as usize + 1;
+
+/// Returns the access of the clusters, for the calls that need no running node.
+pub fn access() -> Access {
+    Access::new(SECRET, None).expect("a valid secret")
+}
 
 /// Writer of a growing file, as an engine.
 pub struct Appender {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use ringway::Batch;
-use ringway::engine::{BackupOptions, Backups};
+use ringway::admin::backup::{BackupOptions, Backups};
 use ringway::internal::sync_together;
 use ringway::testing::TestCluster;
 use support::binary::{content, errors, files, program, pull, same, secret, serve, succeeded, write};

@@ -5,8 +5,8 @@ use std::sync::Mutex;
 
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, call};
-use crate::api::engine::{Change, ChangeError, ChangeOptions, Durability};
 use crate::base::ids::Nanos;
+use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Durability};
 
 /// Copies of a file's content that a registration waits for.
 #[repr(C)]

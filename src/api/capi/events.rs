@@ -5,8 +5,9 @@ use std::ptr;
 
 use super::pointers::{borrowed, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
-use crate::api::engine::{EventCursor, EventKind, EventsError};
 use crate::base::ids::Nanos;
+use crate::shard::types::error::EventsError;
+use crate::shard::types::event::{EventCursor, EventKind};
 
 /// Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 #[repr(C)]

@@ -6,9 +6,13 @@ use futures_util::TryStreamExt;
 
 use super::pointers::{borrowed, bytes, freed, handle, required, store, store_bytes, text};
 use super::{Fault, RingwayEngine, RingwayResult, call};
-use crate::api::engine::{Batch, ChangeError, Condition, Object, block_on};
 use crate::api::internal::repeat;
 use crate::base::ids::{LogIndex, Nanos, SegmentId};
+use crate::handles::object::Object;
+use crate::shard::types::batch::Batch;
+use crate::shard::types::change::ChangeError;
+use crate::shard::types::condition::Condition;
+use crate::uring::block_on;
 
 /// Condition of a put. Since interface 3.
 #[repr(C)]

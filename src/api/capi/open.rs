@@ -11,10 +11,16 @@ use zeroize::Zeroizing;
 
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
-use crate::api::engine::{
-    Access, BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError, TrashRules,
-};
+use crate::api::engine::builder::Builder;
 use crate::base::ids::{ClusterId, NodeId, ShardId};
+use crate::base::limits::BOOTSTRAP_TIMEOUT;
+use crate::handles::engine::Engine;
+use crate::handles::shard::Shard;
+use crate::shard::types::access::Access;
+use crate::shard::types::error::{BootstrapError, OpenError};
+use crate::shard::types::presence::ShardError;
+use crate::shard::types::reply::NoAnswer;
+use crate::store::segment::TrashRules;
 
 /// Description of a node that is not open yet.
 pub struct RingwayConfig {
@@ -208,7 +214,9 @@ pub unsafe extern "C" fn ringway_open(
 pub unsafe extern "C" fn ringway_bootstrap(engine: *const RingwayEngine) -> RingwayResult {
     call(|| {
         let engine = borrowed("engine", engine)?;
-        let Err(error) = engine.node.bootstrap().wait() else { return Ok(()) };
+        let Err(error) = engine.node.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait() else {
+            return Ok(());
+        };
         let result = match error {
             BootstrapError::AlreadyFounded => return Ok(()),
             BootstrapError::Unreachable { .. } | BootstrapError::NotAllowed { .. } | BootstrapError::Busy => {

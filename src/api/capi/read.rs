@@ -8,8 +8,10 @@ use std::vec;
 
 use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
-use crate::api::engine::{FindCursor, LocateError, SegmentFilter, SegmentInfo, View, ViewError};
 use crate::base::ids::{LogIndex, Nanos};
+use crate::handles::view::View;
+use crate::shard::types::error::{LocateError, ViewError};
+use crate::shard::types::lookup::{FindCursor, SegmentFilter, SegmentInfo};
 
 /// Complete version of a shard, whose files stay while the view exists.
 pub struct RingwayView {

@@ -288,7 +288,7 @@ impl Builder {
     }
 
     /// Sets the number of nodes that hold each shard, for a cluster that has had no such number yet. Every node should
-    /// have the same value. Later, [`EngineAdmin::set_placement`](crate::api::engine::EngineAdmin::set_placement)
+    /// have the same value. Later, [`EngineAdmin::set_placement`](crate::admin::EngineAdmin::set_placement)
     /// changes the number. Without it, every node holds every shard. It takes effect when the cluster has level 6.
     #[must_use]
     pub fn copies(self, copies: u32) -> Self {
@@ -351,7 +351,7 @@ impl Builder {
 
     /// Sets the limits of the trash, in which the node keeps the files that it removes. By default they stay for a day,
     /// and give way when the disk fills. A `keep` of zero switches the trash off.
-    /// [`EngineAdmin::restore_trashed`](crate::api::engine::EngineAdmin::restore_trashed) brings files back. Space that
+    /// [`EngineAdmin::restore_trashed`](crate::admin::EngineAdmin::restore_trashed) brings files back. Space that
     /// the engine frees returns only when the trash shrinks.
     #[must_use]
     pub fn trash(self, rules: TrashRules) -> Self {

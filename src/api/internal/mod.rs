@@ -1,18 +1,22 @@
 //! Names that only the program `ringway`, its adapter and its tests need. They may change or vanish in any release.
 //!
-//! No module that embedders import from exports them, because a glob import would collide with an embedder's own names.
+//! None of them has another path.
 
 #[cfg(feature = "sim")]
 mod sim;
 
+pub use crate::base::limits::{
+    BOOTSTRAP_TIMEOUT, CORES_MAX, INLINE_FILE_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, NODES_MAX,
+};
 pub use crate::base::log_target::FIXED_LOG_TARGETS;
 pub use crate::base::problems::{name_config_file, remedy_of_shards, remedy_pattern};
-pub use crate::flows::pull::walk::walk_readable;
+pub use crate::flows::pull::walk::{Found, Walk, walk, walk_readable};
 pub use crate::flows::undelete::{restore_folders, watchers};
 pub use crate::handles::custody::{
     doubt_files, leave_files_to_engine, removed_files, returned_files, watch_files,
 };
 pub use crate::handles::duties::{has_own_writer, known_bucket_shards};
+pub use crate::handles::files::FileChanges;
 pub use crate::handles::join_token::{attachment_of, invite_with};
 pub use crate::handles::object::get_at_once;
 pub use crate::handles::put_stream::PutStream;
@@ -35,6 +39,8 @@ pub use crate::node::root::plain_links::{check_links, keeps_plain_links};
 pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 pub use crate::node::state::test_hooks::{CoreProbe, Watch};
+pub use crate::shard::types::error::WaitError;
+pub use crate::shard::types::lookup::{FindCursor, FoundSegments};
 pub use crate::shard::types::upload_record::UploadRecord;
 pub use crate::state::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::state::growing_rules::is_log_file;

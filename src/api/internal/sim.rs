@@ -7,7 +7,9 @@ use std::sync::Arc;
 use crate::base::config::NodeConfig;
 use crate::base::ids::{GroupId, Incarnation, Nanos, ShardId};
 use crate::handles::engine::{Engine, Hosts};
+use crate::handles::shard::{PinnedSegment, Shard};
 use crate::net::auth::{Secret, SecretSet};
+use crate::node::calls::find::land_and_locate;
 use crate::node::offline::generation::recover::{
     Disks, RecoverError, RecoverRequest, Recovery, recover_root,
 };
@@ -16,9 +18,10 @@ use crate::node::offline::seal::{SealError, seal_root, take_seal};
 use crate::node::open::{self, Opened};
 use crate::node::state::core_parts::{CoreParts, HOST_SIMULATOR};
 use crate::node::state::duty_board::DutyBoard;
-use crate::node::state::request::Request;
+use crate::node::state::request::{Need, Request};
 use crate::node::state::test_hooks::{Hooks, Watch};
-use crate::shard::types::error::OpenError;
+use crate::shard::types::error::{LocateError, OpenError};
+use crate::shard::types::lookup::SegmentRef;
 use crate::shard::types::reply::{Reply, reply};
 use crate::store::segment::{TrashIndex, TrashRules};
 use crate::uring::{Core, MailReceiver, Priority};
@@ -90,6 +93,23 @@ impl Opening {
     #[must_use]
     pub fn engine(self, first: Opened) -> Engine {
         Engine::new(self.parts, first, Hosts::Threads(Vec::new()))
+    }
+}
+
+impl Shard {
+    /// Pins a segment whose file is on this node, as `Object::pin` does, but in one visit to the core. So a reply that
+    /// nobody polls holds the pin too.
+    #[doc(hidden)]
+    pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
+        let which = which.into();
+        let directory = self.directory().to_owned();
+        self.ask_with(Need::Pin, async move |shard, replier| {
+            let located = land_and_locate(shard, &which).await;
+            replier.answer(located.map(|located| {
+                let pin = shard.replication.pin(located.id);
+                PinnedSegment::new(located, &directory, pin)
+            }));
+        })
     }
 }
 

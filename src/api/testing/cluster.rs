@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::faulty_ring::Faults;
 use super::port::Port;
-use crate::api::engine::Builder;
+use crate::api::engine::builder::Builder;
 use crate::base::config::{CoreConfig, NodeConfig};
 use crate::base::ids::{ClusterId, NodeId, ShardId};
 use crate::base::limits::NODES_MAX;

@@ -16,8 +16,7 @@ pub use parse::ParseIdError;
 /// implementations call the twin.
 macro_rules! stored {
     ($name:ident, $module:ident::{$archived:ident, $resolver:ident}, [$($twin:tt)+], $($field:tt),+) => {
-        #[doc(hidden)]
-        pub use $module::{$archived, $resolver};
+        pub(crate) use $module::{$archived, $resolver};
 
         mod $module {
             #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize)]

@@ -52,10 +52,6 @@ impl fmt::Debug for Counter {
     }
 }
 
-/// Former name, which programs of the first release may use.
-#[doc(hidden)]
-pub use LogThrottle as Seldom;
-
 /// Throttle for log messages about events that may repeat often. Counters count every event.
 #[derive(Debug, Default)]
 pub struct LogThrottle(Cell<Option<Nanos>>);

@@ -37,7 +37,7 @@ pub trait BackupSource: Sync {
         stale: bool,
     ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError>;
 
-    /// Returns the bytes of a growing file after a place, as [`Follower::next`](crate::api::engine::Follower::next)
+    /// Returns the bytes of a growing file after a place, as [`Follower::next`](crate::Follower::next)
     /// does. Only a source whose versions have [`growing_ends`](SourceVersion::growing_ends) is asked.
     ///
     /// # Errors

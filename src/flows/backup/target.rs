@@ -139,7 +139,7 @@ impl RestoreTarget for Engine {
         let shard = self.shard(shard).map_err(unavailable)?;
         // `finish_restore` waits for a majority.
         let options = ChangeOptions::durable(Durability::Committed).within(REGISTER_TIME);
-        let applied = shard.apply(files.iter().cloned().map(Change::Register), options).wait();
+        let applied = shard.batch(files.iter().cloned().map(Change::Register), options).wait();
         applied.map(drop).map_err(|error| node_error(error, &|at| files.get(at).map(|file| &*file.path)))
     }
 

@@ -21,6 +21,7 @@ use crate::base::ids::Nanos;
 use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::base::log_target;
 use crate::base::wire::encode_value;
+use crate::handles::files::FileChanges;
 use crate::shard::types::change::{Change, ChangeError, Durability, NewSegment};
 use crate::shard::types::condition::Condition;
 use crate::store::blocking::paths::parent;
@@ -255,8 +256,8 @@ impl<H: Host> Keeper<H> {
         let conditions = Vec::from_iter(before.into_iter().chain(sent).map(Condition::registered));
         let mut is_in_doubt = false;
         loop {
-            let applied =
-                self.shard.apply_once(&path, conditions.clone(), changes.clone(), Durability::Committed);
+            let changes = FileChanges::from(changes.clone()).require(conditions.clone()).once(&path);
+            let applied = self.shard.batch(changes, Durability::Committed.into());
             let Err(error) = applied.await else { return Ok(true) };
             if !error.is_retryable() && is_in_doubt {
                 return Err(Trouble::Outdated);
@@ -286,7 +287,7 @@ impl<H: Host> Keeper<H> {
     pub(super) async fn delete(&mut self, changes: Vec<Change>) -> Result<(), Trouble> {
         let condition = self.tree.head.map(|head| Condition::registered(head.path()));
         self.shard
-            .apply_if(condition, changes, Durability::Committed)
+            .batch(FileChanges::from(changes).require(condition), Durability::Committed.into())
             .await
             .map(drop)
             .map_err(|error| refused(&error))

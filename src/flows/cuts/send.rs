@@ -115,7 +115,7 @@ impl<H: Host> Keeper<H> {
         let bytes = some.clone().map(|(_, (_, bytes))| bytes).sum();
         let changes = some.map(|(_, (new, _))| Change::Register(new.clone()));
         let options = ChangeOptions::durable(Durability::LandedQuorum).within(LANDING_TIME);
-        Some(Flight { paths, bytes, reply: self.shard.apply(changes, options), spoilt: Vec::new() })
+        Some(Flight { paths, bytes, reply: self.shard.batch(changes, options), spoilt: Vec::new() })
     }
 
     /// Does the writer's work during a wait, and removes what would keep a batch from its majority.

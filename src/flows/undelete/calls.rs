@@ -14,7 +14,7 @@ use crate::shard::types::trash::{TrashError, TrashListing, TrashedFile};
 use crate::store::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
 
 impl EngineAdmin<'_> {
-    /// Returns the size of this node's trash. [`Builder::trash`](crate::api::engine::Builder::trash) switches it on.
+    /// Returns the size of this node's trash. [`Builder::trash`](crate::Builder::trash) switches it on.
     pub fn trash_status(self) -> Reply<TrashStatus> {
         ask_core(self.engine.first_core(), async |node| {
             Ok(node.trash.as_ref().map(|trash| trash.index().status()).unwrap_or_default())

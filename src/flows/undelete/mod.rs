@@ -1,6 +1,6 @@
 //! Lists the trashes of a cluster, and restores from them (decision D34). `store/segment/trash/` has the files.
 //!
-//! - `calls` has the calls of [`Engine`](crate::api::engine::Engine), and `source` what tools share with them.
+//! - `calls` has the calls of [`Engine`](crate::Engine), and `source` what tools share with them.
 //! - `selection` chooses the version of each path, and `restore` brings it back into its shard.
 //! - `shapes` brings the folders and links back.
 

@@ -26,7 +26,7 @@ pub(super) const UNMATCHED: &str = "no trash that answered has this path";
 pub(super) const OVERWRITTEN: &str = "it was overwritten, and the earlier version is not brought back; name that with \
      `--segment`, or give a bucket its time with `ringway bucket restore`";
 
-/// Access to the trashes of all members of a cluster. [`Engine`](crate::api::engine::Engine) has it. All calls block.
+/// Access to the trashes of all members of a cluster. [`Engine`](crate::Engine) has it. All calls block.
 pub trait TrashSource {
     /// Returns a page of a shard's files, after the position `next` of the page before. The members in `skipped` are
     /// not asked.

@@ -35,6 +35,7 @@ macro_rules! forward_to_admin {
     ($handle:ty: $(fn $name:ident($($argument:ident: $type:ty),*) $(-> $output:ty)?;)+) => {
         impl $handle {$(
             #[doc(hidden)]
+            #[deprecated = "admin"]
             pub fn $name(&self, $($argument: $type),*) $(-> $output)? {
                 self.admin().$name($($argument),*)
             }
@@ -43,6 +44,7 @@ macro_rules! forward_to_admin {
     ($handle:ty: $(async fn $name:ident($($argument:ident: $type:ty),*) -> $output:ty;)+) => {
         impl $handle {$(
             #[doc(hidden)]
+            #[deprecated = "admin"]
             pub async fn $name(&self, $($argument: $type),*) -> $output {
                 self.admin().$name($($argument),*).await
             }
@@ -104,7 +106,6 @@ forward_to_admin! {
     Shard:
     fn compactor() -> Option<u64>;
     fn health() -> Reply<ShardHealth>;
-    fn scrub(timeout: impl Into<Nanos>) -> Reply<ScrubReport, LocateError>;
     fn scrub_paths(paths: impl IntoIterator<Item = String>, timeout: impl Into<Nanos>)
         -> Reply<ScrubReport, LocateError>;
     fn restore_file(path: impl Into<String>) -> Reply<bool, LocateError>;

@@ -4,14 +4,14 @@
 //! The manifest keeps the version as a label of the segment. Each update has the condition that the segment is still
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
-use super::forwarded::forward_to_admin;
 use crate::base::ids::Nanos;
 use crate::base::limits::OPEN_ATTEMPTS_MAX;
 use crate::handles::admin::ShardAdmin;
+use crate::handles::files::FileChanges;
 use crate::handles::shard::{Segment, Shard};
 use crate::shard::types::change::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment};
 use crate::shard::types::condition::Condition;
-use crate::shard::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
+use crate::shard::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::shard::types::reply::Reply;
 use crate::state::health_rules::{VersionOrder, VersionVector};
 
@@ -36,8 +36,7 @@ pub struct VersionedUpdate {
 
 impl Shard {
     /// Does the same as [`ShardAdmin::update_merged`] without a merge.
-    #[doc(hidden)]
-    pub async fn update_version(
+    async fn update_version(
         &self,
         new: NewSegment,
         version: &VersionVector,
@@ -51,7 +50,10 @@ impl Shard {
             let path = new.path.clone();
             let Some(there) = self.registered(&path, options).await? else {
                 let condition = Condition::not_registered(path);
-                match self.apply_if([condition], [Change::Register(new.clone())], options).await {
+                match self
+                    .batch(FileChanges::from([Change::Register(new.clone())]).require([condition]), options)
+                    .await
+                {
                     Err(error @ ChangeError::ConditionFailed { .. }) => last = Some(error),
                     done => return done.map(|done| update(VersionOrder::Newer, None, Some(done))),
                 }
@@ -79,7 +81,10 @@ impl Shard {
                 return Ok(VersionedUpdate { other_content, ..update(order, Some(other), None) });
             }
             let condition = Condition::segment(path, there.id);
-            match self.apply_if([condition], [Change::Update(new.clone())], options).await {
+            match self
+                .batch(FileChanges::from([Change::Update(new.clone())]).require([condition]), options)
+                .await
+            {
                 Err(error @ ChangeError::ConditionFailed { .. }) => last = Some(error),
                 done => {
                     let done = done?;
@@ -110,7 +115,7 @@ impl Shard {
 
     async fn content(&self, there: &SegmentInfo) -> Option<Segment> {
         for _ in 0..OPEN_ATTEMPTS_MAX {
-            if let Ok(segment) = self.open_segment(SegmentRef::Id(there.id)).await {
+            if let Ok(segment) = self.open_file(there.id).await {
                 return Some(segment);
             }
         }
@@ -140,7 +145,7 @@ impl ShardAdmin<'_> {
     /// ```
     ///
     /// # Errors
-    /// `ChangeError`. The cluster needs level 3.
+    /// `ChangeError`.
     pub async fn update_merged(
         self,
         new: NewSegment,
@@ -157,16 +162,6 @@ impl ShardAdmin<'_> {
         }
         Ok(done)
     }
-}
-
-forward_to_admin! {
-    Shard:
-    async fn update_merged(
-        new: NewSegment,
-        version: &VersionVector,
-        options: ChangeOptions,
-        merge: impl FnMut(&VersionedUpdate) -> Option<NewSegment> + Send
-    ) -> Result<VersionedUpdate, ChangeError>;
 }
 
 fn update(

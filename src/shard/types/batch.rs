@@ -14,7 +14,7 @@ use crate::store::records::{Change, NewSegment};
 /// Reason why an empty token is refused.
 pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a token of its own";
 
-/// Changes that [`Shard::commit`](crate::api::engine::Shard::commit) performs together or not at all. Each one sees the
+/// Changes that [`Shard::commit`](crate::Shard::commit) performs together or not at all. Each one sees the
 /// results of those before it.
 ///
 /// A batch has at most 10,000 changes. A rename counts twice, and so does a put that does not travel in the log: one

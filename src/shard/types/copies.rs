@@ -7,7 +7,7 @@ use crate::base::ids::Nanos;
 /// Number of lines of each kind in the text of a report.
 const SHOWN_MAX: usize = 10;
 
-/// Options of [`EngineAdmin::remove_member_with`](crate::api::engine::EngineAdmin::remove_member_with).
+/// Options of [`EngineAdmin::remove_member_with`](crate::admin::EngineAdmin::remove_member_with).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct RemovalOptions {

@@ -125,7 +125,7 @@ pub enum LogError {
         /// Reason.
         why: String,
     },
-    /// The record is longer than [`Log::RECORD_BYTES_MAX`](crate::api::engine::Log::RECORD_BYTES_MAX).
+    /// The record is longer than [`Log::RECORD_BYTES_MAX`](crate::Log::RECORD_BYTES_MAX).
     #[error("the record has {bytes} bytes, and a log takes at most {WAL_RECORD_BYTES_MAX}")]
     TooLarge {
         /// Length of the record.

@@ -38,7 +38,7 @@ pub enum MemberError {
         why: String,
     },
     /// This node would found a second cluster on an empty root. Open it with
-    /// [`Builder::never_found`](crate::api::engine::Builder::never_found) first.
+    /// [`Builder::never_found`](crate::Builder::never_found) first.
     #[error("no member can be added: {}", super::error::FOUNDS_ALONE)]
     FoundsAlone,
     /// The node is a member at another address; remove it first.

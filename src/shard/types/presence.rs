@@ -17,7 +17,7 @@ use super::tail::{FollowError, TailError};
 use crate::base::ids::{LogIndex, ShardId};
 use crate::state::cluster::Holders;
 
-/// Error of a call to a shard that has no errors of its own. [`Reply::or_elsewhere`](crate::api::engine::Reply) returns
+/// Error of a call to a shard that has no errors of its own. [`Reply::or_elsewhere`](crate::Reply) returns
 /// it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]

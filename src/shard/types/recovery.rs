@@ -6,7 +6,7 @@ use super::duties::DutyError;
 use super::reply::NoAnswer;
 use crate::base::ids::{NodeId, ShardId};
 
-/// Options of [`EngineAdmin::recover_shard`](crate::api::engine::EngineAdmin::recover_shard). The default changes
+/// Options of [`EngineAdmin::recover_shard`](crate::admin::EngineAdmin::recover_shard). The default changes
 /// nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]

@@ -1,6 +1,6 @@
 //! Runs the common scene on pinned threads, the host that needs no feature, for comparison with the two others.
 
-use ringway::engine::Engine;
+use ringway::Engine;
 use support::wait::until;
 
 use crate::executors::rig::{Places, found, register, verify};

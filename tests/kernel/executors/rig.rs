@@ -5,12 +5,13 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use ringway::config::CoreConfig;
-use ringway::engine::{
-    BootstrapError, Builder, ChangeOptions, Committed, Durability, Engine, NewSegment, SegmentRef, Shard,
-    block_on,
+use ringway::admin::config::CoreConfig;
+use ringway::admin::members::BootstrapError;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{
+    Builder, ChangeOptions, ClusterId, Committed, Durability, Engine, LogIndex, NewSegment, NodeId,
+    SegmentRef, Shard, block_on,
 };
-use ringway::ids::{ClusterId, LogIndex, NodeId};
 use support::binary::content;
 use support::ports;
 use support::wait::PATIENCE;
@@ -48,7 +49,7 @@ impl Places {
 
 /// Bootstraps the cluster on this node, unless it exists already.
 pub fn found(engine: &Engine) {
-    match engine.bootstrap().wait() {
+    match engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait() {
         Ok(()) | Err(BootstrapError::AlreadyFounded) => {}
         Err(error) => panic!("{error}"),
     }
@@ -72,7 +73,7 @@ pub fn verify(shard: &Shard, index: LogIndex, numbers: std::ops::Range<usize>, b
     shard.wait_installed(index, PATIENCE).wait().expect("it lands");
     for number in numbers {
         let which = SegmentRef::Path(format!("segment-{number:03}"));
-        let mut segment = block_on(shard.open_segment(which)).expect("here");
+        let mut segment = block_on(shard.open_file(which)).expect("here");
         let mut found = Vec::new();
         segment.file.read_to_end(&mut found).expect("read");
         assert!(found == content(number as u64, bytes), "segment {number} of shard {}", shard.id());

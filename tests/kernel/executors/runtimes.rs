@@ -4,7 +4,7 @@
 use std::{future::Future, time::Duration};
 
 #[cfg(any(feature = "tokio-uring", feature = "glommio"))]
-use ringway::engine::{GuestCore, GuestError};
+use ringway::admin::guest::{GuestCore, GuestError};
 
 /// Executor that hosts Ringway's cores.
 #[cfg(any(feature = "tokio-uring", feature = "glommio"))]

@@ -13,9 +13,12 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, join_all, select};
-use ringway::engine::{Builder, Engine, GuestCore, GuestError, NoAnswer, OpenError};
+use ringway::admin::guest::{GuestCore, GuestError};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Builder, Engine, NoAnswer, OpenError};
 use support::wait::{PATIENCE, until, until_or_tell};
 
+use crate::calls::ShortCalls;
 use crate::executors::rig::{Places, found, register, verify};
 use crate::executors::runtimes::Executor;
 
@@ -70,7 +73,7 @@ impl Running {
         Self { engine: node.engine.wait().expect("it opens"), kill, thread }
     }
 
-    fn shard(&self) -> ringway::engine::Shard {
+    fn shard(&self) -> ringway::Shard {
         self.engine.shards().next().expect("two")
     }
 
@@ -192,9 +195,9 @@ pub fn shut_down<H: Executor>() {
             });
         }
         let engine = node.engine.await.expect("it opens");
-        engine.bootstrap().await.expect("founded");
+        engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).await.expect("founded");
         let shard = engine.shards().next().expect("two");
-        let waiting = shard.events(shard.events_now().await.expect("it runs"));
+        let waiting = shard.next_events(shard.events_now().await.expect("it runs"));
         engine.clone().shut_down();
         assert!(waiting.await.is_err(), "stopped");
         let began = Instant::now();
@@ -245,9 +248,7 @@ pub fn dropped<H: Executor>() {
         let busy = thread::spawn(move || {
             let directory = shard.directory().join("one");
             fs::write(directory, vec![5; 64 << 20]).expect("written");
-            shard
-                .register(ringway::engine::NewSegment::at("one"), ringway::engine::ChangeOptions::default())
-                .wait()
+            shard.register(ringway::NewSegment::at("one"), ringway::ChangeOptions::default()).wait()
         });
         thread::sleep(Duration::from_millis(30));
         running.kill();
@@ -307,7 +308,7 @@ pub fn refused<H: Executor>() {
     let address = taken.local_addr().expect("bound");
     // The result must not depend on how much of the core's last turn its other tasks get.
     for slice in [Duration::from_nanos(1), Duration::from_millis(1)] {
-        let builder = places.builder(1).node(ringway::ids::NodeId(1), address);
+        let builder = places.builder(1).node(ringway::NodeId(1), address);
         let node = builder.open_guest().expect("it can be prepared");
         let cores = node.cores.into_iter().map(|core| core.slice(slice)).collect();
         let ended = H::block_on(all::<H>(cores, std::future::pending()));

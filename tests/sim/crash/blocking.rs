@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use ringway::Digest;
 use ringway::broken::Broken;
-use ringway::ids::Digest;
 use ringway::internal::buckets::RootHasher;
 use ringway::internal::landing::{
     BackupFiles, Existing, FoundEntry, Incoming, Names, PathDisk, Placer, StagingDisk, StagingFile, TreeCopy,

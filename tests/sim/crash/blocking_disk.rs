@@ -7,12 +7,12 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringway::engine::PlaceError;
-use ringway::ids::UnixNanos;
+use ringway::admin::host::PlaceError;
 use ringway::internal::Attributes;
 use ringway::internal::landing::{
     Append, Existing, FoundEntry, NamingDisk, PathDisk, PathError, PlacingDisk, StagingDisk,
 };
+use ringway::status::UnixNanos;
 use ringway::uring::Errno;
 
 use crate::simulator::disk::names::Inode;

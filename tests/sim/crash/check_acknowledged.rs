@@ -3,7 +3,7 @@
 
 use crate::crash::rig::{Ledger, Recovered};
 use crate::simulator::Sim;
-use ringway::ids::NodeId;
+use ringway::NodeId;
 
 /// Returns the violations of the invariant. `recovered` is the state of the store after it has reconciled.
 pub fn check(sim: &Sim, node: NodeId, ledger: &Ledger, recovered: &Recovered) -> Vec<String> {

@@ -2,7 +2,7 @@
 
 use crate::crash::rig::{Ledger, ROOT};
 use crate::simulator::Sim;
-use ringway::ids::NodeId;
+use ringway::NodeId;
 
 /// Returns the violations of the invariant on the present disk.
 pub fn check(sim: &Sim, node: NodeId, ledger: &Ledger) -> Vec<String> {

@@ -4,10 +4,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use ringway::broken::Broken;
-use ringway::ids::{LogIndex, Nanos};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Attributes, DiskError, Draft, Ownership, Store};
 use ringway::uring::Errno;
+use ringway::{LogIndex, Nanos};
 use support::seeds::Seeds;
 
 use crate::crash::rig::{PRIVATE, Segment, land, of_bytes, open, reopened, replica, segment, store_on};

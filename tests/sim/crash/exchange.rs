@@ -6,10 +6,10 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Landing, Store};
 use ringway::uring::{Core, Errno};
+use ringway::{Nanos, NodeId};
 
 use super::race::{is_aside, stands};
 use crate::crash::rig::{

@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{CheckpointError, Gone, LandError, Ownership, Sabotage, Step, WriteError};
 use ringway::uring::{Errno, Priority, sleep};

@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::segment::{Edge, Ownership, Sabotage, Step, Verdict};
 use support::seeds::{Seeds, search};
 

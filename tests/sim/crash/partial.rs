@@ -1,7 +1,7 @@
 //! Tests serving a segment that is still being staged. Waiting for its chunks is bounded, and a reader does not block
 //! the staging.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::{CHUNK_BYTES, PARTIAL_WAIT, PARTIAL_WAIT_MAX};
 use ringway::segment::{Landing, NotReady};
 use ringway::uring::{Buffer, Core, Errno, Priority, sleep};

@@ -5,11 +5,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringway::ids::{NodeId, SessionId};
+use ringway::NodeId;
 use ringway::limits::{
     LOG_MARK_AFTER, QUEUE_BYTES_MAX, QUEUE_CHANGE_BYTES_MAX, QUEUE_CHANGES_MAX, QUEUE_ROOM_BYTES,
 };
 use ringway::records::{Queue, QueueFileError, Refused, Sent};
+use ringway::status::SessionId;
 use ringway::uring::{Core, Dir, Errno, WriteScheduler, sleep};
 
 use crate::simulator::{Crash, Fault, How, OpKind, Rule, Sim, SimOptions};

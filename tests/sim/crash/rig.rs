@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks};
-use ringway::ids::{LogIndex, NodeId, SegmentId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{
     Landed, Landing, LinkError, Ownership, Recovery, RelativePath, Sabotage, SegmentVersion, Shared, Sharing,
     Store, StoreOptions, Want,
 };
 use ringway::uring::{Buffer, Core, Errno, WriteScheduler};
+use ringway::{LogIndex, NodeId, SegmentId};
 
 use crate::simulator::{Fault, OpKind, Rule, Sim, SimOptions};
 

@@ -5,9 +5,10 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
 
-use ringway::ids::{NodeId, SessionId};
+use ringway::NodeId;
 use ringway::limits::SESSION_NUMBERS_RESERVED;
 use ringway::records::{SessionFileError, SessionRecord};
+use ringway::status::SessionId;
 use ringway::uring::{Core, Dir, Errno};
 
 use crate::simulator::{Crash, Fault, How, Rule, Sim, SimOptions};

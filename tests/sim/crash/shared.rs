@@ -1,6 +1,6 @@
 //! Tests that content that the store already has gets a second name without a fetch, but only if it is still intact.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, LinkError, Ownership, ReadError, Shared};
 use ringway::uring::Priority;

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{BeginError, Edge, Gone, LandError, Sabotage, Step, Store, Verdict, Want};
 use ringway::uring::{Errno, Priority, timeout};

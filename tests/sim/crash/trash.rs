@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::ShardId;
+use ringway::ShardId;
 use ringway::segment::{
     Ownership, Store, StoreOptions, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState,
 };

@@ -6,10 +6,8 @@
 use ringway::digest::{
     ChunkList, Kernel, TreeAndFlat, VerifiedChunks, chunk_digest, root_digest, sidecar_decode, sidecar_encode,
 };
-use ringway::engine::{Event, EventCursor, EventKind, EventSegment};
 use ringway::growing_rules::{Ballot, Copy, History, Listing, RedoEntry, TailRecord, Term};
 use ringway::health_rules::VerifiedTimes;
-use ringway::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
 use ringway::limits::CHUNK_BYTES;
 use ringway::manifest::ReadableVersion;
 use ringway::raft::GroupRole;
@@ -20,10 +18,12 @@ use ringway::records::{
 };
 use ringway::segment::{Identity, Ownership, records_in};
 use ringway::shard::{decode_event, decode_readable, encode_event, encode_readable};
+use ringway::status::{SessionId, UnixNanos};
 use ringway::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, open_archive, seal_archive};
 use ringway::wire::{
     Class, HEADER_BYTES, Header, Kind, Purpose, PutAnswer, PutStep, Refusal, Role, TailAnswer, TailStep,
 };
+use ringway::{Digest, Event, EventCursor, EventKind, EventSegment, LogIndex, NodeId, SegmentId};
 
 mod document;
 mod samples;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId, StreamId};
+use ringway::status::{GroupId, Incarnation, StreamId};
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch,
     FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
@@ -10,6 +10,7 @@ use ringway::wire::{
     PutStep, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
     TailReply, TailStep, Text, Welcome,
 };
+use ringway::{ClusterId, Digest, LogIndex, NodeId, SegmentId, ShardId};
 
 /// Frame with the payload after it.
 pub struct Sample {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId};
+use ringway::status::{GroupId, Incarnation};
 use ringway::wire::{
     Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused,
     Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3,
@@ -10,6 +10,7 @@ use ringway::wire::{
     RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply,
     TailStep, Text, Welcome,
 };
+use ringway::{ClusterId, Digest, LogIndex, NodeId, SegmentId, ShardId};
 
 use support::chance::Chance;
 

@@ -11,8 +11,9 @@
 
 mod bodies;
 
+use ringway::Digest;
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks, sidecar_decode, sidecar_encode};
-use ringway::ids::{Digest, GroupId, StreamId};
+use ringway::status::{GroupId, StreamId};
 use ringway::wire::{Body, CodecError, Envelope, FrameError, HEADER_BYTES, Header, Kind, Reader};
 
 use bodies::Bodies;

@@ -1,13 +1,15 @@
 //! Answers of a node that cannot do what it is asked: too many requests wait already, or another node that it needs
 //! does not answer.
 
-use ringway::engine::{
-    BootstrapError, ChangeError, ChangeOptions, EventsError, LocateError, NoAnswer, Reply, SegmentRef,
-    TransferLeaderError, WaitError, block_on,
-};
-use ringway::ids::{GroupId, LogIndex, Nanos, NodeId};
+use ringway::admin::members::{BootstrapError, TransferLeaderError};
+use ringway::internal::{BOOTSTRAP_TIMEOUT, WaitError};
 use ringway::limits::{BOOTSTRAP_TIMEOUT, MAILBOX_MESSAGES_MAX};
+use ringway::status::GroupId;
+use ringway::{
+    ChangeError, ChangeOptions, EventsError, LocateError, LogIndex, Nanos, NoAnswer, NodeId, Reply, block_on,
+};
 
+use crate::calls::ShortCalls;
 use crate::simulator::SimOptions;
 
 use super::cluster::Cluster;
@@ -25,7 +27,7 @@ fn asked(seed: u64) -> (Cluster, Reply<(), BootstrapError>) {
     cluster.sim.partition(&[FIRST], &OTHERS);
     let runs = cluster.until(secs(20), |cluster| cluster.host(FIRST).engine().is_some());
     assert!(runs.expect("no checker minds"));
-    let asked = cluster.host(FIRST).engine().expect("it runs").bootstrap();
+    let asked = cluster.host(FIRST).engine().expect("it runs").admin().bootstrap_within(BOOTSTRAP_TIMEOUT);
     (cluster, asked)
 }
 
@@ -98,7 +100,7 @@ fn requests_beyond_the_limit_are_refused_as_busy_at_once_and_accepted_ones_are_a
     cluster.go_on(millis(10)).expect("no checker minds");
     let now = poll(&mut now).expect("it is answered").expect("it runs");
     let mut waiting: Vec<_> = (0..MAILBOX_MESSAGES_MAX).map(|_| engine.members()).collect();
-    assert_eq!(engine.bootstrap().wait(), Err(BootstrapError::Busy));
+    assert_eq!(engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(), Err(BootstrapError::Busy));
     assert_eq!(engine.members().wait(), Err(NoAnswer::Busy));
     assert_eq!(engine.status().wait(), Err(NoAnswer::Busy));
     let group = GroupId::CLUSTER;
@@ -106,12 +108,9 @@ fn requests_beyond_the_limit_are_refused_as_busy_at_once_and_accepted_ones_are_a
 
     assert_eq!(shard.delete("a", "", ChangeOptions::default()).wait(), Err(ChangeError::TooMany));
     assert_eq!(shard.wait_installed(LogIndex(1), millis(1)).wait(), Err(WaitError::Busy));
-    assert_eq!(
-        block_on(shard.open_segment(SegmentRef::Path("a".to_owned()))).expect_err("busy"),
-        LocateError::Busy
-    );
+    assert_eq!(block_on(shard.open_file("a")).expect_err("busy"), LocateError::Busy);
     assert_eq!(shard.segments(None, 1).wait().expect_err("busy"), NoAnswer::Busy);
-    assert_eq!(shard.events(now).wait().expect_err("busy"), EventsError::Busy);
+    assert_eq!(shard.next_events(now).wait().expect_err("busy"), EventsError::Busy);
 
     cluster.go_on(secs(1)).expect("no checker minds");
     let answers = waiting.iter_mut().map(|reply| poll(reply).expect("it is answered"));

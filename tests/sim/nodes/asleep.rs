@@ -1,7 +1,7 @@
 //! Groups that sleep: they cost no message, wake for every change, and have another leader as soon as theirs is lost.
 
-use ringway::engine::{ChangeError, ChangeOptions, Durability, NewSegment, ProblemKind};
-use ringway::ids::{NodeId, ShardId};
+use ringway::status::ProblemKind;
+use ringway::{ChangeError, ChangeOptions, Durability, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use super::checks::Found;

@@ -4,9 +4,8 @@
 use std::panic::catch_unwind;
 
 use ringway::broken::{self, Broken};
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{NodeId, ShardId};
 use ringway::raft::GroupRole;
+use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 use support::seeds::{Seeds, search};
 
 use crate::simulator::{Chance, Loss, SimOptions};

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, NewSegment, Reply};
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX};
 use ringway::uring::Errno;
+use ringway::{Change, ChangeError, ChangeOptions, Committed, NewSegment, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};

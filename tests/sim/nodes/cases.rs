@@ -1,11 +1,10 @@
 //! Single scenes of a cluster: a source that disappears, a damaged chunk, an origin that is killed, an emptied disk,
 //! endless restarts, and a manifest that arrives as a snapshot.
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::raft::GroupRole;
 use ringway::stats::TransferStats;
+use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

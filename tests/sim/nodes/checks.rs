@@ -7,14 +7,15 @@ use std::io::Write;
 use std::rc::Rc;
 
 use ringway::cluster::Level;
-use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::internal::{CoreProbe, Watch};
 use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, GENERATION_INDEX_LEAP, PROPOSALS_IN_FLIGHT_MAX};
 use ringway::manifest::{Change, Entry, State, UPLOADS_PREFIX};
 use ringway::raft::{Applied, Group, GroupConfig, GroupRole, Machine};
 use ringway::segment::Sabotage;
 use ringway::shard::Shard;
+use ringway::status::GroupId;
 use ringway::uring::{Core, Priority};
+use ringway::{Digest, LogIndex, NodeId, SegmentId, ShardId};
 
 use crate::simulator::check::{
     AppliedOnce, Bounded, Converges, ManifestAgreement, NeverOlder, NoLostCommit, NoUnverifiedByte,

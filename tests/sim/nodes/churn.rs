@@ -1,9 +1,10 @@
 //! Changes of members: the requests that scenes share, and leaders that are removed or lose their votes.
 
+use ringway::admin::members::{MemberError, MemberRole};
 use ringway::broken::Broken;
-use ringway::engine::{MemberError, MemberRole, Reply};
-use ringway::ids::{GroupId, NodeId};
 use ringway::internal::CoreProbe;
+use ringway::status::GroupId;
+use ringway::{NodeId, Reply};
 use support::seeds::{Seeds, search};
 
 use crate::simulator::SimOptions;
@@ -242,7 +243,7 @@ fn slow_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
         cluster.sim.heal();
         sound(seed, cluster.go_on(secs(5)));
         for node in &others {
-            let shard = cluster.shard(*node, ringway::ids::ShardId(0)).expect("it runs");
+            let shard = cluster.shard(*node, ringway::ShardId(0)).expect("it runs");
             let led_by = shard.group().watermarks().leader;
             assert!(led_by.is_some_and(|leads| leads != leader), "seed {seed}: {led_by:?}");
         }

@@ -5,12 +5,14 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use ringway::admin::config::{NodeConfig, Rates};
+use ringway::admin::members::BootstrapError;
 use ringway::cluster::{ClusterState, ReplicaState};
-use ringway::config::{NodeConfig, Rates};
-use ringway::engine::{BootstrapError, Reply};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::raft::GroupRole;
 use ringway::shard::Shard;
+use ringway::status::GroupId;
+use ringway::{Nanos, NodeId, Reply, ShardId};
 
 use crate::simulator::{Loss, Sim, SimOptions};
 
@@ -217,7 +219,7 @@ impl Cluster {
             Founding::Done => {}
             Founding::Not => {
                 if let Some(engine) = self.host(first).engine() {
-                    self.founding = Founding::Asked(engine.bootstrap());
+                    self.founding = Founding::Asked(engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT));
                 }
             }
             Founding::Asked(reply) => {

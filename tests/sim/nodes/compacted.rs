@@ -4,8 +4,7 @@
 use std::cell::Cell;
 
 use ringway::broken::Broken;
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

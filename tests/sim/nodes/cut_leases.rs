@@ -3,18 +3,19 @@
 
 use std::collections::BTreeMap;
 
+use ringway::admin::duties::{DutyError, LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::admin::members::PlacementChange;
 use ringway::cluster::{
     ClusterState, Command, CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level, Way,
 };
-use ringway::engine::{
-    ChangeOptions, Durability, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment,
-    PlacementChange, PlanChange, ProblemKind, Reply, Shard,
-};
-use ringway::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
 use ringway::internal::OfferedDirectory::{self, Empty, HasFiles, Replica, Unknown};
 use ringway::internal::cuts::CutControl;
 use ringway::internal::{HandOverDelay, WriterOffer};
+use ringway::status::{GroupId, ProblemKind};
 use ringway::uring::Errno;
+use ringway::{
+    ChangeOptions, Durability, Engine, LogIndex, Nanos, NewSegment, NodeId, Reply, Shard, ShardId,
+};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};

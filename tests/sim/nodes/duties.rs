@@ -4,12 +4,12 @@ use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use ringway::engine::{
-    Capability, ChangeError, ChangeOptions, ClusterEvent, ClusterReport, Durability, Duty, DutyError, Engine,
-    LeaseKind, LeaseMode, LeaseRule, NewSegment, NoAnswer, PlanChange, Reply, Route, RouteError, Router,
+use ringway::admin::duties::{
+    Capability, Duty, DutyError, LeaseKind, LeaseMode, LeaseRule, PlanChange, Route, RouteError, Router,
     Strategy,
 };
-use ringway::ids::{NodeId, ShardId};
+use ringway::status::{ClusterEvent, ClusterReport};
+use ringway::{ChangeError, ChangeOptions, Durability, Engine, NewSegment, NoAnswer, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{SimOptions, Wall};
@@ -105,7 +105,7 @@ fn slow_every_node_knows_the_duties_and_the_health_of_all() {
         let check = engine(&cluster, 1).check_member(NodeId(2), millis(500));
         assert_eq!(answer(&mut cluster, check)?, Ok(true));
         // The leader tells that a member is gone, and the others hear it from the leader.
-        let leader = cluster.leader_of(ringway::ids::GroupId::CLUSTER).expect("somebody leads");
+        let leader = cluster.leader_of(ringway::status::GroupId::CLUSTER).expect("somebody leads");
         let lost = cluster.nodes().into_iter().find(|node| *node != leader).expect("there are others");
         cluster.kill(lost, secs(300));
         cluster.go_on(secs(8))?;

@@ -4,9 +4,9 @@
 
 use std::rc::Rc;
 
-use ringway::engine::Facts;
-use ringway::ids::{Digest, Nanos, NodeId, ShardId};
+use ringway::admin::directory::Facts;
 use ringway::segment::Identity;
+use ringway::{Digest, Nanos, NodeId, ShardId};
 
 use crate::simulator::check::Violation;
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ringway::ids::SegmentId;
+use ringway::SegmentId;
 use ringway::manifest::Entry;
 use ringway::shard::Shard;
 use ringway::transfer::Failure;

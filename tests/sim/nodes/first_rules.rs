@@ -5,9 +5,10 @@
 
 use std::cell::Cell;
 
+use ringway::admin::members::PlacementChange;
 use ringway::cluster::{Level, PlacementRules};
-use ringway::engine::PlacementChange;
-use ringway::ids::{GroupId, LogIndex, NodeId};
+use ringway::status::GroupId;
+use ringway::{LogIndex, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use ringway::engine::{Event, EventCursor, EventKind, EventSegment};
-use ringway::ids::{Nanos, NodeId, SegmentId};
 use ringway::manifest::{Entry, State};
 use ringway::shard::{EventsGone, Shard};
 use ringway::uring::Core;
+use ringway::{Event, EventCursor, EventKind, EventSegment, Nanos, NodeId, SegmentId};
 
 use crate::simulator::check::Violation;
 

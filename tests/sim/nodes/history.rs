@@ -6,12 +6,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringway::admin::members::{BootstrapError, MemberRole};
 use ringway::cluster::{Command, Limit};
-use ringway::engine::{BootstrapError, ChangeOptions, Durability, MemberRole, Reply};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
-use ringway::internal::CoreProbe;
+use ringway::internal::{BOOTSTRAP_TIMEOUT, CoreProbe};
 use ringway::raft::GroupRole;
+use ringway::status::GroupId;
 use ringway::uring::Priority;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, Sim, SimOptions};
@@ -264,7 +265,11 @@ impl History {
             self.cluster.until(secs(5), |cluster| cluster.host(node).engine().is_some())?;
         }
         if founds {
-            self.founds_again = self.cluster.host(node).engine().map(|engine| engine.bootstrap());
+            self.founds_again = self
+                .cluster
+                .host(node)
+                .engine()
+                .map(|engine| engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT));
             self.go_on(millis(3500))?;
         }
         if what == "disk set back" {

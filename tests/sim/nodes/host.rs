@@ -6,15 +6,15 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use ringway::admin::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
+use ringway::admin::trash::TrashRules;
 use ringway::cluster::Level;
-use ringway::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
-use ringway::engine::{Engine, NoAnswer, OpenError, Reply, TrashRules};
-use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
 use ringway::internal::{CoreProbe, Opened, Opening};
 use ringway::limits::{APPEND_ENTRIES_MAX, LOG_FILE_BYTES};
 use ringway::raft::GroupRole;
 use ringway::segment::Sabotage;
 use ringway::shard::Shard;
+use ringway::{ClusterId, Engine, Nanos, NoAnswer, NodeId, OpenError, Reply, ShardId};
 
 use crate::simulator::Sim;
 

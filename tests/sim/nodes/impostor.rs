@@ -4,14 +4,15 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::ids::{NodeId, SessionId, ShardId};
 use ringway::limits::PROPOSALS_IN_FLIGHT_MAX;
 use ringway::manifest::{Batch, Command, Operation};
 use ringway::raft::GroupRole;
 use ringway::shard::Shard;
+use ringway::status::SessionId;
 use ringway::transport::{Class, Peer, Purpose, Stream, Transport};
 use ringway::uring::Core;
 use ringway::wire::{Body, Propose, RaftRequest};
+use ringway::{NodeId, ShardId};
 
 use crate::simulator::SimOptions;
 
@@ -85,7 +86,7 @@ fn status(scene: &mut Scene, command: &Command) -> u8 {
 
 fn delete(session: SessionId) -> Command {
     let operations = vec![Operation::Delete { path: "p".to_owned(), reason: "theirs".to_owned() }];
-    let proposed_at = ringway::ids::UnixNanos(1);
+    let proposed_at = ringway::status::UnixNanos(1);
     Command::Batch(Batch { session, number: 0, low_water: 0, proposed_at, operations })
 }
 

@@ -1,9 +1,8 @@
 //! Small files whose content travels in the log. Their engine has not made them durable.
 
-use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::{INLINE_CHANGES_MAX, INLINE_UNSYNCED_MAX};
 use ringway::uring::Errno;
+use ringway::{Change, ChangeOptions, Durability, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
@@ -179,8 +178,7 @@ fn slow_registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() 
                 cluster.sim.host(node).disk.plant_unsynced_file(&file(SHARD, path), path.as_bytes(), true);
             }
             let options = ChangeOptions { durability: Durability::Committed, timeout: secs(30) };
-            let done =
-                cluster.answer_of(shard.batch(paths.iter().map(Change::register).collect(), options))?;
+            let done = cluster.answer_of(shard.batch(paths.iter().map(Change::register), options))?;
             let index = done.expect("it is committed").index;
             let first = cluster.shard(node, SHARD).expect("it runs").store().inventory.first_unsynced();
             most = most.max(first.map_or(0, |first| index.0 + 1 - first.index.0));

@@ -3,15 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use ringway::admin::config::Rates;
+use ringway::admin::duties::PlanChange;
+use ringway::admin::members::{MemberError, MemberRole, PlacementChange, RemovalOptions};
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::config::Rates;
-use ringway::engine::{
-    Change, ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, MemberRole, NewSegment,
-    PlacementChange, PlanChange, ProblemKind, RemovalOptions,
-};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::status::{CopyReport, ProblemKind};
 use ringway::uring::Errno;
+use ringway::{Change, ChangeError, ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
@@ -208,7 +207,7 @@ pub(super) fn rules(copies: u32) -> PlacementChange {
     change
 }
 
-fn paths(files: &[ringway::engine::FileAtRisk]) -> Vec<&str> {
+fn paths(files: &[ringway::status::FileAtRisk]) -> Vec<&str> {
     files.iter().map(|file| file.path.as_str()).collect()
 }
 

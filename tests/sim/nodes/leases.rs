@@ -3,11 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use ringway::engine::{
-    ChangeError, ChangeOptions, Committed, Durability, DutyError, LeaseKind, LeaseMode, LeaseRule,
-    NewSegment, Reply,
-};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::admin::duties::{DutyError, LeaseKind, LeaseMode, LeaseRule};
+use ringway::status::GroupId;
+use ringway::{ChangeError, ChangeOptions, Committed, Durability, Nanos, NewSegment, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
@@ -66,7 +64,7 @@ impl Leases {
     fn asked(
         &mut self,
         what: &'static str,
-        ask: impl Fn(&ringway::engine::Engine) -> Reply<(), DutyError>,
+        ask: impl Fn(&ringway::Engine) -> Reply<(), DutyError>,
     ) -> Result<(), Found> {
         for _ in 0..100 {
             let engine = self.cluster.hosts.iter().find_map(|host| host.engine());

@@ -6,9 +6,12 @@ use std::sync::LazyLock;
 use std::time::Instant;
 
 use ringway::digest::{Kernel, TreeHasher};
-use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment, Reply};
-use ringway::ids::{Digest, GroupId, LogIndex, NodeId, ShardId};
 use ringway::segment::{Ownership, RelativePath};
+use ringway::status::GroupId;
+use ringway::{
+    Change, ChangeError, ChangeOptions, Committed, Digest, Durability, LogIndex, NewSegment, NodeId, Reply,
+    ShardId,
+};
 
 use crate::simulator::disk::Disk;
 
@@ -163,7 +166,7 @@ impl Cluster {
                 Wish::Delete { path } => Change::delete(path.as_str(), "the engine compacted"),
             });
             let shard = engine.shard(task.shard).expect("a shard of the cluster");
-            task.reply = Some(shard.batch(changes.collect(), task.options));
+            task.reply = Some(shard.batch(changes, task.options));
             task.attempts += 1;
             return false;
         };

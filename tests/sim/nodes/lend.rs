@@ -1,10 +1,9 @@
 //! Nodes with several cores. Free cores fetch parts of a large segment, whatever happens to the node meanwhile.
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::stats::TransferStats;
 use ringway::transport::Class;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Loss, SimOptions};

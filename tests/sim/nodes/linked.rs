@@ -1,10 +1,9 @@
 //! Content that another shard of the node holds is linked and not fetched, also across cores.
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::Sabotage;
 use ringway::stats::TransferStats;
+use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 use ringway::uring::Errno;

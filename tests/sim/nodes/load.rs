@@ -1,7 +1,6 @@
 //! Nodes tell each other their load, so that the least loaded source can be chosen.
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{NodeId, ShardId};
+use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 
 use crate::simulator::SimOptions;
 

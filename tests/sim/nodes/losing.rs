@@ -1,6 +1,6 @@
 //! Losses that the campaign of lost logs meets too rarely. Each has its own scene.
 
-use ringway::ids::{NodeId, ShardId};
+use ringway::{NodeId, ShardId};
 
 use crate::simulator::{Fault, Loss, OpKind, Rule};
 

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{RejoinError, Rejoining};
-use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
+use ringway::admin::offline::{RejoinError, Rejoining};
 use ringway::internal::{CoreProbe, rejoin_here};
 use ringway::raft::{Group, GroupRole, Machine};
 use ringway::records::LogMark;
+use ringway::status::GroupId;
+use ringway::{LogIndex, NodeId, ShardId};
 
 use crate::simulator::disk::Disk;
 use crate::simulator::{Loss, Rng, SimOptions};

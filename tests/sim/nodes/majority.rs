@@ -1,10 +1,10 @@
 //! Calls with their defaults while the origin serves its files slowly, and the removal of a silent node.
 
-use ringway::config::Rates;
-use ringway::engine::{
-    Batch, Change, ChangeError, ChangeOptions, Condition, Durability, MemberError, NewSegment, Shard,
+use ringway::admin::config::Rates;
+use ringway::admin::members::MemberError;
+use ringway::{
+    Batch, Change, ChangeError, ChangeOptions, Condition, Durability, NewSegment, NodeId, Shard, ShardId,
 };
-use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
 use super::broken::leader_first;

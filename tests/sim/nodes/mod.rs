@@ -79,7 +79,7 @@ mod uploads;
 mod versions;
 mod workload;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 
 pub const fn secs(count: u64) -> Nanos {
     Nanos::from_secs(count)

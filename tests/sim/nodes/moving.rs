@@ -4,8 +4,9 @@
 
 use std::cell::RefCell;
 
-use ringway::ids::{GroupId, NodeId};
+use ringway::NodeId;
 use ringway::internal::{CoreProbe, seal_here};
+use ringway::status::GroupId;
 use support::seeds::Seeds;
 
 use super::checks::Found;
@@ -29,7 +30,7 @@ impl Moving {
         NodeId(1 + self.history.cluster.sim.draw(self.history.cluster.shape.nodes))
     }
 
-    fn rest(&self, most: u64) -> ringway::ids::Nanos {
+    fn rest(&self, most: u64) -> ringway::Nanos {
         millis(20 + self.history.cluster.sim.draw(most))
     }
 

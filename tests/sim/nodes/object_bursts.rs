@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use ringway::cluster::Level;
-use ringway::engine::ChangeError;
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::PUTS_UNLANDED_MAX;
 use ringway::uring::Errno;
-use ringway::{Batch, Shard};
+use ringway::{Batch, ChangeError, NodeId, Shard, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};

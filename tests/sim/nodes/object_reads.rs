@@ -3,11 +3,9 @@
 
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::Durability;
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::uring::Errno;
-use ringway::{Batch, Object, Shard};
+use ringway::{Batch, Durability, NodeId, Object, Shard, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};

@@ -1,7 +1,6 @@
 //! Times of objects, on hosts whose clocks differ.
 
-use ringway::Batch;
-use ringway::ids::NodeId;
+use ringway::{Batch, NodeId};
 use support::chance::Chance;
 use support::seeds::Seeds;
 

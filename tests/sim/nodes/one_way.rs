@@ -6,12 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 
-use ringway::engine::{
-    ChangeOptions, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, ProblemKind, Tail,
-    TailOptions,
-};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::internal::CoreProbe;
+use ringway::status::{GroupId, ProblemKind};
+use ringway::{ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, ShardId, Tail, TailOptions};
 use support::seeds::Seeds;
 
 use crate::simulator::{Rng, Wall};

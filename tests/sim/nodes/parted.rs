@@ -1,8 +1,8 @@
 //! Nodes whose state machines have parted: each one names the others whose manifest differs from its own.
 
 use ringway::broken::Broken;
-use ringway::ids::{NodeId, ShardId};
 use ringway::manifest::ManifestMark;
+use ringway::{NodeId, ShardId};
 use support::seeds::search;
 
 use crate::simulator::SimOptions;

@@ -1,7 +1,6 @@
 //! Writes whose node pauses at any moment of their commit, while their clients go on at another node.
 
-use ringway::ids::{Nanos, NodeId};
-use ringway::{Batch, SegmentInfo, repeat};
+use ringway::{Batch, Nanos, NodeId, SegmentInfo, repeat};
 use support::seeds::Seeds;
 
 use super::checks::{Found, OBJECTS};

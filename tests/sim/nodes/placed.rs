@@ -3,12 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringway::admin::duties::PlanChange;
+use ringway::admin::members::{MemberRole, PlacementChange};
 use ringway::cluster::Level;
-use ringway::engine::{
-    ChangeError, ChangeOptions, Durability, Engine, MemberRole, NewSegment, NoAnswer, PlacementChange,
-    PlacementReport, PlanChange, Reply,
+use ringway::status::{GroupId, PlacementReport};
+use ringway::{
+    ChangeError, ChangeOptions, Digest, Durability, Engine, Nanos, NewSegment, NoAnswer, NodeId, Reply,
+    SegmentId, ShardId,
 };
-use ringway::ids::{Digest, GroupId, Nanos, NodeId, SegmentId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
@@ -163,12 +165,12 @@ impl Placed {
         let mut report = PlacementReport::default();
         for _ in 0..600 {
             report = self.report()?;
-            let is_done = |shard: &ringway::engine::PlacedShard| {
+            let is_done = |shard: &ringway::status::PlacedShard| {
                 let is_present = shard.replicas.iter().all(|replica| replica.state == "present");
                 shard.waits_for.is_none() && shard.replicas.len() == copies && is_present
             };
             if report.shards.iter().all(is_done) {
-                let nodes = |shard: &ringway::engine::PlacedShard| {
+                let nodes = |shard: &ringway::status::PlacedShard| {
                     (shard.shard, shard.replicas.iter().map(|replica| replica.node).collect())
                 };
                 return Ok(report.shards.iter().map(nodes).collect());

@@ -1,9 +1,9 @@
 //! Requests that end promptly, although a time-out or a back-off would end them much later.
 
-use ringway::engine::{ChangeError, ChangeOptions, Committed, Durability, NewSegment, Reply, Synced};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, IDLE_TIMEOUT};
+use ringway::status::Synced;
 use ringway::uring::Errno;
+use ringway::{ChangeError, ChangeOptions, Committed, Durability, Nanos, NewSegment, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};

@@ -7,11 +7,10 @@ use std::ops::Range;
 use ringway::broken::Broken;
 use ringway::cluster::Level;
 use ringway::digest::Kernel;
-use ringway::ids::{NodeId, ShardId};
 use ringway::internal::get_at_once;
 use ringway::limits::{CHUNK_BYTES, LEAF_BYTES};
 use ringway::uring::Errno;
-use ringway::{Batch, Object};
+use ringway::{Batch, NodeId, Object, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
@@ -115,7 +114,7 @@ fn forged_leaves_are_found_and_mended(seed: u64) -> Result<bool, Found> {
     let sound = cluster.sim.host(READER).disk.file(&leaves).expect("there");
     let mut rotten = bytes.clone();
     rotten[RANGE.start] ^= 1;
-    let mut digest = [ringway::ids::Digest::default()];
+    let mut digest = [ringway::Digest::default()];
     Kernel::Ring.leaves(&[&rotten[CHUNK_BYTES + LEAF_BYTES..][..LEAF_BYTES]], &mut digest);
     let mut forged = sound.clone();
     forged[17 * 32..][..32].copy_from_slice(&digest[0].0);

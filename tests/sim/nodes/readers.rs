@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
 
-use ringway::ids::{GroupId, LogIndex, Nanos, NodeId, SegmentId};
 use ringway::manifest::{Entry, UploadPath, is_hidden};
 use ringway::shard::{HeldVersion, Shard};
+use ringway::status::GroupId;
 use ringway::uring::{Core, Dir, sleep};
+use ringway::{LogIndex, Nanos, NodeId, SegmentId};
 
 use crate::simulator::check::Violation;
 

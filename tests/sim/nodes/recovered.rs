@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use ringway::admin::offline::{RecoverError, RecoverRequest, Recovery};
 use ringway::broken::Broken;
-use ringway::engine::{ChangeOptions, Durability, RecoverError, RecoverRequest, Recovery};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::internal::recover_here;
 use ringway::uring::Priority;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

@@ -1,11 +1,10 @@
 //! The registrar beside a restart, and on a node that is behind its leader.
 
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
+use ringway::admin::members::{MemberRole, PlacementChange};
 use ringway::broken::Broken;
-use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Engine, LeaseKind, LeaseMode, LeaseRule, MemberRole, NewSegment,
-    PlacementChange, ProblemKind, Shard,
-};
-use ringway::ids::{NodeId, ShardId, UnixNanos};
+use ringway::status::{ProblemKind, UnixNanos};
+use ringway::{Change, ChangeError, ChangeOptions, Engine, NewSegment, NodeId, Shard, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{SimOptions, Wall};

@@ -1,9 +1,8 @@
 //! Bugs that simulated clusters have found. Each one is described and reproduced.
 
-use ringway::engine::{ChangeOptions, Durability, NewSegment, TailOptions};
-use ringway::ids::{NodeId, ShardId};
 use ringway::internal::CoreProbe;
 use ringway::uring::Errno;
+use ringway::{ChangeOptions, Durability, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};

@@ -1,8 +1,8 @@
 //! Removal of members while another member has lost its log.
 
+use ringway::admin::members::{MemberError, MemberRole, RemovalOptions};
 use ringway::broken::Broken;
-use ringway::engine::{MemberError, MemberRole, RemovalOptions};
-use ringway::ids::{NodeId, ShardId};
+use ringway::{NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Loss, SimOptions};
@@ -69,7 +69,7 @@ fn while_the_leader_is_away(seed: u64) -> Result<(), Found> {
     cluster.power_cut_with(lost, Loss::Nothing, millis(50));
     cluster.sim.host(lost).disk.remove("/data/node/shard-0000/raft");
     cluster.checks.borrow_mut().leaders.emptied(lost);
-    cluster.until(secs(5), |cluster| cluster.leader_of(ringway::ids::GroupId::CLUSTER).is_some())?;
+    cluster.until(secs(5), |cluster| cluster.leader_of(ringway::status::GroupId::CLUSTER).is_some())?;
     remove(&cluster, asked, leaver);
     cluster.go_on(secs(12))?;
     goes_on(&mut cluster, leaver)

@@ -3,11 +3,9 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::Batch;
-use ringway::engine::Durability;
-use ringway::ids::{NodeId, ShardId};
 use ringway::segment::{Edge, Step, Verdict};
 use ringway::uring::Errno;
+use ringway::{Batch, Durability, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};

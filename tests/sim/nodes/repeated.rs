@@ -1,10 +1,11 @@
 //! Conditional changes whose caller does not learn the outcome and repeats them, beside a racer with the same bytes.
 
 use ringway::broken::Broken;
-use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Committed, Condition, Durability, ProblemKind, Reply, Shard,
+use ringway::status::ProblemKind;
+use ringway::{
+    Change, ChangeError, ChangeOptions, Committed, Condition, Durability, Nanos, NodeId, Reply, Shard,
+    ShardId,
 };
-use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
@@ -95,7 +96,7 @@ fn pair(cluster: &mut Cluster, path: &str) -> Result<((NodeId, NodeId), Committe
     let leader = cluster.leader_of(SHARD.group()).expect("there is one");
     let node = NodeId(leader.0 % 3 + 1);
     cluster.seal_bytes(node, SHARD, path.to_owned(), b"source", false);
-    let done = insist(cluster, node, &|shard, options| shard.register_file(path, options))?;
+    let done = insist(cluster, node, &|shard, options| shard.register(path.into(), options))?;
     Ok(((node, leader), done.expect("it is registered")))
 }
 

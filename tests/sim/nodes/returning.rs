@@ -1,10 +1,11 @@
 //! Nodes that return with an empty disk. Such a node is not the old voter, and votes again only when it has everything.
 
-use ringway::engine::{ChangeOptions, Durability, MemberRole};
-use ringway::ids::{GroupId, Incarnation, Nanos, NodeId, ShardId};
+use ringway::admin::members::MemberRole;
 use ringway::raft::{GroupRole, MemberState};
 use ringway::shard::Shard;
+use ringway::status::{GroupId, Incarnation};
 use ringway::uring::Errno;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::disk::Disk;

@@ -2,10 +2,10 @@
 //! and writes that went to another place. Replicas, origins and chunk lists are damaged alike.
 
 use ringway::broken::Broken;
-use ringway::engine::{Change, ChangeOptions, EventKind, NewSegment};
-use ringway::ids::{Nanos, NodeId, ShardId, UnixNanos};
 use ringway::limits::INLINE_CHANGES_MAX;
+use ringway::status::UnixNanos;
 use ringway::uring::Errno;
+use ringway::{Change, ChangeOptions, EventKind, Nanos, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rng, Rule, SimOptions};

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 use support::seeds::Seeds;
 
 use crate::simulator::Loss;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ringway::engine::{Change, EnqueueError, Reply, Ticket};
-use ringway::ids::{GroupId, NodeId, ShardId};
+use ringway::status::GroupId;
+use ringway::{Change, EnqueueError, NodeId, Reply, ShardId, Ticket};
 use support::seeds::Seeds;
 
 use crate::simulator::Loss;

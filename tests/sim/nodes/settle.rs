@@ -1,9 +1,9 @@
 //! Checks at the end of a run, after the last fault: all nodes have the same manifest and hold all of its segments, and
 //! every acknowledged entry is present.
 
-use ringway::engine::ScrubReport;
-use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
 use ringway::shard::Shard;
+use ringway::status::{GroupId, ScrubReport};
+use ringway::{LogIndex, NodeId, ShardId};
 
 use crate::simulator::check::Violation;
 use crate::simulator::trace::hash;

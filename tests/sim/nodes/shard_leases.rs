@@ -3,14 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::cluster::{ClusterState, LeaseId, Level, ReplicaState};
-use ringway::engine::{
-    Capability, Change, ChangeError, ChangeOptions, ClusterEvent, Committed, Durability, DutyError, Engine,
-    EnqueueError, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange, PlanChange, ProblemKind,
-    Reply, Route, Router, Shard, Strategy, Ticket,
+use ringway::admin::duties::{
+    Capability, DutyError, LeaseKind, LeaseMode, LeaseRule, PlanChange, Route, Router, Strategy,
 };
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::admin::members::PlacementChange;
+use ringway::cluster::{ClusterState, LeaseId, Level, ReplicaState};
+use ringway::status::{ClusterEvent, GroupId, ProblemKind};
 use ringway::uring::Errno;
+use ringway::{
+    Change, ChangeError, ChangeOptions, Committed, Durability, Engine, EnqueueError, Nanos, NewSegment,
+    NodeId, Reply, Shard, ShardId, Ticket,
+};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};

@@ -1,14 +1,13 @@
 //! Limits of bytes per second, compared with the bytes that pass them. Campaigns do this all the time. A separate scene
 //! has live work that waits beside a replica that catches up.
 
+use ringway::admin::config::{Direction, Rates, Work};
 use ringway::broken::Broken;
-use ringway::config::{Direction, Rates, Work};
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::internal::CoreProbe;
 use ringway::limits::{CHUNK_BYTES, RATE_BURST_BYTES_MIN, RATE_BURST_TIME};
 use ringway::shard::Shard;
 use ringway::transfer::LimitFigures;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

@@ -4,7 +4,8 @@
 //! on, no group had a leader.
 
 use ringway::broken::{self, Broken};
-use ringway::ids::{GroupId, NodeId, ShardId};
+use ringway::status::GroupId;
+use ringway::{NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

@@ -1,10 +1,9 @@
 //! A large segment that several nodes want at once. Its origin sends it about once in all, whatever happens to the
 //! other nodes.
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::{CHUNK_BYTES, SPREAD_PATIENCE};
 use ringway::stats::TransferStats;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

@@ -1,11 +1,10 @@
 //! Placement under faults, from level 11 on: pins, moves that cannot advance, and the leaders of the shards' groups.
 
+use ringway::admin::duties::PlanChange;
+use ringway::admin::members::TransferLeaderError;
 use ringway::cluster::{LeaseKind, LeaseMode, LeaseRule};
-use ringway::engine::{
-    ChangeOptions, Durability, NewSegment, PlacedShard, PlacementReport, PlanChange, ProblemKind,
-    TransferLeaderError,
-};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::status::{GroupId, PlacedShard, PlacementReport, ProblemKind};
+use ringway::{ChangeOptions, Durability, Nanos, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use super::checks::Found;

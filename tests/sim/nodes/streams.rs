@@ -1,13 +1,11 @@
 //! Streams of puts: their pace beside slow, full and failing holders, and what their proposer may conclude.
 
+use ringway::admin::config::Rates;
 use ringway::broken::{self, Broken};
 use ringway::cluster::Level;
-use ringway::config::Rates;
-use ringway::engine::ChangeError;
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::internal::PutStream;
 use ringway::uring::Errno;
-use ringway::{Batch, Shard};
+use ringway::{Batch, ChangeError, Nanos, NodeId, Shard, ShardId};
 use support::chance::Chance;
 use support::seeds::Seeds;
 

@@ -1,12 +1,13 @@
 //! Files that are lost or blocked. Each is a problem with its path, and delays no vote, view or other file.
 
-use ringway::engine::{
-    Absence, Change, ChangeOptions, Committed, Durability, LocateError, PlacementChange, ProblemKind,
-    SegmentFilter, Shard, ViewError,
-};
-use ringway::ids::{Incarnation, NodeId, ShardId};
+use ringway::admin::members::PlacementChange;
 use ringway::limits::{ANNOUNCE_EXCEPTIONS_MAX, FETCH_QUEUE_MAX, INLINE_CHANGES_MAX};
+use ringway::status::{Absence, Incarnation, ProblemKind};
 use ringway::uring::Errno;
+use ringway::{
+    Change, ChangeOptions, Committed, Durability, LocateError, NodeId, SegmentFilter, Shard, ShardId,
+    ViewError,
+};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions, Wall};

@@ -1,6 +1,6 @@
 //! No write is refused while a node is synchronized.
 
-use ringway::ids::{NodeId, ShardId};
+use ringway::{NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

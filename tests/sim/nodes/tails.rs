@@ -18,11 +18,10 @@ use std::task::{Context, Poll, Waker};
 
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::{
-    ChangeOptions, Durability, FollowError, Follower, NewSegment, Reply, Shard, Tail, TailBytes, TailError,
-    TailOptions, TailPlace,
+use ringway::{
+    ChangeOptions, Durability, FollowError, Follower, Nanos, NewSegment, NodeId, Reply, Shard, ShardId, Tail,
+    TailBytes, TailError, TailOptions, TailPlace,
 };
-use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

@@ -4,13 +4,15 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::engine::{
-    ChangeError, ChangeOptions, Committed, Durability, Engine, NewSegment, NoAnswer, PlacementChange,
-    ProblemKind, Reply, Shard, ShardError,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::ShardError;
+use ringway::admin::members::PlacementChange;
 use ringway::internal::rejoin_here;
+use ringway::status::ProblemKind;
 use ringway::uring::Errno;
+use ringway::{
+    ChangeError, ChangeOptions, Committed, Durability, Engine, NewSegment, NoAnswer, NodeId, Reply, Shard,
+    ShardId,
+};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule};

@@ -1,8 +1,7 @@
 //! Updates by a node whose engine has not sealed the version before.
 
 use ringway::broken::Broken;
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{NodeId, ShardId};
+use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};

@@ -3,11 +3,11 @@
 
 use std::cell::{Cell, RefCell};
 
+use ringway::admin::members::LevelError;
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::{LevelError, Reply};
-use ringway::ids::NodeId;
 use ringway::internal::CoreProbe;
+use ringway::{NodeId, Reply};
 use support::seeds::Seeds;
 
 use super::broken::found_by;

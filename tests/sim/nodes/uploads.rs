@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ringway::admin::members::PlacementChange;
 use ringway::broken::Broken;
-use ringway::engine::PlacementChange;
-use ringway::ids::{GroupId, Nanos, NodeId, SegmentId, ShardId};
 use ringway::internal::{Joined, PutStream, UploadRecord, Uploads};
 use ringway::limits::CHUNK_BYTES;
 use ringway::manifest::UPLOADS_PREFIX;
+use ringway::status::GroupId;
 use ringway::uring::Errno;
-use ringway::{Batch, ChangeError};
+use ringway::{Batch, ChangeError, Nanos, NodeId, SegmentId, ShardId};
 use support::chance::Chance;
 use support::seeds::Seeds;
 

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Mutex;
 
-use ringway::engine::{
-    ChangeOptions, Durability, Engine, NewSegment, VERSION_LABEL, VersionOrder, VersionVector,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::repair::{VERSION_LABEL, VersionOrder, VersionVector};
+use ringway::{ChangeOptions, Durability, Engine, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
@@ -48,7 +46,7 @@ fn run(seed: u64) -> Result<(), Found> {
     let first = VersionVector::default().changed_by(two);
     seal(&mut cluster, one, 1);
     let (at_one, at_two) = (shard(&cluster, one), shard(&cluster, two));
-    let mut begun = pin!(at_one.update_version(NewSegment::at(PATH), &first, options));
+    let mut begun = pin!(at_one.admin().update_merged(NewSegment::at(PATH), &first, options, |_| None));
     let done = cluster.answer_of(begun.as_mut())?;
     assert_eq!(done.expect("committed").order, VersionOrder::Newer);
 
@@ -59,13 +57,13 @@ fn run(seed: u64) -> Result<(), Found> {
     seal(&mut cluster, two, 3);
     let (mine, theirs) = (first.clone().changed_by(one), first.clone().changed_by(two));
     let seen = Mutex::new(Vec::new());
-    let merge = |other: &ringway::engine::VersionedUpdate| {
+    let merge = |other: &ringway::admin::repair::VersionedUpdate| {
         seen.lock().expect("sound").push((other.order, other.other.clone()));
         Some(NewSegment::at(PATH))
     };
     let short = ChangeOptions { timeout: secs(5), ..options };
-    let mut alone = pin!(at_one.update_version(NewSegment::at(PATH), &mine, short));
-    let mut together = pin!(at_two.update_version(NewSegment::at(PATH), &theirs, options));
+    let mut alone = pin!(at_one.admin().update_merged(NewSegment::at(PATH), &mine, short, |_| None));
+    let mut together = pin!(at_two.admin().update_merged(NewSegment::at(PATH), &theirs, options, |_| None));
     let (mut of_one, mut of_two) = (None, None);
     cluster.until(secs(30), |_| {
         of_one = of_one.take().or_else(|| poll_call(alone.as_mut()));
@@ -85,7 +83,7 @@ fn run(seed: u64) -> Result<(), Found> {
     let all_know = |cluster: &mut Cluster| known(cluster) == BTreeSet::from([Some(both.to_string())]);
     assert!(cluster.until(secs(20), all_know)?, "every node has the merged version: {:?}", known(&cluster));
     // A late update of an older version changes nothing.
-    let mut late = pin!(at_two.update_version(NewSegment::at(PATH), &first, options));
+    let mut late = pin!(at_two.admin().update_merged(NewSegment::at(PATH), &first, options, |_| None));
     let done = cluster.answer_of(late.as_mut())?.expect("no error");
     assert_eq!((done.order, done.committed), (VersionOrder::Stale, None));
     let seen = seen.lock().expect("sound");

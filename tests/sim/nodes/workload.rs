@@ -3,9 +3,8 @@
 
 use std::rc::Rc;
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
+use ringway::{ChangeOptions, Durability, NodeId, ShardId};
 
 use super::cluster::Cluster;
 use super::ledger::{Known, Task, Wish, file, root_of};

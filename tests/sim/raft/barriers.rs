@@ -1,7 +1,7 @@
 //! The short barrier of a follower: its cost, and the cases in which it would not be safe.
 
 use ringway::broken::Broken;
-use ringway::ids::{LogIndex, Nanos, NodeId};
+use ringway::{LogIndex, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::with;

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringway::auth::{Secret, SecretSet};
-use ringway::ids::{ClusterId, GroupId, Incarnation, LogIndex, Nanos, NodeId};
 use ringway::raft::{
     Applied, Group, GroupConfig, GroupOptions, GroupRole, Hook, Member, OpenError, ProposeError,
 };
+use ringway::status::{GroupId, Incarnation};
 use ringway::transport::{Class, Stream, Transport, TransportOptions};
 use ringway::uring::{Core, Dir, Priority, sleep};
+use ringway::{ClusterId, LogIndex, Nanos, NodeId};
 
 use crate::simulator::check::{ManifestAgreement, NoLostCommit, OneLeader};
 use crate::simulator::{Sim, SimOptions};

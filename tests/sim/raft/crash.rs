@@ -1,8 +1,8 @@
 //! Power cuts and kills before and after each durable step of two procedures: the creation of a log file and the
 //! writing of a snapshot.
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::raft::{CREATE, GroupConfig, WRITE};
+use ringway::{Nanos, NodeId};
 
 use crate::simulator::{Crash, Fault, How, Rule, SimOptions};
 

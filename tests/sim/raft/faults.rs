@@ -1,7 +1,7 @@
 //! Groups of three and five nodes under kills, power cuts and partitions.
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::raft::{CommandBytes, GroupRole, ProposeError};
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{SimOptions, twice};

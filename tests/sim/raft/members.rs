@@ -1,8 +1,8 @@
 //! Changes of the membership, transfer of leadership, and read barriers.
 
-use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::{MembersError, TransferError};
 use ringway::uring::{Priority, sleep};
+use ringway::{LogIndex, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;

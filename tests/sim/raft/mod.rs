@@ -14,7 +14,7 @@ mod tape;
 
 pub use single::log_entries;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 
 pub fn secs(count: u64) -> Nanos {
     Nanos::from_secs(count)

@@ -1,10 +1,10 @@
 //! Orders of events that a release of openraft got wrong, or treats otherwise than Ringway needs. These scenes have to
 //! pass with each new release (decision D5).
 
-use ringway::engine::ProblemKind;
-use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::{CommandBytes, Group, GroupConfig, TransferError};
+use ringway::status::ProblemKind;
 use ringway::uring::Priority;
+use ringway::{LogIndex, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Chance, Fault, OpKind, Rule, SimOptions};

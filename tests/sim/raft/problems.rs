@@ -1,8 +1,8 @@
 //! Faults of a group's log that last are problems of the group, until they end.
 
-use ringway::engine::{Problem, ProblemKind};
-use ringway::ids::{Nanos, NodeId};
+use ringway::status::{Problem, ProblemKind};
 use ringway::uring::Errno;
+use ringway::{Nanos, NodeId};
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 

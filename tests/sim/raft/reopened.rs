@@ -1,9 +1,10 @@
 //! Tests that a restarted node counts only durable entries and votes as its own. The page cache may hold some that the
 //! disk does not have yet.
 
-use ringway::ids::{Nanos, NodeId, Term};
 use ringway::raft::LogPosition;
+use ringway::status::Term;
 use ringway::uring::Errno;
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, SimOptions};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::{BootstrapError, GroupRole, ProposeError};
 use ringway::uring::Errno;
+use ringway::{LogIndex, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions, twice};

@@ -1,10 +1,10 @@
 //! Tests of snapshots: written while proposals continue, loaded after a restart, and sent to a follower whose next
 //! entries are purged from the log.
 
-use ringway::engine::ProblemKind;
-use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::GroupConfig;
+use ringway::status::ProblemKind;
 use ringway::uring::Errno;
+use ringway::{LogIndex, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::LogIndex;
+use ringway::LogIndex;
 use ringway::manifest::Replaced;
 use ringway::raft::{CommandBytes, Machine};
 use rkyv::util::AlignedVec;

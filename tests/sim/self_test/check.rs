@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ringway::config::Direction;
-use ringway::ids::{Digest, GroupId, LogIndex, Nanos, NodeId, ShardId, Term};
+use ringway::admin::config::Direction;
+use ringway::status::{GroupId, Term};
+use ringway::{Digest, LogIndex, Nanos, NodeId, ShardId};
 
 use crate::simulator::check::{
     AppliedOnce, Bounded, Converges, Limit, ManifestAgreement, NeverOlder, NoLostCommit, NoUnverifiedByte,

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::symlink;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{
     Buffer, Core, Dir, Errno, File, FileKind, KernelOptions, KernelRing, Listener, OpenOptions, Ring,
     RingError, Socket, SocketOptions, Stat, ThreadRing, Turn, sleep,

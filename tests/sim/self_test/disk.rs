@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 use support::seeds::Seeds;
 
@@ -35,7 +35,7 @@ async fn make(name: &str, bytes: &[u8]) -> Result<(), Errno> {
     root.sync().await
 }
 
-fn one_node(seed: u64) -> (Sim, ringway::ids::NodeId, Core) {
+fn one_node(seed: u64) -> (Sim, ringway::NodeId, Core) {
     let mut sim = Sim::new(seed, SimOptions::small());
     let node = sim.node(1);
     let core = sim.core(node, 0);

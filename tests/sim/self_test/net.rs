@@ -1,10 +1,10 @@
 //! Tests of the simulated network: it delivers bytes in order, and reports ends and errors as TCP does.
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::uring::{
     Buffer, Dir, Errno, Listener, Loose, OpenOptions, Priority, Socket, SocketOptions, mailbox, sleep,
     timeout,
 };
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Chance, NetOptions, Sim, SimOptions, twice};

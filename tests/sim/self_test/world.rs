@@ -3,11 +3,11 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::uring::{
     Buffer, Core, Dir, Errno, Listener, OpenOptions, Priority, Socket, SocketOptions, mailbox, sleep,
     timeout, yield_now,
 };
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::simulator::{Chance, Ended, Fault, OpKind, Rule, Sim, SimOptions, twice};

@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
-use ringway::ids::{Nanos, UnixNanos};
+use ringway::Nanos;
 use ringway::limits::IO_ALIGNMENT;
+use ringway::status::UnixNanos;
 use ringway::uring::{Errno, Mapping, OpenOptions, Outcome, Taken};
 
 use super::disk::{BLOCK_BYTES, Content, Disk};

@@ -1,7 +1,7 @@
 //! Fault plans. A rule selects an operation by its kind, path and count. The operation then fails, moves fewer bytes,
 //! is slow, hangs, or ends the node.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::Errno;
 
 use super::job::OpKind;

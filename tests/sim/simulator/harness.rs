@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::uring::{Core, Priority, Turn};
+use ringway::{Nanos, NodeId};
 
 use super::disk::Loss;
 use super::faults::{How, Rule};

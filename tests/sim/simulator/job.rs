@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 use ringway::uring::{Buffer, Handle, Op, OpenOptions, Span, Taken};
 
 use super::disk::SyncPoint;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::uring::Errno;
+use ringway::{Nanos, NodeId};
 
 use super::disk::names::Inode;
 use super::disk::{Content, Disk};

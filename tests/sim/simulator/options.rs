@@ -1,6 +1,6 @@
 //! Properties of a simulated world without planned faults.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 
 use super::rng::Chance;
 

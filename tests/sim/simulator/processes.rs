@@ -1,6 +1,6 @@
 //! Hosts and their processes: boot, kill, power cut, restart, freeze, and the descriptors that outlive a process.
 
-use ringway::ids::{Nanos, NodeId};
+use ringway::{Nanos, NodeId};
 
 use super::disk::Loss;
 use super::job::{CoreKey, Job, Request};

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ringway::ids::{Nanos, UnixNanos};
+use ringway::Nanos;
+use ringway::status::UnixNanos;
 use ringway::uring::{Completion, Errno, Op, Outcome, Probe, Ring, Slab, Unpark};
 
 use super::job::CoreKey;

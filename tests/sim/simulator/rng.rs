@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 
 /// Seeded generator. The same seed gives the same numbers on every machine.
 #[derive(Clone, Debug)]

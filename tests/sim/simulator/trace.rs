@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use ringway::ids::{Nanos, NodeId};
+use ringway::{Nanos, NodeId};
 
 /// Event log of a run.
 #[derive(Debug)]

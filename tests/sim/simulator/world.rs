@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringway::ids::{Nanos, NodeId, UnixNanos};
+use ringway::status::UnixNanos;
 use ringway::uring::{Completion, Errno, Handle, Op, Outcome};
+use ringway::{Nanos, NodeId};
 
 use super::faults::{Fault, How, Rule};
 use super::job::{CoreKey, Job, OpKind, Request};

@@ -1,11 +1,11 @@
 //! Statistics of transfers. The outcome of each segment is counted once, where it happens, with the source that
 //! sent it.
 
-use ringway::ids::{LogIndex, Nanos, SegmentId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::stats::{Counter, PeerStats, TransferStats};
 use ringway::transfer::{Failure, Want};
 use ringway::wire::Refusal;
+use ringway::{LogIndex, Nanos, SegmentId};
 
 use super::{LONG, Rig, SIZES, SOURCE, Target};
 
@@ -81,7 +81,7 @@ fn a_refusal_is_counted_by_its_code_and_a_segment_without_a_source_once() {
     rig.finish(&target);
     let nowhere = |rig: &Rig, index| {
         let id = SegmentId { index: LogIndex(index), ordinal: 0 };
-        Want { id, path: "nowhere".into(), root: ringway::ids::Digest([index as u8; 32]), ..rig.want(0) }
+        Want { id, path: "nowhere".into(), root: ringway::Digest([index as u8; 32]), ..rig.want(0) }
     };
     let first = nowhere(&rig, 90);
     want(&mut rig, &target, first);

@@ -5,12 +5,12 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ringway::ids::{Digest, LogIndex, Nanos, NodeId};
 use ringway::segment::Store;
 use ringway::transfer::{Announced, Driver, Failure, Fetcher};
 use ringway::transport::{Peer, Stream, StreamError};
 use ringway::uring::{Buffer, Core, Priority, sleep};
 use ringway::wire::{Body, Chunk, ChunkList, Fetch};
+use ringway::{Digest, LogIndex, Nanos, NodeId};
 
 use super::{GROUP, LONG, PORT, Rig, SOURCE, dest_options, start_source, transport, tree};
 

@@ -1,6 +1,6 @@
 //! Fetches without faults, and under corruption, broken connections, kills, power cuts and full disks.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::{
     BACKOFF_MAX, CHUNK_BYTES, CONNECTION_LOADS_MAX, CORE_LOADS_MAX, PEER_LOADS_MAX, PEER_SERVES_MAX,
     PROGRESS_TIMEOUT,

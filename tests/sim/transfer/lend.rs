@@ -4,13 +4,13 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::limits::{CHUNK_BYTES, LEND_CHUNKS_MIN, LEND_OUT_CHUNKS_MAX, PEER_SERVES_MAX};
 use ringway::segment::Sabotage;
 use ringway::stats::TransferStats;
 use ringway::transfer::{HelpRequest, Helper, Helpers};
 use ringway::transport::Transport;
 use ringway::uring::{Core, Errno, MailReceiver, Priority, mailbox};
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use super::{Rig, Target, transport};

@@ -2,12 +2,12 @@
 
 use std::rc::Rc;
 
-use ringway::ids::{Digest, Nanos, NodeId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::transfer::{Failure, Told};
 use ringway::transport::{Peer, Stream};
 use ringway::uring::Buffer;
 use ringway::wire::{Body, Chunk, ChunkList, Fetch, Refusal};
+use ringway::{Digest, Nanos, NodeId};
 
 use super::shares::{fetch, share};
 use super::{Rig, start_source, tree, whole};

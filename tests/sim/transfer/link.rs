@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::transfer::Plan;
 use support::seeds::Seeds;

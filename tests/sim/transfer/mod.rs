@@ -21,12 +21,12 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringway::admin::config::{Direction, Rates, Work};
 use ringway::auth::{Secret, SecretSet};
-use ringway::config::{Direction, Rates, Work};
 use ringway::digest::{ChunkList, Kernel, TreeHasher};
-use ringway::ids::{ClusterId, GroupId, Incarnation, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use ringway::segment::{Ownership, Store, StoreOptions};
 use ringway::stats::TransferStats;
+use ringway::status::{GroupId, Incarnation};
 use ringway::transfer::{
     Directory, Driver, Fetcher, Helpers, Holdings, Limits, LocalShards, Pace, Pacer, ServeLimiter, Served,
     Want, serve,
@@ -34,6 +34,7 @@ use ringway::transfer::{
 use ringway::transport::{Peer, Stream, Transport, TransportOptions};
 use ringway::uring::{Core, Dir, FirstName, Notify, OpenOptions, Priority};
 use ringway::wire::{Body, Class, Fetch, Purpose, Refusal};
+use ringway::{ClusterId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 
 use crate::simulator::{Chance, NetOptions, Sim, SimOptions};
 

@@ -3,11 +3,12 @@
 
 use std::rc::Rc;
 
-use ringway::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use ringway::limits::{BACKOFF_MAX, CHUNK_BYTES, SOURCE_ASIDE};
 use ringway::stats::PeerStats;
+use ringway::status::Incarnation;
 use ringway::transfer::{Announced, Failure, Plan};
 use ringway::wire::Refusal;
+use ringway::{LogIndex, Nanos, NodeId};
 
 use super::teller::{Says, TELLER, Teller};
 use super::{LONG, Rig, SOURCE, Target};

@@ -4,8 +4,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ringway::config::{Rates, Work, WorkShares};
-use ringway::ids::Nanos;
+use ringway::Nanos;
+use ringway::admin::config::{Rates, Work, WorkShares};
 use ringway::limits::{CHUNK_BYTES, PROGRESS_TIMEOUT};
 use ringway::transfer::{Failure, Limits, Passed};
 use support::seeds::Seeds;

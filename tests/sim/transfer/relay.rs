@@ -4,13 +4,13 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use ringway::digest::ChunkList;
-use ringway::ids::{Nanos, NodeId};
 use ringway::limits::{CHUNK_BYTES, PEER_SERVES_MAX};
 use ringway::segment::{Landing, Store};
 use ringway::transfer::{Holdings, ServeLimiter, serve};
 use ringway::transport::{Peer, Stream};
 use ringway::uring::{Buffer, Core, Priority};
 use ringway::wire::{Body, Class, Fetch, Purpose};
+use ringway::{Nanos, NodeId};
 
 use super::shares::want;
 use super::{GROUP, Rig, dest_options, transport, tree, unlimited, whole};

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::limits::BACKOFF_MAX;
 use ringway::transfer::{Plan, Resolver};
 use ringway::wire::Refusal;
+use ringway::{Nanos, NodeId};
 
 use super::teller::{Says, TELLER, Teller};
 use super::{LONG, Rig, SOURCE, Target};

@@ -3,15 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use ringway::config::Work;
+use ringway::admin::config::Work;
 use ringway::digest::{ChunkList, VerifiedChunks};
-use ringway::ids::{Nanos, NodeId};
 use ringway::limits::{CHUNK_BYTES, FRAME_CHARGE_BYTES, PROGRESS_TIMEOUT, STREAM_CREDIT_FIRST_BYTES};
 use ringway::segment::{self, Store};
 use ringway::transfer::{Fetcher, Route, Told};
 use ringway::transport::{Peer, Stream, StreamError};
 use ringway::uring::{Buffer, Core, Notify, Priority};
 use ringway::wire::{Body, Chunk, Class, Fetch, FetchRefused, Purpose, Refusal};
+use ringway::{Nanos, NodeId};
 
 use super::shares::{fetch, share, want};
 use super::{GROUP, LONG, Rig, dest_options, start_source, transport, tree};

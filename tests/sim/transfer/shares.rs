@@ -4,14 +4,14 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ringway::config::{Spread, Work};
-use ringway::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use ringway::admin::config::{Spread, Work};
 use ringway::limits::{CHUNK_BYTES, SPREAD_PATIENCE};
 use ringway::segment::{self, RelativePath, Store};
 use ringway::stats::TransferStats;
 use ringway::transfer::{Announced, Driver, Failure, Fetcher, Part, Route, Share, Told};
 use ringway::transport::Peer;
 use ringway::uring::{Core, Priority};
+use ringway::{LogIndex, Nanos, NodeId, SegmentId};
 
 use super::{GROUP, LONG, Rig, SOURCE, Target, dest_options, start_source, transport};
 

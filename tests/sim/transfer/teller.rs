@@ -3,8 +3,8 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use ringway::NodeId;
 use ringway::digest::{ChunkList as Digests, VerifiedChunks};
-use ringway::ids::NodeId;
 use ringway::limits::CHUNK_BYTES;
 use ringway::transport::{Peer, Stream};
 use ringway::uring::Buffer;

@@ -4,12 +4,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::limits::PROGRESS_TIMEOUT;
 use ringway::transfer::Failure;
 use ringway::transport::Peer;
 use ringway::uring::Errno;
 use ringway::wire::Body;
+use ringway::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use super::{Rig, Sample, Target, start_source};

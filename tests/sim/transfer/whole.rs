@@ -1,6 +1,6 @@
 //! Small files that one job stages, as in a pull: with a temporary name, and without a name.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{Errno, FirstName};
 use support::seeds::Seeds;
 

@@ -6,9 +6,9 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, date_time_ymd,
 };
+use ringway::NodeId;
+use ringway::admin::config::TlsMode;
 use ringway::auth::{Certificates, Tls};
-use ringway::config::TlsMode;
-use ringway::ids::NodeId;
 
 /// Authority with its key.
 pub struct Authority {

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::limits::{CHUNK_BYTES, RECEIVE_CREDIT_BYTES, STREAM_CREDIT_BYTES};
 use ringway::transport::{Class, Purpose, Transport};
 use ringway::uring::{Core, Priority, sleep};

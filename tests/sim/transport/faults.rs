@@ -126,7 +126,7 @@ fn a_partition_ends_the_connection_by_silence_and_a_healed_one_is_dialled_again(
         pair.run(async move {
             let healed = ringway::uring::Core::current().now();
             while call(&user, peer, GROUP, 3).await.is_err() {
-                sleep(ringway::ids::Nanos::from_millis(100)).await;
+                sleep(ringway::Nanos::from_millis(100)).await;
             }
             let took = ringway::uring::Core::current().now().since(healed);
             assert!(took < secs(15), "{took}");
@@ -147,7 +147,7 @@ fn a_peer_that_is_killed_and_started_again_is_reached_again() {
             while call(&theirs, peer, GROUP, 10).await.is_ok() {}
             saw.replace(true);
         }));
-        pair.sim.run_for(ringway::ids::Nanos::from_millis(200));
+        pair.sim.run_for(ringway::Nanos::from_millis(200));
         let (node, address) = (pair.nodes[0], pair.address);
         pair.sim.kill(node);
         pair.sim.run_until(|| *failed.borrow(), secs(60));
@@ -158,12 +158,12 @@ fn a_peer_that_is_killed_and_started_again_is_reached_again() {
         let listening = server.clone();
         pair.sim.block_on(&core, async move {
             while listening.listen(address).await.is_err() {
-                sleep(ringway::ids::Nanos::from_millis(10)).await;
+                sleep(ringway::Nanos::from_millis(10)).await;
             }
         });
         pair.run(async move {
             while call(&user, peer, GROUP, 3).await.is_err() {
-                sleep(ringway::ids::Nanos::from_millis(100)).await;
+                sleep(ringway::Nanos::from_millis(100)).await;
             }
         });
     }

@@ -3,11 +3,12 @@
 use std::rc::Rc;
 
 use ringway::auth::SecretSet;
-use ringway::ids::{ClusterId, GroupId, Incarnation, Nanos, NodeId};
 use ringway::limits::{CHUNK_BYTES, RECEIVE_QUEUED_BYTES_MAX};
+use ringway::status::{GroupId, Incarnation};
 use ringway::transport::{Class, DialError, PeerIdentity, Purpose, RefusedCode, Role, TransportOptions};
 use ringway::uring::{Core, Priority, sleep, timeout};
 use ringway::wire::{Body, Chunk, Close, Credit, Open, Ping, RaftRequest, Ready, Reset, Text};
+use ringway::{ClusterId, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use super::raw::{Claims, Ended, Raw, plain};

@@ -11,9 +11,9 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::transport::{Transport, TransportOptions};
 use ringway::uring::Core;
+use ringway::{Nanos, NodeId};
 
 use crate::simulator::{NetOptions, Sim, SimOptions};
 

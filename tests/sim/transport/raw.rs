@@ -7,9 +7,10 @@ use std::net::SocketAddr;
 use ringway::auth::{
     Expected, Initiator, KeyId, Nonce, Proof, Purpose, SecretSet, Session, Side, Versions, Welcome,
 };
-use ringway::ids::{ClusterId, GroupId, Incarnation, NodeId, StreamId};
+use ringway::status::{GroupId, Incarnation, StreamId};
 use ringway::uring::{Buffer, Core, Errno, Socket, SocketOptions};
 use ringway::wire::{self, Body, Class, Envelope, HEADER_BYTES, Header, Role};
+use ringway::{ClusterId, NodeId};
 
 use super::scenes::{CLUSTER, GROUP, secrets};
 

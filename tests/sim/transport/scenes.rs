@@ -5,13 +5,14 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use ringway::auth::{Secret, SecretSet};
-use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, NodeId, SegmentId};
 use ringway::limits::CHUNK_BYTES;
+use ringway::status::{GroupId, Incarnation};
 use ringway::transport::{
     Class, DialError, Incoming, Message, Peer, Purpose, Stream, StreamError, Transport, TransportOptions,
 };
 use ringway::uring::{Buffer, Core, Priority};
 use ringway::wire::{Body, Chunk, Fetch, RaftRequest, RaftResponse};
+use ringway::{ClusterId, Digest, NodeId, SegmentId};
 
 pub const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub const GROUP: GroupId = GroupId(1);

@@ -1,7 +1,8 @@
 //! Tests streams over undisturbed connections.
 
-use ringway::ids::{GroupId, Nanos};
+use ringway::Nanos;
 use ringway::stats::Sent;
+use ringway::status::GroupId;
 use ringway::transport::{
     Class, DialError, Purpose, ResetCode, SendPath, StreamError, TransportOptions, WhyCopy,
 };

@@ -1,7 +1,8 @@
 //! Tests certificates as other tools make them and editors save them.
 
-use ringway::engine::{CertificateRole, Certificates, ProblemKind};
-use ringway::ids::NodeId;
+use ringway::NodeId;
+use ringway::admin::access::{CertificateRole, Certificates};
+use ringway::status::ProblemKind;
 
 use crate::access::issued::Issued;
 use support::binary::{content, errors, refused};

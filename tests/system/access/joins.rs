@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
-use ringway::engine::admin_token;
+use ringway::admin::access::admin_token;
 
 use crate::access::fleet::{certs, make_token, replicate, start, tls};
 use crate::cluster::fleet::Fleet;

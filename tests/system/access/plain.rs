@@ -8,8 +8,9 @@ use std::path::Path;
 use std::process::{Output, Stdio};
 use std::thread;
 
-use ringway::engine::{Access, Engine, OpenError, ProblemKind, block_on};
-use ringway::ids::NodeId;
+use ringway::admin::access::Access;
+use ringway::status::ProblemKind;
+use ringway::{Engine, NodeId, OpenError, block_on};
 
 use crate::cluster::space::{Net, Space};
 use crate::nodes::SECRET;
@@ -104,14 +105,14 @@ fn an_embedded_node_needs_the_permission_and_keeps_it_until_it_is_withdrawn() {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
     let at = net.addresses();
-    let builder = Engine::builder().cluster(ringway::engine::new_cluster_id()).secret(SECRET).root(&root);
+    let builder = Engine::builder().cluster(ringway::admin::new_cluster_id()).secret(SECRET).root(&root);
     let builder = builder.node(NodeId(1), at[0]).member(NodeId(2), at[1]);
     spaces[0].inside(|| {
         let error = builder.clone().open().map(drop).expect_err("it is refused");
         assert!(matches!(error, OpenError::Plain { address, .. } if address == at[0]), "{error}");
         assert!(!root.exists());
         let engine = builder.plain_beyond_loopback(true).open().expect("it opens");
-        let set = |access| block_on(engine.set_access(access)).expect("it runs");
+        let set = |access| block_on(engine.admin().set_access(access)).expect("it runs");
         let access = Access::new(SECRET, None).expect("a secret");
         let is_cut_off = || {
             let problems = engine.problems();

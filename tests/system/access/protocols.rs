@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use ringway::admin::config::TlsMode;
 use ringway::auth::{Certificates, RECORD_BYTES_MAX, RecordOpener, Tls, TlsHandshake, TlsProgress};
-use ringway::config::TlsMode;
 use rustls::ServerConnection;
 
 use crate::access::issued::Issued;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 
-use ringway::engine::{TokenError, TokenRight, admin_token, limited_token, token_right};
+use ringway::admin::access::{TokenError, TokenRight, admin_token, limited_token, token_right};
 
 use crate::cluster::fleet::Fleet;
 use crate::processes::{admin, reconfigure};

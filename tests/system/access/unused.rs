@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use ringway::config::TlsMode;
-use ringway::engine::{Access, Certificates, ProblemKind, block_on};
+use ringway::admin::access::{Access, Certificates};
+use ringway::admin::config::TlsMode;
+use ringway::block_on;
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
 use serde_json::Value;
 
@@ -68,8 +70,9 @@ fn an_access_that_drops_the_certificates_is_a_problem() {
     let is_told = || nodes.engine(1).problems().iter().any(|problem| problem.kind == ProblemKind::TlsUnused);
     assert!(!is_told());
     let access = Access::new(SECRET, None).expect("a secret");
-    block_on(nodes.engine(1).set_access(access.clone())).expect("it runs");
+    block_on(nodes.engine(1).admin().set_access(access.clone())).expect("it runs");
     until("the problem begins", is_told);
-    block_on(nodes.engine(1).set_access(access.with_tls(TlsMode::Accept, certificates(1)))).expect("it runs");
+    block_on(nodes.engine(1).admin().set_access(access.with_tls(TlsMode::Accept, certificates(1))))
+        .expect("it runs");
     until("the problem ends", || !is_told());
 }

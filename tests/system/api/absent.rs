@@ -7,16 +7,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringway::engine::{
-    ActiveFiles, BackupError, BackupOptions, Backups, Change, ChangeError, CommitError, DirectoryAdapter,
-    Durability, Engine, EventCursor, EventsError, Frozen, LocateError, Log, LogError, LogOptions,
-    LogPosition, NewSegment, NoAnswer, OpenError, PlacementChange, PlanChange, Problem, ProblemKind,
-    RejoinError, RemovalOptions, RootError, SealRule, SegmentFilter, Shard, ShardError, ShardRecoveryOptions,
-    SyncError, Tail, TailOptions, Ticket, TrashRules, View, ViewError, WaitError, block_on, rejoin,
-};
-use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
+use ringway::admin::ShardError;
+use ringway::admin::backup::{BackupError, BackupOptions, Backups};
+use ringway::admin::checkpoint::{ActiveFiles, Frozen};
+use ringway::admin::directory::{CommitError, DirectoryAdapter, SealRule};
+use ringway::admin::duties::PlanChange;
+use ringway::admin::members::{PlacementChange, RemovalOptions};
+use ringway::admin::offline::{RejoinError, RootError, rejoin};
+use ringway::admin::repair::{ShardRecoveryOptions, SyncError};
+use ringway::admin::trash::TrashRules;
+use ringway::internal::{BOOTSTRAP_TIMEOUT, WaitError};
+use ringway::status::{GroupId, Problem, ProblemKind};
 use ringway::testing::TestCluster;
+use ringway::{
+    Change, ChangeError, Durability, Engine, EventCursor, EventsError, LocateError, Log, LogError, LogIndex,
+    LogOptions, LogPosition, NewSegment, NoAnswer, NodeId, OpenError, SegmentFilter, Shard, ShardId, Tail,
+    TailOptions, Ticket, View, ViewError, block_on,
+};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{Appender, FETCHED_BYTES, patient, register, seal};
 use support::wait::{PATIENCE, until, until_some};
 
@@ -73,48 +82,47 @@ fn text<T>(answer: Result<T, impl Display>) -> String {
 fn errors(engine: &Engine, shard: &Shard, cursor: EventCursor) -> Vec<(&'static str, String)> {
     let (options, paths) = (patient(Durability::Committed), || vec!["a".to_owned()]);
     let (put, any) = (|| Change::register("a"), NodeId(1));
-    let tails = shard.tails().wait().expect("it has no error for that");
+    let tails = shard.admin().tails().wait().expect("it has no error for that");
     vec![
-        ("check_open", text(shard.check_open().wait())),
-        ("register", text(shard.register_file("a", options).wait())),
+        ("check_open", text(shard.admin().check_open().wait())),
+        ("register", text(shard.register("a".into(), options).wait())),
         ("delete", text(shard.delete("a", "", options).wait())),
         ("apply_if", text(shard.apply_if([], [put()], options).wait())),
         ("apply_once", text(shard.apply_once("token", [], [put()], options).wait())),
         ("compact", text(shard.compact("job", Vec::new(), paths(), options).wait())),
         ("are_registered", text(shard.are_registered(paths(), SHORT).wait())),
-        ("checkpoint", text(shard.checkpoint(Arc::new(Idle), PATIENCE, options).wait())),
+        ("checkpoint", text(shard.admin().checkpoint(Arc::new(Idle), PATIENCE, options).wait())),
         ("wait_installed", text(shard.wait_installed(LogIndex(1), SHORT).wait())),
         ("segments", text(shard.segments(None, 1).or_elsewhere().wait())),
         ("find", text(shard.find(SegmentFilter::All, None).or_elsewhere().wait())),
         ("events_now", text(shard.events_now().or_elsewhere().wait())),
-        ("events", text(shard.events(cursor).wait())),
+        ("events", text(shard.next_events(cursor).wait())),
         ("open_file", text(shard.open_file("a").wait())),
         ("open_within", text(shard.open_within("a", SHORT).wait())),
-        ("open_checked", text(shard.open_checked("a", SHORT).wait())),
         ("pin_file", text(shard.pin_file("a").wait())),
-        ("chunks", text(shard.chunks("a").wait())),
+        ("chunks", text(shard.admin().chunks("a").wait())),
         ("view", text(shard.view().wait())),
-        ("current_partial_view", text(shard.current_partial_view(SHORT).wait())),
+        ("current_partial_view", text(shard.admin().current_partial_view(SHORT).wait())),
         ("view_for_backup", text(shard.view_for_backup(true))),
         ("enqueue", text(shard.enqueue(put()).wait())),
-        ("registrar", text(shard.registrar().or_elsewhere().wait())),
-        ("refused", text(shard.refused(Ticket(0)).or_elsewhere().wait())),
-        ("drain", text(shard.drain(SHORT).or_elsewhere().wait())),
-        ("health", text(shard.health().or_elsewhere().wait())),
+        ("registrar", text(shard.admin().registrar().or_elsewhere().wait())),
+        ("refused", text(shard.admin().refused(Ticket(0)).or_elsewhere().wait())),
+        ("drain", text(shard.admin().drain(SHORT).or_elsewhere().wait())),
+        ("health", text(shard.admin().health().or_elsewhere().wait())),
         ("verified_at", text(shard.verified_at(paths()).or_elsewhere().wait())),
-        ("scrub", text(shard.scrub(SHORT).wait())),
-        ("restore_file", text(shard.restore_file("a").wait())),
-        ("restore_missing_files", text(shard.restore_missing_files(paths(), SHORT).wait())),
+        ("scrub", text(shard.admin().scrub(SHORT).wait())),
+        ("restore_file", text(shard.admin().restore_file("a").wait())),
+        ("restore_missing_files", text(shard.admin().restore_missing_files(paths(), SHORT).wait())),
         ("open_tail", text(shard.open_tail("t", TailOptions::default()).wait())),
-        ("remove_tail", text(shard.remove_tail("t", SHORT).wait())),
-        ("growing_files", text(shard.growing_files(SHORT).wait())),
-        ("catch_up_tail", text(shard.catch_up_tail("t", SHORT).wait())),
-        ("accept_tail_loss", text(shard.accept_tail_loss("t").or_elsewhere().wait())),
+        ("remove_tail", text(shard.admin().remove_tail("t", SHORT).wait())),
+        ("growing_files", text(shard.admin().growing_files(SHORT).wait())),
+        ("catch_up_tail", text(shard.admin().catch_up_tail("t", SHORT).wait())),
+        ("accept_tail_loss", text(shard.admin().accept_tail_loss("t").or_elsewhere().wait())),
         ("tails", text(tails.elsewhere.map_or(Ok(()), Err))),
         ("follow_tail", text(block_on(shard.follow_tail("t").next(SHORT)))),
         ("open_log", text(shard.open_log("l", LogOptions::default()).wait())),
         ("follow_log", text(block_on(shard.follow_log("l", LogPosition::default()).next(SHORT)))),
-        ("transfer_leader", text(engine.transfer_leader(shard.id().group(), any).wait())),
+        ("transfer_leader", text(engine.admin().transfer_leader(shard.id().group(), any).wait())),
     ]
 }
 
@@ -131,7 +139,9 @@ fn of(nodes: &TestCluster, node: usize, id: u32) -> Shard {
 fn set_copies(nodes: &TestCluster, copies: u32) {
     let mut change = PlacementChange::default();
     change.copies = Some(copies);
-    until("a leader takes the rules", || nodes.engine(1).set_placement(change, PATIENCE).wait().is_ok());
+    until("a leader takes the rules", || {
+        nodes.engine(1).admin().set_placement(change, PATIENCE).wait().is_ok()
+    });
 }
 
 /// Waits until so many of three nodes have closed a shard, and returns these.
@@ -154,7 +164,7 @@ fn is_ready(nodes: &TestCluster, node: usize) -> bool {
 fn fill(nodes: &TestCluster, id: u32) {
     let shard = of(nodes, 1, id);
     seal(&shard, "a", &[7; FETCHED_BYTES]);
-    let done = shard.register_file("a", patient(Durability::Landed(3))).wait().expect("committed");
+    let done = shard.register("a".into(), patient(Durability::Landed(3))).wait().expect("committed");
     for node in 1..=3 {
         of(nodes, node, id).wait_installed(done.index, PATIENCE).wait().expect("it lands");
     }
@@ -187,8 +197,8 @@ fn slow_every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
     all_say(own.errors(), &words);
     assert_eq!(shard.segments(None, 1).wait(), Err(NoAnswer::Stopped), "programs match this value");
     let no_member = SyncError::NotAMember { node: nodes.engine(away).config().node };
-    assert_eq!(shard.sync(SHORT).wait().err(), Some(no_member), "and this one");
-    assert_eq!(block_on(nodes.engine(away).sync_all(PATIENCE)).failed, []);
+    assert_eq!(shard.admin().sync(SHORT).wait().err(), Some(no_member), "and this one");
+    assert_eq!(block_on(nodes.engine(away).admin().sync_all(PATIENCE)).failed, []);
     until("no file of the shard stays open", || open_below(&nodes.root(away).join("shard-0000")).is_empty());
     // `verify` took the missing inventory for damage.
     until("the inventory is gone", || !nodes.root(away).join("shard-0000/.ringway/inventory").exists());
@@ -196,7 +206,7 @@ fn slow_every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
     assert!(verified.status.success(), "{verified:?}");
 
     set_copies(&nodes, 3);
-    until("the shard is back", || shard.sync(PATIENCE).wait().is_ok());
+    until("the shard is back", || shard.admin().sync(PATIENCE).wait().is_ok());
     assert_eq!(own.view.find(SegmentFilter::All, None).wait().err(), Some(ViewError::Ended));
     let appended = own.log.append(b"late").wait();
     assert!(matches!(appended, Err(LogError::Elsewhere(_) | LogError::NotWriter { .. })), "{appended:?}");
@@ -218,7 +228,7 @@ fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
     for id in 1..3 {
         without(&nodes, id, 2).into_iter().for_each(|node| until("it goes", || is_deleted(node, id)));
     }
-    let waited = nodes.shard(second).events(cursors[second - 1]).wait();
+    let waited = nodes.shard(second).next_events(cursors[second - 1]).wait();
     assert!(matches!(waited, Err(EventsError::Elsewhere(_))), "{waited:?}");
     assert!(matches!(nodes.shard(second).pin_file("a").wait(), Err(LocateError::Elsewhere(_))));
     let is_told = |one: &Problem| one.path.as_deref() == Some("a") && one.message.contains("pinned");
@@ -229,7 +239,9 @@ fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
 
     set_copies(&nodes, 3);
     let shard = nodes.shard(second);
-    until("the shard is back", || (1..=3).all(|node| nodes.shard(node).sync(PATIENCE).wait().is_ok()));
+    until("the shard is back", || {
+        (1..=3).all(|node| nodes.shard(node).admin().sync(PATIENCE).wait().is_ok())
+    });
     let later = register(&nodes.shard(first), "later", b"x");
     shard.wait_installed(later.index, PATIENCE).wait().expect("it lands");
     for path in ["a", "later"] {
@@ -283,7 +295,7 @@ fn slow_an_adapter_registers_the_files_again_that_a_recovery_of_its_shard_has_lo
     let mut options = ShardRecoveryOptions::default();
     (options.confirmed, options.accept_loss) = (true, true);
     until("the shard goes on", || {
-        nodes.engine(1).recover_shard(ShardId(0), options, PATIENCE).wait().is_ok()
+        nodes.engine(1).admin().recover_shard(ShardId(0), options, PATIENCE).wait().is_ok()
     });
     nodes.open(3);
     until("the file is registered again", || {
@@ -325,9 +337,12 @@ fn slow_a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a
     assert!(status.not_ready.iter().any(|why| why.starts_with("shard 0 cannot be opened")), "{status:?}");
     let shard = nodes.shard(3);
     all_say(errors(nodes.engine(3), &shard, cursor), "its log or snapshot is damaged");
-    let failed = block_on(nodes.engine(3).sync_all(PATIENCE)).failed;
+    let failed = block_on(nodes.engine(3).admin().sync_all(PATIENCE)).failed;
     assert!(matches!(failed[..], [(ShardId(0), SyncError::Elsewhere(holders))] if holders.is_unopened()));
-    assert!(nodes.engine(3).raise_level(PATIENCE).wait().is_ok(), "the node knows that all groups exist");
+    assert!(
+        nodes.engine(3).admin().raise_level(PATIENCE).wait().is_ok(),
+        "the node knows that all groups exist"
+    );
     let backups = nodes.root(3).with_file_name("backups");
     let backup = Backups::create(&backups, nodes.engine(3), &BackupOptions::default());
     let Err(BackupError::Incomplete(report)) = backup else { panic!("a shard is missing: {backup:?}") };
@@ -336,10 +351,10 @@ fn slow_a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a
     for (asked, node) in [(3, 2), (1, 2), (3, 3), (1, 3)] {
         let mut options = RemovalOptions::default();
         options.wait = Some(SHORT.into());
-        let removed = nodes.engine(asked).remove_member_with(NodeId(node), options, PATIENCE).wait();
+        let removed = nodes.engine(asked).admin().remove_member_with(NodeId(node), options, PATIENCE).wait();
         let refused = text(removed);
         assert!(refused.contains("shard 0") && !refused.contains("shard 1"), "{asked}, {node}: {refused}");
-        let undone = nodes.engine(1).plan_member(NodeId(node), PlanChange::Drained(false), PATIENCE);
+        let undone = nodes.engine(1).admin().plan_member(NodeId(node), PlanChange::Drained(false), PATIENCE);
         undone.wait().expect("committed");
     }
 
@@ -414,12 +429,12 @@ fn a_shard_whose_disk_comes_late_has_its_trash() {
         rules.free_percent = 0;
         nodes.open_as(2, |builder| builder.trash(rules).segments(ShardId(0), disk.join("data")));
     };
-    let trashed = |nodes: &TestCluster| nodes.engine(2).trash_status().wait().expect("it runs").files;
+    let trashed = |nodes: &TestCluster| nodes.engine(2).admin().trash_status().wait().expect("it runs").files;
     nodes.open(1);
     open(&mut nodes);
     nodes.found();
     register(&nodes.shard(1), "a", &[7; FETCHED_BYTES]);
-    nodes.shard(2).sync(PATIENCE).wait().expect("it lands");
+    nodes.shard(2).admin().sync(PATIENCE).wait().expect("it lands");
     nodes.shard(1).delete("a", "", patient(Durability::Committed)).wait().expect("committed");
     until("the file is in the trash", || trashed(&nodes) == 1);
     nodes.stop(2);
@@ -427,7 +442,7 @@ fn a_shard_whose_disk_comes_late_has_its_trash() {
     open(&mut nodes);
     assert_eq!(trashed(&nodes), 0);
     fs::remove_file(&disk).and_then(|()| fs::rename(&away, &disk)).expect("ours");
-    until("the shard opens", || nodes.shard(2).check_open().wait().is_ok());
+    until("the shard opens", || nodes.shard(2).admin().check_open().wait().is_ok());
     assert_eq!(trashed(&nodes), 1);
 }
 
@@ -446,7 +461,7 @@ fn a_node_that_can_open_no_shard_does_not_start_and_one_that_lacks_a_shard_found
         "{refused:?}"
     );
     fs::remove_file(&blocked[0]).expect("ours");
-    let refused = text(nodes.open(1).bootstrap().wait());
+    let refused = text(nodes.open(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait());
     assert!(refused.contains("cannot open the shard"), "{refused}");
     fs::remove_file(&blocked[1]).expect("ours");
     until("the shard opens", || of(&nodes, 1, 1).check_open().wait().is_ok());

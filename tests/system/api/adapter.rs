@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ringway::engine::{
-    ChangeError, CommitError, DirectoryAdapter, DirectoryScanError, Durability, ProblemKind, SealRule, Shard,
-    SkipReason, block_on,
-};
+use ringway::admin::directory::{CommitError, DirectoryAdapter, DirectoryScanError, SealRule, SkipReason};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
+use ringway::{ChangeError, Durability, Shard, block_on};
 
 use crate::nodes::{patient, seal};
 use support::wait::{PATIENCE, until};
@@ -148,7 +148,7 @@ fn a_cut_whose_batch_does_not_happen_says_why_and_comes_again_with_the_next() {
     };
     let short = patient(Durability::Committed).within(Duration::from_millis(50));
     assert_eq!(refused(short), ChangeError::NoLeader { last: None });
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let options = patient(Durability::Committed);
     block_on(adapter.commit(&shard, options)).expect("committed").expect("the same once more");
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
@@ -198,7 +198,7 @@ fn slow_a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() 
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
     assert_eq!(Vec::from_iter(adapter.spared()), ["a"]);
     fs::remove_dir_all(&file).expect("removed");
-    shard.sync(PATIENCE).wait().expect("the file comes");
+    shard.admin().sync(PATIENCE).wait().expect("the file comes");
     fs::remove_file(&file).expect("the engine removes it");
     assert!(matches!(block_on(adapter.commit(&shard, options)), Err(CommitError::MassDeletion { .. })));
     adapter.confirm_deletions();
@@ -248,7 +248,7 @@ fn slow_fetched_files_that_the_engine_removes_while_the_node_is_stopped_are_dele
         fs::remove_dir_all(directory.join("hot")).expect("removed");
     });
     let shard = nodes.shard(2);
-    shard.sync(PATIENCE).wait().expect("it has caught up");
+    shard.admin().sync(PATIENCE).wait().expect("it has caught up");
     commit_anew(&shard, Durability::Committed);
     assert_eq!(paths(&shard), listed(&[("cold/b", 1)]));
     assert!(!shard.directory().join("a").exists() && !shard.directory().join("hot").exists());
@@ -265,11 +265,12 @@ fn slow_an_adapter_deletes_no_fetched_file_of_a_wiped_directory_or_of_a_bare_fol
         });
         let shard = nodes.shard(2);
         commit_anew(&shard, Durability::Committed);
-        shard.sync(PATIENCE).wait().expect("it has caught up");
+        shard.admin().sync(PATIENCE).wait().expect("it has caught up");
         commit_anew(&shard, Durability::Committed);
         assert_eq!(paths(&shard).len(), 4);
         until("the files are named", || returned(&nodes) == gone);
-        let kept = shard.restore_missing_files(returned(&nodes), PATIENCE).wait().expect("they are there");
+        let kept =
+            shard.admin().restore_missing_files(returned(&nodes), PATIENCE).wait().expect("they are there");
         assert_eq!(kept.restored, gone);
         until("the problems end", || returned(&nodes).is_empty());
     }
@@ -285,7 +286,7 @@ fn slow_a_removed_file_comes_back_if_the_engine_of_another_node_has_gone_on_with
         commit_anew(&nodes.shard(3), Durability::Committed);
     });
     let shard = nodes.shard(2);
-    shard.sync(PATIENCE).wait().expect("it has caught up");
+    shard.admin().sync(PATIENCE).wait().expect("it has caught up");
     commit_anew(&shard, Durability::Committed);
     assert!(shard.directory().join("a").exists() && paths(&shard).len() == 4);
     until("the file is named", || returned(&nodes) == ["a"]);
@@ -304,7 +305,7 @@ fn slow_a_file_that_a_standby_loses_comes_back() {
     nodes.stop(2);
     fs::remove_file(&lost).expect("removed");
     nodes.open(2);
-    nodes.shard(2).sync(PATIENCE).wait().expect("it has caught up");
+    nodes.shard(2).admin().sync(PATIENCE).wait().expect("it has caught up");
     assert!(lost.exists());
     commit_anew(&nodes.shard(2), Durability::Committed);
     assert_eq!(paths(&nodes.shard(2)).len(), 3);

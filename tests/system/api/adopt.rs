@@ -2,12 +2,13 @@
 
 use std::fs;
 
-use ringway::config::NodeConfig;
-use ringway::engine::{
-    AdoptError, Change, GroupStatus, IdentityError, MemberRole, RootError, SyncError, adopt,
-};
-use ringway::ids::{ClusterId, LogIndex, NodeId, ShardId};
+use ringway::admin::config::NodeConfig;
+use ringway::admin::members::MemberRole;
+use ringway::admin::offline::{AdoptError, IdentityError, RootError, adopt};
+use ringway::admin::repair::SyncError;
+use ringway::status::GroupStatus;
 use ringway::testing::TestCluster;
+use ringway::{Change, ClusterId, LogIndex, NodeId, ShardId};
 
 use super::members::{add, holds, votes_everywhere};
 use crate::nodes::{fetched, register};
@@ -52,11 +53,11 @@ fn slow_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_
     assert!(status.shards[0].applied >= applied.0 && !status.ready, "{status:?}");
     let has_voted = |group: &GroupStatus| group.term > 0 || !group.voters.is_empty();
     assert!(!status.groups.iter().any(has_voted), "no vote of the original's: {:?}", status.groups);
-    let alone = nodes.shard(4).sync(std::time::Duration::from_millis(300)).wait();
+    let alone = nodes.shard(4).admin().sync(std::time::Duration::from_millis(300)).wait();
     assert!(matches!(alone, Err(SyncError::NoLeader { .. })), "it is no member: {alone:?}");
     assert_eq!(add(&nodes, 2, 4, MemberRole::Voter), Ok(()));
     until("node 4 votes", || votes_everywhere(nodes.engine(2), 4, 3));
-    let synced = nodes.shard(4).sync(PATIENCE).wait().expect("it is a member");
+    let synced = nodes.shard(4).admin().sync(PATIENCE).wait().expect("it is a member");
     assert_eq!(synced.snapshot, None, "the entries before are its own");
     assert!(holds(&nodes.shard(4), 22));
     assert_eq!(fetched(&nodes, 4), 2 * BYTES as u64, "what came later, and what was damaged");
@@ -112,7 +113,7 @@ fn slow_a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_i
     let done = adopt(config.clone()).expect("it is a copy");
     let aside: Vec<_> = done.aside.iter().filter_map(|path| path.file_name()?.to_str()).collect();
     assert_eq!(aside, ["queue.aside-1", "cluster.aside-1"]);
-    let gone = nodes.engine(2).remove_member(NodeId(1), PATIENCE).wait();
+    let gone = nodes.engine(2).admin().remove_member(NodeId(1), PATIENCE).wait();
     assert_eq!(gone, Ok(()));
     nodes.open(4);
     assert_eq!(add(&nodes, 3, 4, MemberRole::Voter), Ok(()));

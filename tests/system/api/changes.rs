@@ -3,9 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
-use ringway::ids::{SegmentId, ShardId};
 use ringway::testing::TestCluster;
+use ringway::{Change, ChangeOptions, Durability, NewSegment, SegmentId, ShardId};
 
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, with_enough_time};
@@ -15,7 +14,7 @@ fn a_registered_file_is_in_the_manifest_with_all_its_fields() {
     let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     seal(&shard, "db/a.seg", b"abc");
-    let flat = ringway::engine::flat_digest(&shard.directory().join("db/a.seg")).expect("readable").0;
+    let flat = ringway::admin::host::flat_digest(&shard.directory().join("db/a.seg")).expect("readable").0;
     let labels = vec![("database".to_owned(), "metrics".to_owned())];
     let sealed =
         NewSegment { flat: Some(flat), tier: 2, labels: labels.clone(), ..NewSegment::at("db/a.seg") };

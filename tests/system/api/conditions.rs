@@ -1,8 +1,7 @@
 //! Batches with conditions: two writers that compact the same files, and deletions that have to find their file.
 
-use ringway::engine::{Change, ChangeError, Condition, Durability, NewSegment, Shard};
-use ringway::ids::LogIndex;
 use ringway::testing::TestCluster;
+use ringway::{Change, ChangeError, Condition, Durability, LogIndex, NewSegment, Shard};
 
 use crate::nodes::{is_registered, patient, register, seal};
 use support::wait::{PATIENCE, until};
@@ -73,7 +72,7 @@ fn slow_of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_f
     // This winner never hears of its success.
     drop(put(1, "lock"));
     until("the lock is taken", || is_registered(&nodes.shard(1), "lock"));
-    assert!(nodes.shard(2).sync(PATIENCE).wait().is_ok());
+    assert!(nodes.shard(2).admin().sync(PATIENCE).wait().is_ok());
     assert!(matches!(put(2, "lock").wait(), Err(ChangeError::ConditionFailed { .. })), "another node");
     seal(&nodes.shard(1), "lock", b"mine");
     assert!(matches!(put(1, "lock").wait(), Err(ChangeError::ConditionFailed { .. })), "another file");

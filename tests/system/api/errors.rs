@@ -4,10 +4,12 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
-use ringway::config::NodeConfig;
-use ringway::engine::{Engine, IdentityError, OpenError, RejoinError, RootError, rejoin};
-use ringway::ids::{ClusterId, GroupId, NodeId, ShardId};
+use ringway::admin::config::NodeConfig;
+use ringway::admin::offline::{IdentityError, RejoinError, RootError, rejoin};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::status::GroupId;
 use ringway::testing::TestCluster;
+use ringway::{ClusterId, Engine, NodeId, OpenError, ShardId};
 
 use crate::disk::Disk;
 use crate::nodes::register;
@@ -107,7 +109,7 @@ fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
 fn slow_a_log_that_cannot_be_preallocated_opens_and_goes_on_with_the_ballast() {
     let mut nodes = TestCluster::unfounded(1, 1);
     let Some(disk) = Disk::in_memory(&nodes.root(1), 64 << 10, 1000) else { return };
-    nodes.open(1).bootstrap().wait().expect("founded");
+    nodes.open(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     with_entries(nodes.engine(1));
     nodes.stop(1);
     for group in &groups(&nodes.root(1)) {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use ringway::engine::{
-    Change, Durability, Event, EventCursor, EventKind, EventsError, NewSegment, Shard, block_on,
-};
-use ringway::ids::SegmentId;
 use ringway::limits::EVENTS_MAX;
 use ringway::raft::GroupRole;
 use ringway::testing::TestCluster;
+use ringway::{
+    Change, Durability, Event, EventCursor, EventKind, EventsError, NewSegment, SegmentId, Shard, block_on,
+};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
@@ -17,7 +17,7 @@ use support::wait::{PATIENCE, until};
 fn follow(shard: &Shard, mut after: EventCursor, count: usize) -> Vec<Event> {
     let mut all: Vec<Event> = Vec::new();
     while all.len() < count {
-        let some = shard.events(after).wait().expect("no gap");
+        let some = shard.next_events(after).wait().expect("no gap");
         after = some.last().expect("at least one").cursor;
         all.extend(some.into_iter().filter(|event| event.segment.is_some()));
     }
@@ -73,9 +73,9 @@ fn a_consumer_waits_for_the_next_event_and_one_that_goes_away_does_no_harm() {
     let before = register(&shard, "before", b"x");
     shard.wait_installed(before.index, PATIENCE).wait().expect("here");
     let now = shard.events_now().wait().expect("it runs");
-    drop(shard.events(now));
+    drop(shard.next_events(now));
     let follower = shard.clone();
-    let waiting = std::thread::spawn(move || follower.events(now).wait());
+    let waiting = std::thread::spawn(move || follower.next_events(now).wait());
     std::thread::sleep(Duration::from_millis(20));
     assert!(!waiting.is_finished(), "there is nothing to tell");
     register(&shard, "after", b"y");
@@ -128,7 +128,7 @@ fn an_unknown_cursor_is_a_gap_that_names_the_cursor_to_continue_from() {
     let (ahead, foreign) =
         (EventCursor { number: now.number + 1000, ..now }, EventCursor { life: now.life + 1, number: 1 });
     for nowhere in [ahead, foreign] {
-        let Err(EventsError::Gap { now }) = block_on(shard.events(nowhere)) else { panic!("a place") };
+        let Err(EventsError::Gap { now }) = block_on(shard.next_events(nowhere)) else { panic!("a place") };
         // After a gap, a consumer takes the new cursor, reads the manifest, and then the events after the cursor.
         assert_eq!(shard.segments(None, 10).wait().expect("a page").segments[0].path, "a");
         let path = format!("b{}", nowhere.life);
@@ -165,7 +165,7 @@ fn role_changes_are_events() {
     nodes.open(1);
     let mut after = now;
     loop {
-        let told = nodes.shard(1).events(after).wait().expect("no gap");
+        let told = nodes.shard(1).next_events(after).wait().expect("no gap");
         let leads = EventKind::RoleChanged { role: GroupRole::Leader, leader: Some(nodes.config(1).node) };
         if told.iter().any(|event| event.what == leads && event.segment.is_none()) {
             return;
@@ -198,7 +198,7 @@ fn a_known_node_that_starts_with_an_empty_root_says_so_as_an_event_and_a_warning
     let shard = nodes.shard(3);
     let mut after = EventCursor::default();
     until("the node says it", || {
-        match shard.events(after).wait() {
+        match shard.next_events(after).wait() {
             Ok(events) if events.iter().any(|event| event.what == EventKind::RootWasEmpty) => return true,
             Ok(events) => after = events.last().expect("at least one").cursor,
             Err(EventsError::Gap { now }) => after = now,
@@ -206,6 +206,6 @@ fn a_known_node_that_starts_with_an_empty_root_says_so_as_an_event_and_a_warning
         }
         false
     });
-    let warnings = block_on(nodes.engine(3).warnings()).expect("it runs");
+    let warnings = block_on(nodes.engine(3).admin().warnings()).expect("it runs");
     assert!(warnings.iter().any(|warning| warning.contains("root_must_exist")), "{warnings:?}");
 }

@@ -4,11 +4,12 @@ use std::fs;
 use std::io::Read;
 
 use futures_util::StreamExt;
-use ringway::engine::{
-    Change, ChangeOptions, Durability, EventCursor, EventKind, NewSegment, SegmentFilter, SegmentRef,
-    block_on, new_cluster_id, new_secret,
-};
+use ringway::admin::{new_cluster_id, new_secret};
 use ringway::testing::TestCluster;
+use ringway::{
+    Change, ChangeOptions, Durability, EventCursor, EventKind, NewSegment, SegmentFilter, SegmentRef,
+    block_on,
+};
 
 use support::wait::PATIENCE;
 
@@ -20,12 +21,12 @@ fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stre
     write("a", "one");
     write("b", "two");
     let options = ChangeOptions::durable(Durability::LandedQuorum).within(PATIENCE);
-    let first = shard.register_file("a", options).wait().expect("committed");
+    let first = shard.register("a".into(), options).wait().expect("committed");
     let labelled = NewSegment::at("b").label("kind", "table");
-    shard.register_file(labelled, options).wait().expect("committed");
+    shard.register(labelled, options).wait().expect("committed");
     write("new", "three");
     fs::rename(shard.directory().join("new"), shard.directory().join("a")).expect("renamed");
-    shard.update_file("a", options).wait().expect("committed");
+    shard.update("a".into(), options).wait().expect("committed");
     let read = |which: SegmentRef| {
         let mut text = String::new();
         block_on(shard.open_file(which)).expect("here").file.read_to_string(&mut text).expect("read");
@@ -33,7 +34,7 @@ fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stre
     };
     assert_eq!((read("a".into()), read("b".into())), ("three".to_owned(), "two".to_owned()));
     assert!(block_on(shard.open_file(first.segments[0])).is_err(), "the first version was replaced");
-    shard.apply([Change::delete("b", "test")], options).wait().expect("committed");
+    shard.batch([Change::delete("b", "test")], options).wait().expect("committed");
     let told: Vec<_> = block_on(
         shard
             .follow(EventCursor::default())
@@ -66,7 +67,7 @@ fn slow_segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
         })
         .collect();
     let done = shard
-        .apply(changes, ChangeOptions::from(Durability::Committed).within(PATIENCE))
+        .batch(changes, ChangeOptions::from(Durability::Committed).within(PATIENCE))
         .wait()
         .expect("committed");
     let found = |filter| {
@@ -90,7 +91,7 @@ fn slow_segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
         .collect();
     for part in more.chunks(400) {
         let options = ChangeOptions::default().within(PATIENCE);
-        shard.apply(part.to_vec(), options).wait().expect("committed");
+        shard.batch(part.to_vec(), options).wait().expect("committed");
     }
     for filter in [SegmentFilter::prefix("many/"), SegmentFilter::label("many", "yes")] {
         let (mut after, mut count, mut pages) = (None, 0, 0);
@@ -107,7 +108,7 @@ fn slow_segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
 
 #[test]
 fn a_drawn_secret_and_cluster_id_are_valid_and_never_the_same() {
-    assert!(ringway::engine::admin_token(&new_secret()).is_ok());
+    assert!(ringway::admin::access::admin_token(&new_secret()).is_ok());
     assert_ne!(new_secret(), new_secret());
     assert_ne!(new_cluster_id(), new_cluster_id());
 }

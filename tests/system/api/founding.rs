@@ -2,12 +2,13 @@
 
 use std::fs;
 
-use ringway::config::UNKNOWN_HOST;
-use ringway::engine::{ProblemKind, RecoverError, RecoverRequest, recover};
-use ringway::ids::NodeId;
+use ringway::NodeId;
+use ringway::admin::config::UNKNOWN_HOST;
+use ringway::admin::offline::{RecoverError, RecoverRequest, recover_secured};
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
 
-use crate::nodes::SECRET;
+use crate::nodes::access;
 use support::binary::copy_tree;
 use support::ports;
 use support::wait::{PATIENCE, until};
@@ -20,9 +21,9 @@ fn a_founder_reaches_members_at_suggested_addresses_and_a_wrong_one_does_no_harm
     let unknown = (UNKNOWN_HOST, 7400).into();
     nodes.open_as(1, |builder| builder.member(NodeId(2), unknown));
     nodes.open_as(2, |builder| builder.member(NodeId(1), unknown).member(NodeId(3), unknown));
-    let founded = nodes.engine(1).bootstrap_within(PATIENCE);
-    nodes.engine(1).suggest_address(NodeId(3), ports::address());
-    nodes.engine(1).suggest_address(NodeId(2), nodes.address(2));
+    let founded = nodes.engine(1).admin().bootstrap_within(PATIENCE);
+    nodes.engine(1).admin().suggest_address(NodeId(3), ports::address());
+    nodes.engine(1).admin().suggest_address(NodeId(2), nodes.address(2));
     nodes.open(3);
     assert_eq!(founded.wait(), Ok(()));
     let status = |node| nodes.engine(node).status().wait().expect("it runs");
@@ -65,7 +66,7 @@ fn slow_another_founding_is_neither_the_past_nor_the_successor_of_a_recovery() {
 
     let mut request = RecoverRequest::new(nodes.config(3));
     request.confirmed = true;
-    let run = |request: &RecoverRequest| recover(request.clone(), SECRET);
+    let run = |request: &RecoverRequest| recover_secured(request.clone(), access());
     assert!(matches!(run(&request), Err(RecoverError::OtherFounding { .. })));
     (request.accept_loss, request.roots) = (true, vec![copy]);
     assert!(matches!(run(&request), Err(RecoverError::OtherFounding { .. })));

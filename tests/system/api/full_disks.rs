@@ -3,9 +3,10 @@
 use std::fs;
 
 use futures_util::FutureExt;
-use ringway::engine::{LogPosition, ProblemKind, TrashRules, block_on};
+use ringway::admin::trash::TrashRules;
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
-use ringway::{Batch, ChangeError, LogError, LogOptions, Shard};
+use ringway::{Batch, ChangeError, LogError, LogOptions, LogPosition, Shard, block_on};
 
 use crate::disk::Disk;
 use support::binary::content;

@@ -10,9 +10,9 @@ use std::sync::mpsc::{Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use ringway::engine::{Change, Durability, LocateError, NewSegment, OwnData, SegmentChunks, Shard};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::repair::{OwnData, SegmentChunks};
 use ringway::testing::TestCluster;
+use ringway::{Change, Durability, LocateError, NewSegment, NodeId, Shard, ShardId};
 
 use crate::nodes::{fetched, patient, register, seal};
 use support::binary::flip_bit;
@@ -45,7 +45,7 @@ fn slow_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
     for (path, content) in &files {
         seal(&shards[0], path, content);
         let all = patient(Durability::Landed(3));
-        shards[0].apply([Change::register(path)], all).wait().expect("committed");
+        shards[0].batch([Change::register(path)], all).wait().expect("committed");
     }
     let before = shards.each_ref().map(inodes);
     let [small, one, odd, large] = [0, 1, 2, 3].map(|file: usize| files[file].0.as_str());
@@ -60,7 +60,7 @@ fn slow_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
         shards.iter().zip([(1, vec![odd]), (2, vec![small, large]), (3, vec![one, large])])
     {
         let had = fetched(&nodes, node);
-        let report = shard.scrub(PATIENCE).wait().expect("it runs");
+        let report = shard.admin().scrub(PATIENCE).wait().expect("it runs");
         assert_eq!((report.segments, report.unread), (files.len() as u64, 0));
         let mut found: Vec<_> =
             report.damaged.iter().map(|found| (found.path.as_str(), found.chunks, found.repaired)).collect();
@@ -101,13 +101,13 @@ fn a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() 
     assert!(found == whole);
 
     flip_bit(&replica.directory().join("a"), 5 + CHUNK as u64);
-    let mut checked = replica.open_checked("a", PATIENCE).wait().expect("it opens");
+    let mut checked = replica.get("a").wait().expect("listed").open_checked().wait().expect("it opens");
     let error = checked.read_to_end(&mut Vec::new()).expect_err("a bit is flipped");
     assert_eq!(error.to_string(), "a: chunk 1 is damaged: its digest differs");
     until("the node has repaired it", || {
         fs::read(replica.directory().join("a")).is_ok_and(|now| now == whole)
     });
-    let mut checked = replica.open_checked("a", PATIENCE).wait().expect("it opens");
+    let mut checked = replica.get("a").wait().expect("listed").open_checked().wait().expect("it opens");
     found.clear();
     checked.read_to_end(&mut found).expect("sound");
     assert!(found == whole);
@@ -236,7 +236,7 @@ fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
             Change::register(path)
         };
         let changes: Vec<Change> = own.map(seal).collect();
-        let done = shard.apply(changes, patient(Durability::Landed(3))).wait().expect("committed");
+        let done = shard.batch(changes, patient(Durability::Landed(3))).wait().expect("committed");
         assert!(done.reached, "{done:?}");
     }
     let (damage, bytes) = flip_thousand(&shards, &files);
@@ -254,7 +254,7 @@ fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
             }
             written
         });
-        let scrubs = shards.each_ref().map(|shard| shard.scrub(PATIENCE * 4));
+        let scrubs = shards.each_ref().map(|shard| shard.admin().scrub(PATIENCE * 4));
         for (scrub, expected) in scrubs.into_iter().zip(&damage) {
             let report = scrub.wait().expect("it runs");
             assert!(report.segments >= files.len() as u64 && report.unread == 0, "{} unread", report.unread);
@@ -292,11 +292,11 @@ fn slow_nodes_with_different_damage_repair_each_other() {
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let whole = content(11, 3 * CHUNK);
     seal(&shards[0], "a", &whole);
-    shards[0].apply([Change::register("a")], patient(Durability::Landed(3))).wait().expect("committed");
+    shards[0].batch([Change::register("a")], patient(Durability::Landed(3))).wait().expect("committed");
     for (chunk, shard) in shards.iter().enumerate() {
         flip_bit(&shard.directory().join("a"), (chunk * CHUNK) as u64);
     }
-    let scrubs = shards.each_ref().map(|shard| shard.scrub(PATIENCE));
+    let scrubs = shards.each_ref().map(|shard| shard.admin().scrub(PATIENCE));
     for (scrub, shard) in scrubs.into_iter().zip(&shards) {
         let report = scrub.wait().expect("it runs");
         assert!(report.damaged.iter().all(|found| found.repaired && found.chunks == 1), "{report:?}");
@@ -333,6 +333,6 @@ fn engines_exchange_summaries_of_their_own_data_and_the_manifests_agree() {
     let told = |node: u64| (ShardId(0), NodeId(node), format!("engine {node}").into_bytes());
     assert_eq!(found, [told(1), told(2)].into());
     for node in 1..=2 {
-        assert_eq!(nodes.shard(node).health().wait().expect("it runs").parted, [0; 0]);
+        assert_eq!(nodes.shard(node).admin().health().wait().expect("it runs").parted, [0; 0]);
     }
 }

@@ -3,10 +3,9 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ringway::config::{ConfigError, NodeConfig, TransferConfig};
-use ringway::engine::{Durability, LocateError, SegmentRef};
-use ringway::ids::Nanos;
+use ringway::admin::config::{ConfigError, NodeConfig, TransferConfig};
 use ringway::testing::TestCluster;
+use ringway::{Durability, LocateError, Nanos, SegmentRef};
 
 use crate::nodes::{patient, register};
 use support::wait::{PATIENCE, until};
@@ -38,7 +37,7 @@ fn a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned
     let replica = nodes.shard(2);
     let leaving = |nodes: &TestCluster| nodes.engine(2).status().wait().expect("it runs").shards[0].leaving;
     let (first, second) =
-        (pollster::block_on(replica.pin_segment(at("pinned"))), replica.pin_segment(at("pinned")));
+        (pollster::block_on(replica.pin_file(at("pinned"))), replica.pin_file(at("pinned")));
     let (first, second) = (first.expect("it stands here"), pollster::block_on(second).expect("twice"));
     assert_eq!((first.bytes, fs::read(&first.file).expect("by its name")), (6, b"pinned".to_vec()));
     let free = replica.directory().join("free");
@@ -49,7 +48,7 @@ fn a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned
     }
     until("both are deleted there", || replica.segments(None, 1).wait().expect("a page").segments.is_empty());
     until("both are leaving", || leaving(&nodes) == 2 || asked.elapsed() >= GRACE);
-    assert!(matches!(pollster::block_on(replica.pin_segment(at("free"))), Err(LocateError::NotFound)));
+    assert!(matches!(pollster::block_on(replica.pin_file(at("free"))), Err(LocateError::NotFound)));
     until("the free one goes", || !free.exists());
     assert!(asked.elapsed() >= GRACE, "after {:?}", asked.elapsed());
     drop(first);
@@ -63,7 +62,7 @@ fn a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned
     // A restart drops all pins and completes pending deletions.
     let done = register(&nodes.shard(1), "late", b"late");
     assert!(replica.wait_installed(done.index, PATIENCE).wait().is_ok());
-    let held = pollster::block_on(replica.pin_segment(at("late"))).expect("it stands here");
+    let held = pollster::block_on(replica.pin_file(at("late"))).expect("it stands here");
     assert!(nodes.shard(1).delete("late", "compacted", patient(Durability::Committed)).wait().is_ok());
     until("node 2 has applied it", || leaving(&nodes) == 1);
     nodes.stop(2);
@@ -98,7 +97,7 @@ fn an_origin_removes_its_file_if_it_is_told_to_and_only_the_one_that_was_registe
     let mut nodes = TestCluster::unfounded(2, 1);
     nodes.open_as(1, |builder| builder.remove_deleted_files(true));
     nodes.open(2);
-    assert_eq!(nodes.engine(1).bootstrap_within(PATIENCE).wait(), Ok(()));
+    assert_eq!(nodes.engine(1).admin().bootstrap_within(PATIENCE).wait(), Ok(()));
     for path in ["old", "other"] {
         let done = register(&nodes.shard(1), path, path.as_bytes());
         assert!(nodes.shard(2).wait_installed(done.index, PATIENCE).wait().is_ok());

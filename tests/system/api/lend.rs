@@ -2,9 +2,10 @@
 
 use std::os::unix::fs::FileExt;
 
-use ringway::config::CoreConfig;
-use ringway::engine::{Durability, NewSegment, SegmentRef, block_on};
+use ringway::admin::config::CoreConfig;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
+use ringway::{Durability, NewSegment, block_on};
 
 use crate::nodes::{patient, seal};
 use support::wait::until;
@@ -30,7 +31,7 @@ fn slow_free_cores_of_a_node_fetch_parts_of_a_large_segment_and_a_restart_trusts
     };
     open(&mut nodes, 1);
     open(&mut nodes, 2);
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let (shard, content) = (nodes.shard(1), content());
     seal(&shard, "large", &content);
     let done = shard.register(NewSegment::at("large"), patient(Durability::Landed(2))).wait();
@@ -46,8 +47,7 @@ fn slow_free_cores_of_a_node_fetch_parts_of_a_large_segment_and_a_restart_trusts
     // The shard runs on core 1. Core 2 has no shard, so it connects only to help.
     let helps = |core| status.connections.iter().any(|one| one.core == core && one.class == "bulk");
     assert!(helps(2) || helps(0), "{:?}", status.connections);
-    let found =
-        block_on(nodes.shard(2).open_segment(SegmentRef::Path("large".to_owned()))).expect("it stands");
+    let found = block_on(nodes.shard(2).open_file("large")).expect("it stands");
     let mut bytes = vec![0; BYTES];
     found.file.read_exact_at(&mut bytes, 0).expect("read");
     assert_eq!(found.file.metadata().expect("facts").len(), BYTES as u64);

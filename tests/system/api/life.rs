@@ -4,14 +4,17 @@ use std::fs;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use ringway::config::{ConfigError, CoreConfig, NodeConfig, TransferConfig};
-use ringway::engine::{
-    BootstrapError, ChangeError, ChangeOptions, Durability, Engine, EventsError, LocateError, NewSegment,
-    NoAnswer, OpenError, SegmentRef, TransferLeaderError, WaitError, block_on,
-};
-use ringway::ids::{ClusterId, GroupId, LogIndex, NodeId, ShardId};
+use ringway::admin::config::{ConfigError, CoreConfig, NodeConfig, TransferConfig};
+use ringway::admin::members::{BootstrapError, TransferLeaderError};
+use ringway::internal::{BOOTSTRAP_TIMEOUT, WaitError};
+use ringway::status::GroupId;
 use ringway::testing::TestCluster;
+use ringway::{
+    ChangeError, ChangeOptions, ClusterId, Durability, Engine, EventsError, LocateError, LogIndex,
+    NewSegment, NoAnswer, NodeId, OpenError, ShardId, block_on,
+};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{CLUSTER, SECRET, patient, register};
 use support::wait::{NEVER, PATIENCE, until};
 
@@ -31,12 +34,15 @@ fn slow_a_node_that_is_opened_again_has_everything_and_fetches_nothing() {
     for node in 1..=3 {
         let shard = nodes.shard(node);
         shard.wait_installed(done.index, PATIENCE).wait().expect("it is still there");
-        let segment = block_on(shard.open_segment(SegmentRef::Id(done.segments[0]))).expect("here");
+        let segment = block_on(shard.open_file(done.segments[0])).expect("here");
         assert_eq!(segment.bytes, 7);
         let status = nodes.engine(node).status().wait().expect("it runs");
         assert_eq!((status.node, status.shards[0].bytes_fetched), (node as u64, 0));
     }
-    assert_eq!(nodes.engine(2).bootstrap().wait(), Err(BootstrapError::AlreadyFounded));
+    assert_eq!(
+        nodes.engine(2).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(),
+        Err(BootstrapError::AlreadyFounded)
+    );
     register(&nodes.shard(3), "b", b"more");
 }
 
@@ -48,8 +54,8 @@ fn a_node_reports_its_address_its_members_and_its_state() {
         Engine::builder().cluster(CLUSTER).node(NodeId(5), any).root(dir.path()).shards(2).secret(SECRET);
     let engine = engine.open().expect("it opens");
     assert_ne!(engine.address().port(), 0, "the system has chosen one");
-    engine.bootstrap().wait().expect("founded");
-    let members = engine.members().wait().expect("it runs");
+    engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
+    let members = engine.admin().members().wait().expect("it runs");
     assert_eq!((members.len(), members[0].node), (1, 5));
     assert_eq!(members[0].address, engine.address().to_string());
     until("it is ready", || engine.status().wait().expect("it runs").ready);
@@ -80,7 +86,7 @@ fn segments_may_be_stored_outside_the_root_and_a_node_may_have_several_cores() {
     let cores = CoreConfig { count: 2, ..CoreConfig::default() };
     let directory = elsewhere.path().join("data");
     let engine = nodes.builder(1).cores(cores).segments(ShardId(1), &directory).open().expect("it opens");
-    engine.bootstrap().wait().expect("founded");
+    engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     for shard in engine.shards() {
         let done = register(&shard, "a", b"x");
         shard.wait_installed(done.index, PATIENCE).wait().expect("here");
@@ -97,16 +103,16 @@ fn after_the_end_every_call_says_that_the_node_has_stopped_and_no_reply_is_left_
     let done = register(&shard, "a", b"x");
     shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     let now = shard.events_now().wait().expect("it runs");
-    let events = shard.events(now);
+    let events = shard.next_events(now);
     let installed = shard.wait_installed(LogIndex(1_000_000), NEVER);
     engine.clone().shut_down();
     assert_eq!(events.wait(), Err(EventsError::Stopped));
     assert_eq!(installed.wait(), Err(WaitError::Stopped));
 
     assert_eq!(engine.status().wait(), Err(NoAnswer::Stopped));
-    assert_eq!(engine.members().wait(), Err(NoAnswer::Stopped));
-    assert_eq!(engine.bootstrap().wait(), Err(BootstrapError::Stopped));
-    let leader = engine.transfer_leader(GroupId(1), NodeId(1)).wait();
+    assert_eq!(engine.admin().members().wait(), Err(NoAnswer::Stopped));
+    assert_eq!(engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(), Err(BootstrapError::Stopped));
+    let leader = engine.admin().transfer_leader(GroupId(1), NodeId(1)).wait();
     assert_eq!(leader, Err(TransferLeaderError::Stopped));
     assert_eq!(
         shard.register(NewSegment::at("a"), ChangeOptions::default()).wait(),
@@ -116,8 +122,8 @@ fn after_the_end_every_call_says_that_the_node_has_stopped_and_no_reply_is_left_
     assert_eq!(shard.wait_installed(LogIndex(1), PATIENCE).wait(), Err(WaitError::Stopped));
     assert_eq!(shard.segments(None, 1).wait(), Err(NoAnswer::Stopped));
     assert_eq!(shard.events_now().wait(), Err(NoAnswer::Stopped));
-    assert_eq!(shard.events(now).wait(), Err(EventsError::Stopped));
-    let opened = block_on(shard.open_segment(SegmentRef::Path("a".to_owned())));
+    assert_eq!(shard.next_events(now).wait(), Err(EventsError::Stopped));
+    let opened = block_on(shard.open_file("a"));
     assert_eq!(opened.expect_err("stopped"), LocateError::Stopped);
     engine.shut_down();
 }
@@ -156,7 +162,7 @@ fn leadership_goes_to_the_named_voter_and_invalid_transfers_are_refused() {
     let (next, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let to = |node: usize| NodeId(node as u64);
     let hand = |nodes: &TestCluster, from: usize, group, node| {
-        nodes.engine(from).transfer_leader(GroupId(group), node).wait()
+        nodes.engine(from).admin().transfer_leader(GroupId(group), node).wait()
     };
     assert_eq!(hand(&nodes, leader, 99, to(next)), Err(TransferLeaderError::NoSuchGroup));
     assert_eq!(hand(&nodes, leader, 1, NodeId(9)), Err(TransferLeaderError::NotAVoter { node: NodeId(9) }));
@@ -178,7 +184,7 @@ fn leadership_goes_to_the_named_voter_and_invalid_transfers_are_refused() {
 fn an_invalid_configuration_is_refused_before_anything_is_touched() {
     let nodes = TestCluster::unfounded(1, 1);
     let good = || nodes.builder(1);
-    let config = |builder: ringway::engine::Builder| match builder.open() {
+    let config = |builder: ringway::Builder| match builder.open() {
         Err(OpenError::Config(error)) => error,
         other => panic!("{other:?}"),
     };
@@ -211,7 +217,7 @@ fn a_root_is_opened_by_its_own_node_alone() {
     let twice = nodes.builder(1).open();
     assert!(matches!(twice, Err(OpenError::Files { .. } | OpenError::Root { .. })), "{twice:?}");
     nodes.stop(1);
-    let root = |builder: ringway::engine::Builder| match builder.open() {
+    let root = |builder: ringway::Builder| match builder.open() {
         Err(OpenError::Root { why, .. }) => why,
         other => panic!("{other:?}"),
     };

@@ -4,13 +4,11 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::time::Duration;
 
+use ringway::admin::directory::{CommitError, DirectoryAdapter, SealRule};
+use ringway::admin::members::MemberError;
 use ringway::admin::repair::VersionVector;
-use ringway::engine::{
-    Change, ChangeError, ChangeOptions, CommitError, DirectoryAdapter, MemberError, NewSegment, SealRule,
-    block_on,
-};
-use ringway::ids::NodeId;
 use ringway::testing::TestCluster;
+use ringway::{Change, ChangeError, ChangeOptions, NewSegment, NodeId, block_on};
 
 use crate::nodes::{Appender, FETCHED_BYTES, fetched, is_registered, paths, seal};
 use support::wait::{PATIENCE, until, until_some};

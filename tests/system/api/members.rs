@@ -2,9 +2,10 @@
 
 use std::thread;
 
-use ringway::engine::{Durability, Engine, MemberError, MemberRole, MemberStatus, NewSegment, Shard};
-use ringway::ids::{GroupId, NodeId};
+use ringway::admin::members::{MemberError, MemberRole};
+use ringway::status::{GroupId, MemberStatus};
 use ringway::testing::TestCluster;
+use ringway::{Durability, Engine, NewSegment, NodeId, Shard};
 
 use crate::nodes::{patient, register, seal};
 use support::background::Background;
@@ -12,7 +13,7 @@ use support::wait::{PATIENCE, until};
 
 /// Returns a member as a node sees it.
 pub fn member(engine: &Engine, node: u64) -> Option<MemberStatus> {
-    engine.members().wait().expect("it runs").into_iter().find(|member| member.node == node)
+    engine.admin().members().wait().expect("it runs").into_iter().find(|member| member.node == node)
 }
 
 /// Whether a node sees a member vote in every group.
@@ -28,7 +29,7 @@ pub fn holds(shard: &Shard, count: usize) -> bool {
 }
 
 pub fn add(nodes: &TestCluster, by: usize, node: usize, role: MemberRole) -> Result<(), MemberError> {
-    nodes.engine(by).add_member(NodeId(node as u64), nodes.address(node), role, PATIENCE).wait()
+    nodes.engine(by).admin().add_member(NodeId(node as u64), nodes.address(node), role, PATIENCE).wait()
 }
 
 /// Thread that registers files until it is stopped. Every registration has to be committed. It returns their number.
@@ -76,7 +77,7 @@ fn slow_a_leader_that_is_removed_hands_over_and_may_come_again() {
     let other = leader % 4 + 1;
     register(&nodes.shard(leader), "before", b"before");
     let writer = keep_registering(nodes.shard(other));
-    let gone = nodes.engine(leader).remove_member(NodeId(leader as u64), PATIENCE).wait();
+    let gone = nodes.engine(leader).admin().remove_member(NodeId(leader as u64), PATIENCE).wait();
     assert_eq!(gone, Ok(()), "asked of itself");
     until("it is no member", || member(nodes.engine(other), leader as u64).is_none());
     until("it hears of it", || {
@@ -86,7 +87,7 @@ fn slow_a_leader_that_is_removed_hands_over_and_may_come_again() {
     assert_ne!(nodes.leader(), leader, "a member leads");
     register(&nodes.shard(other), "without", b"without");
     assert_eq!(
-        nodes.engine(other).remove_member(NodeId(leader as u64), PATIENCE).wait(),
+        nodes.engine(other).admin().remove_member(NodeId(leader as u64), PATIENCE).wait(),
         Ok(()),
         "once more"
     );
@@ -117,7 +118,7 @@ fn slow_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
     thread::sleep(std::time::Duration::from_millis(2500));
     assert!(seats(false));
     assert_eq!(member(nodes.engine(2), 2).map(|member| member.role), Some("non_voter".to_owned()));
-    let role = |role| nodes.engine(2).set_member_role(NodeId(2), role, PATIENCE).wait();
+    let role = |role| nodes.engine(2).admin().set_member_role(NodeId(2), role, PATIENCE).wait();
     assert_eq!(role(MemberRole::Voter), Ok(()));
     until("it votes", || seats(true));
     assert_eq!(role(MemberRole::NonVoter), Ok(()));
@@ -145,9 +146,11 @@ fn slow_an_impossible_member_change_is_refused_with_its_reason() {
     let elsewhere = one.add_member(NodeId(1), nodes.address(2), MemberRole::Voter, PATIENCE).wait();
     assert_eq!(elsewhere, Err(MemberError::OtherAddress { node: NodeId(1), address }));
     nodes.open(2);
-    let taken = nodes.engine(1).add_member(NodeId(2), nodes.address(1), MemberRole::Voter, short).wait();
+    let taken =
+        nodes.engine(1).admin().add_member(NodeId(2), nodes.address(1), MemberRole::Voter, short).wait();
     assert!(matches!(taken, Err(MemberError::Unreachable { .. } | MemberError::Refused { .. })), "{taken:?}");
-    let alone = nodes.engine(2).add_member(NodeId(3), nodes.address(3), MemberRole::Voter, short).wait();
+    let alone =
+        nodes.engine(2).admin().add_member(NodeId(3), nodes.address(3), MemberRole::Voter, short).wait();
     assert_eq!(alone, Err(MemberError::NotFounded));
 }
 
@@ -170,7 +173,7 @@ fn a_node_that_was_away_when_the_leader_joined_learns_of_it_from_the_others() {
             };
             for node in [1, 2] {
                 if leads(nodes.engine(node)) {
-                    let _tried_again = nodes.engine(node).transfer_leader(group, NodeId(4)).wait();
+                    let _tried_again = nodes.engine(node).admin().transfer_leader(group, NodeId(4)).wait();
                 }
             }
             leads(nodes.engine(4))

@@ -3,14 +3,13 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use ringway::engine::{
-    ChangeOptions, DirectoryAdapter, Durability, RecoverRequest, SealRule, TrashRules, TrashSelection,
-    TrashSource, block_on, recover,
-};
+use ringway::admin::directory::{DirectoryAdapter, SealRule};
+use ringway::admin::offline::{RecoverRequest, recover_secured};
+use ringway::admin::trash::{TrashRules, TrashSelection, TrashSource};
 use ringway::testing::TestCluster;
-use ringway::{Batch, Shard};
+use ringway::{Batch, ChangeOptions, Durability, Shard, block_on};
 
-use crate::nodes::{FETCHED_BYTES, SECRET};
+use crate::nodes::{FETCHED_BYTES, access};
 use support::wait::{PATIENCE, until};
 
 const LARGE: &[u8] = &[7; FETCHED_BYTES];
@@ -66,7 +65,7 @@ fn a_recovery_keeps_content_that_is_only_in_the_log_or_under_its_old_name() {
     cluster.stop(1);
     fs::remove_file(directory.join("blocked")).expect("removed");
     request.confirmed = true;
-    assert_eq!(recover(request, SECRET).expect("recovered").groups[1].missing, []);
+    assert_eq!(recover_secured(request, access()).expect("recovered").groups[1].missing, []);
     cluster.open(1);
     let has = |path, bytes: &[u8]| fs::read(directory.join(path)).is_ok_and(|found| found == bytes);
     until("both land", || has("blocked/large", LARGE) && has("blocked/small", b"small"));
@@ -89,7 +88,7 @@ fn slow_a_node_that_joins_a_recovery_gives_the_dropped_objects_their_files() {
     let confirm = |cluster: &TestCluster, node| {
         let mut request = RecoverRequest::new(cluster.config(node));
         request.confirmed = true;
-        recover(request, SECRET).expect("recovered");
+        recover_secured(request, access()).expect("recovered");
     };
     confirm(&cluster, 1);
     cluster.open(1);

@@ -6,14 +6,12 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ringway::config::Rates;
-use ringway::engine::{
-    ChangeError, Committed, Condition, Durability, LeaseKind, LeaseMode, LeaseRule, LocateError, Reply, Shard,
-};
+use ringway::admin::config::Rates;
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::internal::PutStream;
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
-use ringway::{Batch, NewFile};
+use ringway::{Batch, ChangeError, Committed, Condition, Durability, LocateError, NewFile, Reply, Shard};
 
 use crate::nodes::{Appender, FETCHED_BYTES, seal};
 use support::wait::{PATIENCE, until, until_some, with_enough_time};
@@ -105,7 +103,7 @@ fn slow_random_batches_at_changing_nodes_give_what_a_map_gives() {
     }
     assert!((5..30).contains(&refused), "{refused}");
     for shard in (1..=3).map(|node| cluster.shard(node)) {
-        shard.sync(PATIENCE).wait().expect("all files land");
+        shard.admin().sync(PATIENCE).wait().expect("all files land");
         assert!(
             model.iter().all(|(path, bytes)| fs::read(shard.directory().join(path)).expect(path) == *bytes)
         );
@@ -201,7 +199,7 @@ fn a_refused_batch_names_its_cause_and_leaves_no_file() {
 
     let rule = LeaseRule { mode: LeaseMode::Automatic, silence_millis: 30_000, ..LeaseRule::default() };
     until("the lease is on", || {
-        cluster.engine(1).set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok()
+        cluster.engine(1).admin().set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok()
     });
     let writer =
         until_some("a node has the lease", || (1..=2).find(|node| cluster.shard(*node).writer().is_some()));

@@ -3,9 +3,9 @@
 use std::fs;
 use std::io::Read;
 
-use ringway::engine::{Durability, LocateError, NewSegment, Segment, SegmentRef, WaitError, block_on};
-use ringway::ids::{LogIndex, SegmentId};
+use ringway::internal::WaitError;
 use ringway::testing::TestCluster;
+use ringway::{Durability, LocateError, LogIndex, NewSegment, Segment, SegmentId, SegmentRef, block_on};
 
 use crate::nodes::{patient, register, seal, seal_in};
 use support::wait::{PATIENCE, until};
@@ -29,7 +29,7 @@ fn a_segment_opens_by_path_and_by_id_on_every_node() {
         let shard = nodes.shard(node);
         shard.wait_installed(done.index, PATIENCE).wait().expect("it lands");
         for which in [at("deep/er/a"), SegmentRef::Id(done.segments[0])] {
-            let segment = block_on(shard.open_segment(which)).expect("it is here");
+            let segment = block_on(shard.open_file(which)).expect("it is here");
             assert_eq!((segment.id, segment.path.as_str()), (done.segments[0], "deep/er/a"));
             assert_eq!(content(segment), "hello");
         }
@@ -42,21 +42,21 @@ fn an_open_segment_outlives_its_update_and_its_delete() {
     let (origin, replica) = (nodes.shard(1), nodes.shard(3));
     let first = register(&origin, "a", b"first");
     replica.wait_installed(first.index, PATIENCE).wait().expect("it lands");
-    let reader = block_on(replica.open_segment(at("a"))).expect("it is here");
+    let reader = block_on(replica.open_file(at("a"))).expect("it is here");
     seal(&origin, "a", b"second");
     let second =
         origin.update(NewSegment::at("a"), patient(Durability::Landed(3))).wait().expect("committed");
     assert!(second.reached);
-    let newer = block_on(replica.open_segment(at("a"))).expect("it is here");
+    let newer = block_on(replica.open_file(at("a"))).expect("it is here");
     assert_eq!(newer.id, second.segments[0]);
     origin.delete("a", "done", patient(Durability::Committed)).wait().expect("committed");
     until("the replica removes its copy", || !replica.directory().join("a").exists());
     assert_eq!((content(reader), content(newer)), ("first".to_owned(), "second".to_owned()));
-    assert_eq!(block_on(replica.open_segment(at("a"))).expect_err("deleted"), LocateError::NotFound);
+    assert_eq!(block_on(replica.open_file(at("a"))).expect_err("deleted"), LocateError::NotFound);
     let old = SegmentRef::Id(first.segments[0]);
-    assert_eq!(block_on(replica.open_segment(old)).expect_err("superseded"), LocateError::NotFound);
+    assert_eq!(block_on(replica.open_file(old)).expect_err("superseded"), LocateError::NotFound);
     let never = SegmentRef::Id(SegmentId { index: LogIndex(9999), ordinal: 3 });
-    assert_eq!(block_on(replica.open_segment(never)).expect_err("there was none"), LocateError::NotFound);
+    assert_eq!(block_on(replica.open_file(never)).expect_err("there was none"), LocateError::NotFound);
 }
 
 /// An engine writes new content under a name before it registers the update. It also deletes files that the manifest
@@ -72,7 +72,7 @@ fn the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
     seal(&shard, "replaced", b"not yet registered");
     fs::remove_file(shard.directory().join("deleted")).expect("it is the engine's own");
     for path in ["replaced", "deleted"] {
-        assert_eq!(content(block_on(shard.open_segment(at(path))).expect("pinned")), "registered");
+        assert_eq!(content(block_on(shard.open_file(at(path))).expect("pinned")), "registered");
     }
 }
 
@@ -119,7 +119,7 @@ fn a_segment_that_has_not_landed_says_when_to_ask_again() {
     let done = register(&nodes.shard(1), "a", b"content");
     let applied = || replica.segments(None, 1).wait().expect("a page").segments.len() == 1;
     until("the entry reaches the replica", applied);
-    let error = block_on(replica.open_segment(at("a"))).expect_err("not here");
+    let error = block_on(replica.open_file(at("a"))).expect_err("not here");
     assert!(matches!(error, LocateError::NotHere { retry_after_millis: 1.. }), "{error:?}");
     let short = std::time::Duration::from_millis(50);
     let late = replica.wait_installed(done.index, short).wait().expect_err("not here");

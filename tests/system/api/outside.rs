@@ -8,16 +8,17 @@ use std::sync::atomic::AtomicBool;
 use std::sync::mpsc;
 use std::thread;
 
-use ringway::engine::{
-    Damage, Damaged, PullError, PullOptions, RejoinError, RootError, ServeError, ServeOptions, Verified,
-    pull, rejoin, serve, verify_segments,
+use ringway::admin::access::Access;
+use ringway::admin::copy::{
+    PullError, PullOptions, PullRequest, ServeError, ServeOptions, pull_secured, serve_renewing,
 };
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::offline::{Damage, Damaged, RejoinError, RootError, Verified, rejoin, verify_segments};
 use ringway::testing::TestCluster;
+use ringway::{NodeId, ShardId};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{ReadWriteFlags, preadv2};
 
-use crate::nodes::{SECRET, register};
+use crate::nodes::{SECRET, access, register};
 use support::ports;
 use support::wait::{PATIENCE, SetOnDrop, until};
 
@@ -27,15 +28,22 @@ fn local() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").expect("loopback")
 }
 
-fn served(dir: &Path, listen: SocketAddr, secret: &str) -> ServeError {
+fn served(dir: &Path, listen: SocketAddr) -> ServeError {
     let options = ServeOptions { dir: dir.to_owned(), listen, cache: Some(dir.with_extension("cache")) };
-    serve(&options, secret, &AtomicBool::new(false), &|_| (), |_| ()).expect_err("it is refused")
+    serve_renewing(&options, access(), mpsc::channel().1, &AtomicBool::new(false), &|_| (), |_| ())
+        .expect_err("it is refused")
 }
 
 fn pulled(address: SocketAddr, dest: &Path, secret: &str, is_stopped: bool) -> PullError {
     let options =
         PullOptions { address, dest: dest.to_owned(), delete: false, wait_for_space: false, cores: None };
-    pull(options, secret, &AtomicBool::new(is_stopped), |_| ()).expect_err("it does not go well")
+    pull_secured(
+        PullRequest::new(options),
+        Access::new(secret, None).expect("a valid secret"),
+        &AtomicBool::new(is_stopped),
+        |_| (),
+    )
+    .expect_err("it does not go well")
 }
 
 #[test]
@@ -43,11 +51,9 @@ fn each_failure_to_serve_has_its_own_error_variant() {
     let dir = tempfile::tempdir().expect("a directory");
     let taken = local();
     let address = taken.local_addr().expect("bound");
-    let error = served(dir.path(), address, "short");
-    assert!(matches!(error, ServeError::Secret { .. }) && !error.to_string().contains("short"), "{error:?}");
-    let error = served(&dir.path().join("none"), address, SECRET);
+    let error = served(&dir.path().join("none"), address);
     assert!(matches!(&error, ServeError::Directory { why } if why.contains("none")), "{error:?}");
-    let error = served(dir.path(), address, SECRET);
+    let error = served(dir.path(), address);
     assert!(matches!(&error, ServeError::Listen { address: told, .. } if *told == address), "{error:?}");
 }
 
@@ -63,14 +69,12 @@ fn each_failure_of_a_pull_has_its_own_error_variant() {
     thread::scope(|scope| {
         // Stops the server even after a panic. Otherwise the scope would wait for it forever.
         let stopping = SetOnDrop(&stop);
-        let server =
-            scope.spawn(|| serve(&options, SECRET, &stop, &|_| (), move |at| tell.send(at).expect("heard")));
+        let server = scope.spawn(|| {
+            serve_renewing(&options, access(), mpsc::channel().1, &stop, &|_| (), move |at| {
+                tell.send(at).expect("heard")
+            })
+        });
         let address = told.recv_timeout(PATIENCE).expect("it listens");
-        let error = pulled(address, &dest, "short", false);
-        assert!(
-            matches!(error, PullError::Secret { .. }) && !error.to_string().contains("short"),
-            "{error:?}"
-        );
         let error = pulled(address, &dest, OTHER_SECRET, false);
         assert!(matches!(error, PullError::Refused { .. }), "{error:?}");
         let error = pulled(address, &source.join("file"), SECRET, false);
@@ -144,7 +148,7 @@ fn a_missing_or_truncated_inventory_is_reported_as_damage_with_the_unlisted_file
 fn a_root_that_cannot_rejoin_is_told_why_and_nothing_is_set_aside() {
     let mut nodes = TestCluster::new(1);
     let config = nodes.engine(1).config().clone();
-    let refused = |config: &ringway::config::NodeConfig, groups: &[u32]| {
+    let refused = |config: &ringway::admin::config::NodeConfig, groups: &[u32]| {
         let groups = groups.iter().map(|shard| ShardId(*shard).group()).collect();
         rejoin(config.clone(), groups).expect_err("it is refused")
     };

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use ringway::config::{ConfigError, Rates, WorkShares};
-use ringway::engine::{NodeStatus, RateStatus, RatesError};
-use ringway::ids::LogIndex;
+use ringway::LogIndex;
+use ringway::admin::config::{ConfigError, Rates, RatesError, WorkShares};
+use ringway::status::{NodeStatus, RateStatus};
 use ringway::testing::TestCluster;
 
 use crate::nodes::register;
@@ -44,7 +44,7 @@ fn slow_live_transfers_and_catch_up_each_stay_within_the_limit() {
     let before = register(&nodes.shard(1), "before", &[1; 100_000]);
     stands(&nodes, 3, before.index);
     assert_eq!(received(&nodes, 3), [0; 3], "without a limit nothing is counted");
-    assert_eq!(nodes.engine(3).set_rates(limits).wait(), Ok(()));
+    assert_eq!(nodes.engine(3).admin().set_rates(limits).wait(), Ok(()));
     let begun = Instant::now();
     let live = register(&nodes.shard(1), "live", &vec![7; 6 * MIB as usize]);
     stands(&nodes, 3, live.index);
@@ -81,11 +81,11 @@ fn serving_obeys_the_limit_of_the_shard_and_invalid_limits_are_refused() {
     let nodes = TestCluster::new(2);
     until("both are ready", || (1..=2).all(|node| status(&nodes, node).ready));
     let bad = Rates { shares: WorkShares { live: 90, catch_up: 11, scrub: 0 }, ..Rates::default() };
-    let refused = nodes.engine(1).set_rates(bad).wait();
+    let refused = nodes.engine(1).admin().set_rates(bad).wait();
     assert_eq!(refused, Err(RatesError::Config(ConfigError::SharesTooLarge { sum: 101 })));
     assert_eq!(status(&nodes, 1).rates.len(), 2, "the node's two");
     let limits = Rates { shard_serve: Some(RATE), ..Rates::default() };
-    assert_eq!(nodes.engine(1).set_rates(limits).wait(), Ok(()));
+    assert_eq!(nodes.engine(1).admin().set_rates(limits).wait(), Ok(()));
     let begun = Instant::now();
     let live = register(&nodes.shard(1), "live", &vec![7; 6 * MIB as usize]);
     stands(&nodes, 2, live.index);
@@ -95,6 +95,6 @@ fn serving_obeys_the_limit_of_the_shard_and_invalid_limits_are_refused() {
     let of_shard = &found[2];
     assert_eq!((of_shard.shard, of_shard.direction.as_str()), (Some(0), "serve"));
     assert_eq!(of_shard.works[0].bytes, 6 * MIB, "{of_shard:?}");
-    assert_eq!(nodes.engine(1).set_rates(Rates::default()).wait(), Ok(()));
+    assert_eq!(nodes.engine(1).admin().set_rates(Rates::default()).wait(), Ok(()));
     assert_eq!(status(&nodes, 1).rates.len(), 2);
 }

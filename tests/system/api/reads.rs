@@ -5,13 +5,14 @@ use std::io::Read;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::StreamExt;
-use ringway::config::{Rates, TransferConfig};
-use ringway::engine::{Change, Durability, LocateError, NewSegment, SegmentFilter, Shard, block_on};
-use ringway::ids::Nanos;
+use ringway::admin::config::{Rates, TransferConfig};
 use ringway::internal::UploadRecord;
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
-use ringway::{Batch, Listing, Object};
+use ringway::{
+    Batch, Change, Durability, Listing, LocateError, Nanos, NewSegment, Object, SegmentFilter, Shard,
+    block_on,
+};
 
 use crate::nodes::{FETCHED_BYTES, patient, register, seal};
 use support::binary::overwrite;
@@ -29,7 +30,7 @@ fn get(shard: &Shard, path: &str) -> Object {
 }
 
 fn change(shard: &Shard, changes: impl IntoIterator<Item = Change>) {
-    shard.apply(changes, patient(Durability::Committed)).wait().expect("committed");
+    shard.batch(changes, patient(Durability::Committed)).wait().expect("committed");
 }
 
 fn all_of(mut file: impl Read) -> Vec<u8> {
@@ -67,7 +68,7 @@ fn slow_ranges_come_from_the_file_from_a_peer_from_the_log_and_from_the_staging_
     }
 
     let slow = Rates { receive: Some(RATE_BYTES_MIN), ..Rates::default() };
-    cluster.engine(reader).set_rates(slow).wait().expect("valid");
+    cluster.engine(reader).admin().set_rates(slow).wait().expect("valid");
     change(&origin, [Change::delete("large", "test")]);
     register(&origin, "staged", &content(8 * MIB));
     let (small, staged) = (get(&shard, "small"), get(&shard, "staged"));

@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, Durability};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
+use ringway::{Change, Durability};
 
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
@@ -17,7 +18,7 @@ fn a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
     let status = nodes.engine(1).status().wait().expect("it runs");
     assert!(!status.ready && status.shards.iter().all(|shard| !shard.ready));
     assert!(status.not_ready.iter().any(|why| why.contains("no cluster yet")), "{:?}", status.not_ready);
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     until("it is ready", || {
         let status = nodes.engine(1).status().wait().expect("it runs");
         assert_eq!(status.ready, status.not_ready.is_empty());
@@ -115,7 +116,7 @@ fn a_node_that_is_configured_for_fewer_shards_than_the_cluster_has_is_not_ready(
     let mut nodes = TestCluster::unfounded(2, 2);
     nodes.open(1);
     let second = nodes.builder(2).shards(1).open().expect("its root is new");
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let status = || second.status().wait().expect("it runs");
     until("it says why", || status().not_ready.iter().any(|why| why.contains("the cluster has 2 shards")));
     assert!(!status().ready);

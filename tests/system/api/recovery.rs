@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use ringway::engine::{RecoverRequest, Recovery, adopt, block_on, recover, rejoin};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::offline::{RecoverRequest, Recovery, adopt, recover_secured, rejoin};
 use ringway::testing::TestCluster;
+use ringway::{NodeId, ShardId, block_on};
 
-use crate::nodes::{Appender, SECRET};
+use crate::nodes::{Appender, access};
 use support::binary::{copy_tree, files};
 use support::wait::{PATIENCE, until};
 
@@ -15,7 +15,7 @@ use support::wait::{PATIENCE, until};
 fn recovered(nodes: &TestCluster, node: usize, roots: &[usize], confirmed: bool) -> Recovery {
     let mut request = RecoverRequest::new(nodes.config(node));
     (request.roots, request.confirmed) = (roots.iter().map(|other| nodes.root(*other)).collect(), confirmed);
-    recover(request, SECRET).expect("the majority is gone")
+    recover_secured(request, access()).expect("the majority is gone")
 }
 
 /// Returns each growing file of a report: its path, the bytes that are taken over, and the lengths of further copies.
@@ -31,7 +31,7 @@ fn parted() -> TestCluster {
     let mut nodes = TestCluster::new(3);
     let mut wal = Appender::with(&nodes.shard(2), "wal", b"all;");
     wal.tail.wait_durable(3, PATIENCE).wait().expect("they run");
-    nodes.shard(1).sync(PATIENCE).wait().expect("it has the opening");
+    nodes.shard(1).admin().sync(PATIENCE).wait().expect("it has the opening");
     nodes.stop(1);
     wal.append(b"two;");
     Appender::with(&nodes.shard(2), "later", b"later;");

@@ -3,9 +3,9 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::engine::{Change, ChangeError, ChangeOptions, Durability, NewSegment, Shard};
-use ringway::ids::Digest;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
+use ringway::{Change, ChangeError, ChangeOptions, Digest, Durability, NewSegment, Shard};
 
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
@@ -80,7 +80,7 @@ fn without_a_leader_nothing_is_sent_and_the_error_says_so() {
     let error = shard.register(NewSegment::at("a"), options).wait().expect_err("nobody leads");
     assert_eq!(error, ChangeError::NoLeader { last: None });
     assert!(error.is_retryable());
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     shard.register(NewSegment::at("a"), patient(Durability::Committed)).wait().expect("the same again");
 }
 

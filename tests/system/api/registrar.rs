@@ -7,12 +7,11 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::engine::{
-    Change, Durability, EnqueueError, NewSegment, RefusedChange, RegistrarStatus, SegmentStatus, Shard,
-    Ticket, flat_digest,
-};
-use ringway::ids::Digest;
+use ringway::admin::host::flat_digest;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::status::{RefusedChange, RegistrarStatus, SegmentStatus};
 use ringway::testing::TestCluster;
+use ringway::{Change, Digest, Durability, EnqueueError, NewSegment, Shard, Ticket};
 
 use crate::nodes::{paths, patient, register, seal};
 use support::wait::{PATIENCE, until};
@@ -28,11 +27,11 @@ fn sealed(shard: &Shard, path: &str, content: &[u8]) -> Change {
 }
 
 fn status(shard: &Shard) -> RegistrarStatus {
-    shard.registrar().wait().expect("it runs")
+    shard.admin().registrar().wait().expect("it runs")
 }
 
 fn drained(shard: &Shard) {
-    assert_eq!(shard.drain(PATIENCE).wait().expect("it runs"), 0, "{:?}", status(shard));
+    assert_eq!(shard.admin().drain(PATIENCE).wait().expect("it runs"), 0, "{:?}", status(shard));
 }
 
 fn segments(shard: &Shard) -> Vec<SegmentStatus> {
@@ -40,7 +39,7 @@ fn segments(shard: &Shard) -> Vec<SegmentStatus> {
 }
 
 fn refused(shard: &Shard) -> Vec<RefusedChange> {
-    shard.refused(Ticket(0)).wait().expect("it runs")
+    shard.admin().refused(Ticket(0)).wait().expect("it runs")
 }
 
 #[test]
@@ -141,8 +140,8 @@ fn a_change_that_can_never_succeed_is_reported_and_blocks_no_later_one() {
         }
     }
     let last = expected[3].0;
-    assert_eq!(nodes.shard(1).refused(last).wait().expect("it runs"), []);
-    let half = nodes.shard(1).refused(expected[1].0).wait().expect("it runs");
+    assert_eq!(nodes.shard(1).admin().refused(last).wait().expect("it runs"), []);
+    let half = nodes.shard(1).admin().refused(expected[1].0).wait().expect("it runs");
     assert_eq!(half.len(), 2, "those behind a ticket");
 }
 
@@ -209,14 +208,15 @@ fn slow_a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
     assert_eq!(error, Some(EnqueueError::Full));
     assert!(EnqueueError::Full.is_retryable());
     assert!(queued.len() > 400, "{}", queued.len());
-    let soon = shard.enqueue_waiting(Change::delete("x", ""), Duration::from_millis(50)).wait();
+    let soon = shard.admin().enqueue_waiting(Change::delete("x", ""), Duration::from_millis(50)).wait();
     assert_eq!(soon, Err(EnqueueError::Full), "it waited in vain");
-    let waiting: Vec<_> =
-        (0..5).map(|n| shard.enqueue_waiting(Change::delete(format!("w/{n}"), ""), PATIENCE)).collect();
+    let waiting: Vec<_> = (0..5)
+        .map(|n| shard.admin().enqueue_waiting(Change::delete(format!("w/{n}"), ""), PATIENCE))
+        .collect();
     let stand = status(&shard);
     assert_eq!(stand.depth, queued.len() as u64);
     assert!(stand.full >= 2, "{stand:?}");
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let tickets: Vec<Ticket> = waiting.into_iter().map(|reply| reply.wait().expect("room came")).collect();
     let count = queued.len() as u64;
     assert_eq!(tickets, (count + 1..=count + 5).map(Ticket).collect::<Vec<_>>(), "in the order they came");
@@ -238,7 +238,7 @@ fn slow_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
         enqueue(&shard, sealed(&shard, &path, path.as_bytes()));
     }
     let begun = std::time::Instant::now();
-    assert_eq!(shard.drain(Duration::from_millis(300)).wait(), Ok(10), "nothing can be committed");
+    assert_eq!(shard.admin().drain(Duration::from_millis(300)).wait(), Ok(10), "nothing can be committed");
     assert!(begun.elapsed() >= Duration::from_millis(300));
     nodes.stop(1);
 

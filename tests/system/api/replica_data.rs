@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use ringway::engine::{DataError, FetchedData, ReplicaData, SyncManager, VersionVector};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::repair::{DataError, FetchedData, ReplicaData, SyncManager, VersionVector};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
+use ringway::{NodeId, ShardId};
 
 use support::wait::{PATIENCE, until};
 
@@ -77,7 +78,7 @@ fn a_node_that_was_away_gets_what_its_engine_lacks_and_gives_what_only_it_has() 
     (1..=100).for_each(|key| (1..=3).for_each(|node| engines.write(node, &format!("key {key}"), "old")));
     // All three have written the same, so each version has changes of its own.
     let syncs: Vec<SyncManager> = (1..=3).map(|node| open(&mut nodes, node, &engines)).collect();
-    assert_eq!(nodes.engine(1).bootstrap().wait(), Ok(()));
+    assert_eq!(nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(), Ok(()));
     until("all have merged", || syncs.iter().all(|sync| sync.status(SHARD).merged > 0));
 
     nodes.stop(3);

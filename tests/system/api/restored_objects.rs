@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use ringway::engine::{BackupOptions, Backups, RestoreOptions, TrashRules, TrashSelection};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::backup::{BackupOptions, Backups, RestoreOptions};
+use ringway::admin::trash::{TrashRules, TrashSelection};
 use ringway::internal::{RestoredFiles, RestoredObject};
 use ringway::testing::TestCluster;
-use ringway::{Batch, ChangeError, Shard};
+use ringway::{Batch, ChangeError, NodeId, Shard, ShardId};
 
 use support::binary::{content, files};
 use support::wait::{PATIENCE, until};

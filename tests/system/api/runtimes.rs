@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
-use ringway::engine::{
-    Builder, ChangeError, DirectoryAdapter, Durability, Engine, GuestCore, NewSegment, NoAnswer, Reply,
-    Segment, SegmentRef, Shard, block_on,
-};
+use ringway::admin::directory::DirectoryAdapter;
+use ringway::admin::guest::GuestCore;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
+use ringway::{
+    Builder, ChangeError, Durability, Engine, NewSegment, NoAnswer, Reply, Segment, Shard, block_on,
+};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, seal};
 use support::wait::PATIENCE;
 
@@ -19,11 +22,11 @@ async fn work(engine: Engine, shard: Shard, name: String) {
     let done =
         shard.register(NewSegment::at(&name), patient(Durability::LandedQuorum)).await.expect("committed");
     shard.wait_installed(done.index, PATIENCE).await.expect("here");
-    let segment = shard.open_segment(SegmentRef::Path(name.clone())).await.expect("here");
+    let segment = shard.open_file(&name).await.expect("here");
     assert_eq!((segment.id, segment.bytes), (done.segments[0], name.len() as u64));
-    assert!(!shard.events(cursor).await.expect("no gap").is_empty());
+    assert!(!shard.next_events(cursor).await.expect("no gap").is_empty());
     assert!(!engine.status().await.expect("it runs").shards.is_empty());
-    assert_eq!(engine.members().await.expect("it runs").len(), 1);
+    assert_eq!(engine.admin().members().await.expect("it runs").len(), 1);
     shard.delete(name, "done", patient(Durability::Committed)).await.expect("committed");
 }
 
@@ -35,7 +38,7 @@ fn the_api_works_from_tokio_with_open_and_shutdown_on_blocking_threads() {
         let builder = nodes.builder(1);
         let opened = tokio::task::spawn_blocking(move || builder.open()).await.expect("no panic");
         let engine = opened.expect("it opens");
-        engine.bootstrap().await.expect("founded");
+        engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).await.expect("founded");
         let shard = engine.shards().next().expect("one");
         let tasks: Vec<_> = (0..8)
             .map(|task| tokio::spawn(work(engine.clone(), shard.clone(), format!("tokio/{task}"))))
@@ -45,7 +48,7 @@ fn the_api_works_from_tokio_with_open_and_shutdown_on_blocking_threads() {
         }
         // A future that is dropped halfway must not disturb later calls.
         let now = shard.events_now().await.expect("it runs");
-        let given_up = tokio::time::timeout(Duration::from_millis(10), shard.events(now)).await;
+        let given_up = tokio::time::timeout(Duration::from_millis(10), shard.next_events(now)).await;
         assert!(given_up.is_err(), "nothing happened in that time");
         tokio::task::spawn_blocking(move || engine.shut_down()).await.expect("no panic");
         assert_eq!(shard.events_now().await, Err(NoAnswer::Stopped));

@@ -1,7 +1,7 @@
 //! Tests the rotation of the cluster's secret while the cluster runs.
 
-use ringway::engine::{Durability, NewSegment};
 use ringway::testing::TestCluster;
+use ringway::{Durability, NewSegment};
 
 use crate::nodes::{SECRET, patient, seal};
 

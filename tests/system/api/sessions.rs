@@ -3,8 +3,8 @@
 
 use std::fs;
 
-use ringway::engine::{ChangeError, Durability, NewSegment};
 use ringway::testing::TestCluster;
+use ringway::{ChangeError, Durability, NewSegment};
 
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};

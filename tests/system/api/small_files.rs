@@ -3,8 +3,8 @@
 use std::fs::{self, File};
 use std::io::Read;
 
-use ringway::engine::{Change, Durability, NewSegment, Shard};
 use ringway::testing::TestCluster;
+use ringway::{Change, Durability, NewSegment, Shard};
 
 use crate::nodes::{patient, seal};
 use support::wait::{PATIENCE, until};
@@ -18,7 +18,7 @@ fn read(shard: &Shard, path: &str) -> Vec<u8> {
 #[test]
 fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
     let mut nodes = TestCluster::new(3);
-    nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
+    nodes.engine(1).admin().raise_level(PATIENCE).wait().expect("all nodes have this build");
     let origin = nodes.shard(2);
     let sizes = [1, 4096, 16_384, 16_385];
     for bytes in sizes {
@@ -35,7 +35,7 @@ fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
     nodes.stop(2);
     nodes.open(2);
     for shard in (1..=3).map(|node| nodes.shard(node)) {
-        shard.sync(PATIENCE).wait().expect("nothing is missing");
+        shard.admin().sync(PATIENCE).wait().expect("nothing is missing");
         sizes.iter().for_each(|bytes| assert_eq!(read(&shard, &bytes.to_string()), vec![7; *bytes]));
     }
     assert!(!origin.directory().join("4096").exists(), "the engine's name does not come back");
@@ -52,10 +52,10 @@ fn slow_a_node_with_a_large_inventory_starts_whole_and_with_a_short_log() {
     let paths: Vec<String> = (0..600).map(|number| format!("{folder}/{number}")).collect();
     paths.iter().for_each(|path| seal(&shard, path, path.as_bytes()));
     let options = patient(Durability::Landed(1));
-    shard.batch(paths.iter().map(Change::register).collect(), options).wait().expect("it is committed");
+    shard.batch(paths.iter().map(Change::register), options).wait().expect("it is committed");
     let absent = |path| Change::Delete { path: format!("{path}-absent"), reason: String::new() };
     for _ in 0..60 {
-        shard.batch(paths.iter().map(absent).collect(), options).wait().expect("it is committed");
+        shard.batch(paths.iter().map(absent), options).wait().expect("it is committed");
     }
     let first = nodes.root(1).join("shard-0000/raft/log-0000000000000001.ring");
     assert!(first.parent().is_some_and(std::path::Path::is_dir));

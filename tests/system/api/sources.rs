@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 use ringway::testing::TestCluster;
 
 use crate::nodes::{FETCHED_BYTES, register};

@@ -3,11 +3,14 @@
 use std::thread;
 use std::time::Duration;
 
-use ringway::admin::members::MemberRole;
-use ringway::engine::{BootstrapError, MemberError, ProblemKind, RecoverRequest, recover};
+use ringway::admin::members::{BootstrapError, MemberError, MemberRole};
+use ringway::admin::offline::{RecoverRequest, recover_secured};
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
 use ringway::{Batch, Condition, Engine, NodeId, OpenError, ShardId};
 use support::wait::{PATIENCE, until};
+
+use crate::nodes::access;
 
 /// Time-out of a call that cannot succeed.
 const MOMENT: Duration = Duration::from_millis(200);
@@ -56,7 +59,7 @@ fn slow_one_call_joins_a_cluster_that_was_recovered_meanwhile() {
     drop(start(&cluster, [1, 2], "first"));
     let mut request = RecoverRequest::new(cluster.config(1));
     request.confirmed = true;
-    recover(request, TestCluster::SECRET).expect("recovered");
+    recover_secured(request, access()).expect("recovered");
     let (_survivor, [joined]) = (start(&cluster, [1], "second"), start(&cluster, [2], "third"));
     assert_eq!(joined.shard(ShardId(1)).expect("it exists").list("").all().wait().expect("listed").len(), 4);
 }

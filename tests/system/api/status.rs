@@ -1,7 +1,9 @@
 //! Tests the connections and cores in a node's status.
 
-use ringway::engine::{ConnectionStatus, Durability, NewSegment, NodeStatus, Sent};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::status::{ConnectionStatus, NodeStatus, Sent};
 use ringway::testing::TestCluster;
+use ringway::{Durability, NewSegment};
 
 use crate::nodes::{patient, seal};
 
@@ -18,13 +20,13 @@ fn uses(status: &NodeStatus, name: &str) -> bool {
 fn a_node_reports_the_bytes_sent_on_each_path_by_connection_and_by_core() {
     let mut nodes = TestCluster::unfounded(2, 1);
     for node in [1, 2] {
-        let wide = |builder: ringway::engine::Builder| {
-            let cores = ringway::config::CoreConfig { count: 2, ..Default::default() };
+        let wide = |builder: ringway::Builder| {
+            let cores = ringway::admin::config::CoreConfig { count: 2, ..Default::default() };
             builder.cores(cores)
         };
         nodes.open_as(node, wide);
     }
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let (shard, bytes) = (nodes.shard(1), 3 << 20);
     seal(&shard, "segment", &vec![7; bytes]);
     let done = shard.register(NewSegment::at("segment"), patient(Durability::Landed(2))).wait();

@@ -3,12 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::config::{NodeConfig, RaftConfig};
-use ringway::engine::{
-    Behind, Change, Durability, OnDisk, OnDiskError, SyncError, block_on, last_applied_on_disk,
-};
-use ringway::ids::{LogIndex, NodeId, ShardId};
+use ringway::admin::config::{NodeConfig, RaftConfig};
+use ringway::admin::offline::{OnDisk, OnDiskError, last_applied_on_disk};
+use ringway::admin::repair::SyncError;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::status::Behind;
 use ringway::testing::TestCluster;
+use ringway::{Change, Durability, LogIndex, NodeId, ShardId, block_on};
 
 use crate::nodes::{patient, register, seal_in};
 use support::wait::{PATIENCE, until, until_some, with_enough_time};
@@ -34,13 +35,13 @@ fn snapshotting() -> TestCluster {
 fn slow_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on() {
     let mut nodes = snapshotting();
     let first = register(&nodes.shard(1), "first", b"first");
-    let synced = nodes.shard(3).sync(PATIENCE).wait().expect("the leader answers");
+    let synced = nodes.shard(3).admin().sync(PATIENCE).wait().expect("the leader answers");
     assert!(synced.due >= first.index && synced.snapshot.is_none(), "{synced:?}");
     nodes.stop(3);
     // After this many entries the log no longer has those that node 3 lacks.
     (0..60).for_each(|index| drop(register(&nodes.shard(1), &format!("meanwhile/{index}"), &[index; 3000])));
     let shard = nodes.shard(2);
-    let of = |node, within: Duration| shard.sync_member(NodeId(node), within).wait();
+    let of = |node, within: Duration| shard.admin().sync_member(NodeId(node), within).wait();
     assert!(of(1, PATIENCE).is_ok_and(|due| due > first.index));
     let short = Duration::from_millis(300);
     let has_leader = |answer: &Result<_, _>| !matches!(answer, Err(SyncError::NoLeader { .. }));
@@ -54,15 +55,15 @@ fn slow_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go
     };
     (1..=2).for_each(|node| nodes.stop(node));
     open(&mut nodes, 3);
-    let waiting = nodes.shard(3).sync(PATIENCE);
+    let waiting = nodes.shard(3).admin().sync(PATIENCE);
     (1..=2).for_each(|node| open(&mut nodes, node));
     let beside = register(&nodes.shard(2), "beside", b"not refused");
     let synced = waiting.wait().expect("it comes");
     assert!(synced.snapshot.is_some(), "{synced:?}");
     assert!(synced.landed >= 60 && synced.bytes_fetched >= 60 * 3000, "{synced:?}");
-    let heard = nodes.shard(2).sync_member(NodeId(3), PATIENCE).wait();
+    let heard = nodes.shard(2).admin().sync_member(NodeId(3), PATIENCE).wait();
     assert!(heard.is_ok_and(|due| due >= synced.due), "node 2 hears of it");
-    let again = nodes.shard(3).sync(PATIENCE).wait().expect("nothing is missing");
+    let again = nodes.shard(3).admin().sync(PATIENCE).wait().expect("nothing is missing");
     assert!(again.due >= beside.index && again.snapshot.is_none(), "{again:?}");
 }
 
@@ -115,7 +116,7 @@ fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_ag
     });
     (1..=3).for_each(|node| drop(nodes.open(node).clone()));
     let all = with_enough_time("both shards have a leader", Duration::from_secs(2), |time| {
-        let all = block_on(nodes.engine(3).sync_all(time));
+        let all = block_on(nodes.engine(3).admin().sync_all(time));
         let is_late = matches!(all.failed[..], [(_, SyncError::Late(Behind { missing: Some(1), .. }))]);
         (is_late || all.failed.is_empty()).then_some(all)
     });
@@ -127,10 +128,10 @@ fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_ag
     };
     assert!(installed < due);
     seal_in(shard(&nodes, 2, 1).directory(), "file", &kept);
-    let origin = block_on(nodes.engine(2).sync_all(PATIENCE));
+    let origin = block_on(nodes.engine(2).admin().sync_all(PATIENCE));
     assert!(origin.failed.is_empty(), "it finds its file again: {origin:?}");
 
-    let all = block_on(nodes.engine(3).sync_all(PATIENCE));
+    let all = block_on(nodes.engine(3).admin().sync_all(PATIENCE));
     assert!(all.failed.is_empty() && all.synced.len() == 2, "{all:?}");
 }
 
@@ -144,7 +145,7 @@ fn a_shard_on_disk_is_reported_as_missing_fresh_applied_or_damaged() {
     nodes.stop(1);
     assert_eq!(last_applied_on_disk(&of, ShardId(0)), Ok(OnDisk::Fresh), "no cluster was founded");
     nodes.open(1);
-    assert_eq!(nodes.engine(1).bootstrap().wait(), Ok(()));
+    assert_eq!(nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(), Ok(()));
     let done = register(&nodes.shard(1), "file", b"content");
     until("it is applied", || nodes.shard(1).wait_installed(done.index, PATIENCE).wait().is_ok());
     (1..=3).for_each(|node| nodes.stop(node));

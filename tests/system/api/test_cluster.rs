@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::config::CoreConfig;
-use ringway::engine::LocateError;
+use ringway::LocateError;
+use ringway::admin::config::CoreConfig;
 use ringway::testing::TestCluster;
 
 use crate::nodes::{FETCHED_BYTES, register};

@@ -3,12 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::engine::{
-    Change, Durability, NewSegment, PlacementChange, SegmentFilter, TailOptions, TrashCause, TrashRules,
-    TrashSelection, TrashSource,
-};
-use ringway::ids::ShardId;
+use ringway::admin::members::PlacementChange;
+use ringway::admin::trash::{TrashCause, TrashRules, TrashSelection, TrashSource};
 use ringway::testing::TestCluster;
+use ringway::{Change, Durability, NewSegment, SegmentFilter, ShardId, TailOptions};
 
 use crate::nodes::{patient, register, seal};
 use support::binary::content;
@@ -38,7 +36,7 @@ fn discard(nodes: &TestCluster, bytes: usize) {
 }
 
 fn trashed(nodes: &TestCluster) -> u64 {
-    nodes.engine(1).trash_status().wait().expect("it answers").files
+    nodes.engine(1).admin().trash_status().wait().expect("it answers").files
 }
 
 /// An embedded node had no trash unless its author asked for one, so a mistaken deletion was final.
@@ -46,7 +44,8 @@ fn trashed(nodes: &TestCluster) -> u64 {
 fn an_embedded_node_has_a_trash_whose_files_come_back_or_expire() {
     let mut nodes = TestCluster::new(1);
     discard(&nodes, 100);
-    let restored = nodes.engine(1).restore_trashed(SHARD, &TrashSelection::default()).expect("it answers");
+    let restored =
+        nodes.engine(1).admin().restore_trashed(SHARD, &TrashSelection::default()).expect("it answers");
     assert_eq!(restored.restored, 1);
     nodes.shard(1).commit(ringway::Batch::new().delete("mistake")).wait().expect("committed");
     until("the trash has the file again", || trashed(&nodes) > 0);
@@ -89,7 +88,7 @@ fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_
         let new = |path: &String| {
             Change::Register(NewSegment { tier: 2, labels: labels(path), ..NewSegment::at(path) })
         };
-        origin.apply(paths.iter().map(new), all).wait().expect("it is committed");
+        origin.batch(paths.iter().map(new), all).wait().expect("it is committed");
     }
     register(&origin, "source", b"source");
     replica.sync(PATIENCE).wait().expect("nothing is missing");
@@ -99,11 +98,13 @@ fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_
         .wait()
         .expect("committed");
     origin
-        .apply(paths.iter().map(|path| Change::delete(path, "a mistake")), all)
+        .batch(paths.iter().map(|path| Change::delete(path, "a mistake")), all)
         .wait()
         .expect("it is committed");
     fs::remove_dir_all(origin.directory().join("t")).expect("removed");
-    until("the trash has all", || nodes.engine(2).trash_status().wait().is_ok_and(|trash| trash.files == 81));
+    until("the trash has all", || {
+        nodes.engine(2).admin().trash_status().wait().is_ok_and(|trash| trash.files == 81)
+    });
     nodes.stop(2);
     nodes.open_as(2, |builder| builder.trash(rules()));
 
@@ -111,7 +112,7 @@ fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_
     until("node 2 answers", || engine.trash_page(SHARD, None, &[]).is_ok_and(|page| page.next.is_some()));
     let listed = engine.trashed(SHARD, &selection).expect("it answers").files;
     assert_eq!((listed.len(), listed[80].cause, &listed[0].nodes[..]), (81, TrashCause::Replaced, &[2][..]));
-    let done = engine.restore_trashed(SHARD, &selection).expect("the node holds the shard");
+    let done = engine.admin().restore_trashed(SHARD, &selection).expect("the node holds the shard");
     assert_eq!((done.restored, done.failures), (80, Vec::new()));
     let found = origin.find(SegmentFilter::All, None).wait().expect("it answers").segments;
     assert_eq!(found.len(), 81);
@@ -119,7 +120,7 @@ fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_
         assert_eq!((&segment.path, segment.tier, &segment.labels), (path, 2, &labels(path)));
         assert_eq!(fs::read(origin.directory().join(path)).expect("there"), path.as_bytes());
     }
-    assert_eq!(engine.trash_status().wait().expect("it answers").files, 0);
+    assert_eq!(engine.admin().trash_status().wait().expect("it answers").files, 0);
 }
 
 #[cfg(feature = "all-tests")]
@@ -129,7 +130,7 @@ fn slow_the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
     let mut nodes = TestCluster::unfounded(3, 1);
     (1..=3).for_each(|node| _ = nodes.open_as(node, |builder| builder.trash(rules())));
     nodes.found();
-    nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
+    nodes.engine(1).admin().raise_level(PATIENCE).wait().expect("all nodes have this build");
     let (shard, bytes) = (nodes.shard(1), content(1, 30_000));
     let tail = until_some("it opens", || {
         shard.open_tail("wal/1", TailOptions::default().within(PATIENCE)).wait().ok()
@@ -139,7 +140,7 @@ fn slow_the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
     assert_eq!(tail.wait_durable(3, PATIENCE).wait().expect("they run"), 3);
     let mut change = PlacementChange::default();
     change.copies = Some(1);
-    nodes.engine(1).set_placement(change, PATIENCE).wait().expect("it is committed");
+    nodes.engine(1).admin().set_placement(change, PATIENCE).wait().expect("it is committed");
     let (engine, all) = (nodes.engine(1), TrashSelection::default());
     until("a node has given its copy up", || {
         engine.trashed(SHARD, &all).is_ok_and(|listed| listed.files.iter().any(|file| !file.nodes.is_empty()))
@@ -156,13 +157,15 @@ fn with_deleted_file() -> (TestCluster, TrashSelection) {
     nodes.found();
     let shard = nodes.shard(1);
     register(&shard, "a", b"old");
-    nodes.shard(2).sync(PATIENCE).wait().expect("nothing is missing");
+    nodes.shard(2).admin().sync(PATIENCE).wait().expect("nothing is missing");
     shard
-        .apply([Change::delete("a", "done")], patient(Durability::Committed))
+        .batch([Change::delete("a", "done")], patient(Durability::Committed))
         .wait()
         .expect("it is committed");
     fs::remove_file(shard.directory().join("a")).expect("removed");
-    until("the trash has it", || nodes.engine(2).trash_status().wait().is_ok_and(|trash| trash.files == 1));
+    until("the trash has it", || {
+        nodes.engine(2).admin().trash_status().wait().is_ok_and(|trash| trash.files == 1)
+    });
     let mut selection = TrashSelection::default();
     selection.overwrite = true;
     (nodes, selection)
@@ -179,7 +182,7 @@ fn a_restore_leaves_a_path_alone_under_which_a_file_grows() {
     tail.advance(3);
     assert_eq!(tail.wait_durable(2, PATIENCE).wait().expect("they run"), 2);
     for node in [2, 1] {
-        let done = nodes.engine(node).restore_trashed(SHARD, &selection).expect("it holds the shard");
+        let done = nodes.engine(node).admin().restore_trashed(SHARD, &selection).expect("it holds the shard");
         assert!(done.restored == 0 && done.failures[0].why.contains("a growing file"), "{done:?}");
     }
     assert_eq!(fs::read(shard.directory().join("a")).expect("there"), b"new");
@@ -190,11 +193,11 @@ fn a_restore_leaves_a_path_alone_under_which_a_file_grows() {
 fn a_restore_overwrites_only_a_version_that_the_node_can_keep() {
     let (nodes, selection) = with_deleted_file();
     register(&nodes.shard(1), "a", b"new");
-    (1..=2).for_each(|node| _ = nodes.shard(node).sync(PATIENCE).wait().expect("nothing is missing"));
-    let done = nodes.engine(2).restore_trashed(SHARD, &selection).expect("it holds the shard");
+    (1..=2).for_each(|node| _ = nodes.shard(node).admin().sync(PATIENCE).wait().expect("nothing is missing"));
+    let done = nodes.engine(2).admin().restore_trashed(SHARD, &selection).expect("it holds the shard");
     assert!(done.restored == 0 && done.failures[0].why.contains("cannot keep"), "{done:?}");
     assert_eq!(fs::read(nodes.shard(2).directory().join("a")).expect("there"), b"new");
-    let done = nodes.engine(1).restore_trashed(SHARD, &selection).expect("it holds the shard");
+    let done = nodes.engine(1).admin().restore_trashed(SHARD, &selection).expect("it holds the shard");
     assert_eq!((done.restored, done.failures), (1, Vec::new()));
 }
 

@@ -3,11 +3,9 @@
 use std::io::Read;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use ringway::config::Rates;
-use ringway::engine::{Change, Durability, SegmentFilter, Shard, View, ViewError, block_on};
-use ringway::ids::LogIndex;
+use ringway::admin::config::Rates;
 use ringway::testing::TestCluster;
+use ringway::{Change, Durability, LogIndex, SegmentFilter, Shard, View, ViewError, block_on};
 
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
@@ -47,10 +45,10 @@ fn slow_a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_wa
 
     // At the lowest rate the merged file needs half a minute. The test lifts the limit when it has seen enough.
     let rates = Rates { receive: Some(1 << 20), ..Rates::default() };
-    assert_eq!(nodes.engine(2).set_rates(rates).wait(), Ok(()));
+    assert_eq!(nodes.engine(2).admin().set_rates(rates).wait(), Ok(()));
     seal(&writer, "merged", &vec![2; 32 * MIB]);
     let changes = [Change::register("merged"), Change::delete("a", "merged"), Change::delete("b", "merged")];
-    let merged = writer.apply(changes, patient(Durability::Committed)).wait().expect("committed");
+    let merged = writer.batch(changes, patient(Durability::Committed)).wait().expect("committed");
     until("the replica has applied it", || {
         replica.find(SegmentFilter::All, None).wait().expect("it runs").index >= merged.index
     });
@@ -73,7 +71,7 @@ fn slow_a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_wa
     assert!(restarted.index() < merged.index, "{} {}", restarted.index(), merged.index);
     assert_eq!(read(&restarted), files);
 
-    assert_eq!(nodes.engine(2).set_rates(Rates::default()).wait(), Ok(()));
+    assert_eq!(nodes.engine(2).admin().set_rates(Rates::default()).wait(), Ok(()));
     let after = view(&replica, merged.index);
     assert_eq!(read(&after), [("merged".to_owned(), 32 * MIB)]);
     assert_eq!(read(&restarted), files, "a view keeps its files");
@@ -92,7 +90,7 @@ fn a_view_keeps_the_content_that_a_path_had_and_the_file_whose_name_became_a_fol
     std::fs::remove_file(writer.directory().join("x")).expect("the engine's own");
     seal(&writer, "x/y", b"below");
     let changes = [Change::update("path"), Change::delete("x", "test"), Change::register("x/y")];
-    let second = writer.apply(changes, patient(Durability::Landed(2))).wait().expect("committed");
+    let second = writer.batch(changes, patient(Durability::Landed(2))).wait().expect("committed");
     for (shard, index) in [(&replica, second.index), (&writer, second.index)] {
         let new = view(shard, index);
         assert_eq!(read(&new), [("path".to_owned(), 5), ("x/y".to_owned(), 5)]);
@@ -106,18 +104,7 @@ fn a_view_keeps_the_content_that_a_path_had_and_the_file_whose_name_became_a_fol
 }
 
 #[test]
-fn new_views_come_as_a_stream_and_a_node_that_has_no_files_yet_has_none() {
-    let nodes = TestCluster::new(1);
-    let shard = nodes.shard(1);
-    let mut views = shard.views();
-    let mut next = || block_on(views.next()).expect("it goes on").expect("it runs");
-    let first = next();
-
-    let done = register(&shard, "a", b"a");
-    let newer = std::iter::repeat_with(next).find(|view| view.index() >= done.index).expect("it comes");
-    assert!(newer.index() > first.index());
-    assert_eq!(read(&newer), [("a".to_owned(), 1)]);
-
+fn a_node_that_has_no_files_yet_has_none() {
     let mut alone = TestCluster::unfounded(2, 1);
     alone.open(1);
     let none = alone.shard(1).view_from(LogIndex(0), Duration::from_millis(20)).wait();

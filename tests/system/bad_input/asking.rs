@@ -54,7 +54,7 @@ fn slow_a_silent_client_a_huge_length_and_a_foreign_host_name_neither_block_nor_
     assert_eq!(stranger.0, 401, "{}", stranger.1);
 
     // Regression test: eight such requests without their bodies occupied all threads that answer.
-    let token = ringway::engine::admin_token(
+    let token = ringway::admin::access::admin_token(
         &std::fs::read_to_string(root.join("secret")).expect("the cluster's secret"),
     );
     let known = format!("{post}Authorization: Bearer {}\r\n", token.expect("it is one"));

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::thread;
 
-use ringway::engine::PullError;
+use ringway::admin::copy::PullError;
 use serde_json::Value;
 
 use crate::bad_input::tools::{Logged, cluster, pulled};

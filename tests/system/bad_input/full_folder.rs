@@ -4,8 +4,8 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 
-use ringway::engine::{Change, ChangeOptions, Durability, Engine};
-use ringway::ids::{ClusterId, NodeId, ShardId};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Change, ChangeOptions, ClusterId, Durability, Engine, NodeId, ShardId};
 
 use crate::disk::Disk;
 use support::ports;
@@ -29,7 +29,7 @@ fn slow_a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_
             .expect("it opens")
     };
     let engine = open();
-    engine.bootstrap().wait().expect("it is founded");
+    engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("it is founded");
     let shard = engine.shard(ShardId(0)).expect("there is one");
     let register = |path: &str| {
         fs::write(shard.directory().join(path), path).expect("written");
@@ -72,7 +72,7 @@ fn slow_a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_
     engine.shut_down();
     let engine = open();
     let shard = engine.shard(ShardId(0)).expect("there is one");
-    shard.sync(PATIENCE).wait().expect("nothing is missing");
+    shard.admin().sync(PATIENCE).wait().expect("nothing is missing");
     for path in taken {
         let mut content = String::new();
         let mut opened = shard.open_file(path.as_str()).wait().expect("it opens");

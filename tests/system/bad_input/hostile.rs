@@ -7,13 +7,14 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Instant;
 
+use ringway::admin::copy::PullError;
 use ringway::auth::{Secret, SecretSet};
-use ringway::engine::PullError;
-use ringway::ids::{ClusterId, GroupId, Incarnation, Nanos, NodeId};
 use ringway::limits::CHUNK_BYTES;
+use ringway::status::{GroupId, Incarnation};
 use ringway::transport::{Peer, RefusedCode, Transport, TransportOptions};
 use ringway::uring::{Core, KernelOptions, KernelRing, Priority, Turn};
 use ringway::wire::{Body, Class, Cursor, FetchRefused, ListReply, Purpose, Refusal};
+use ringway::{ClusterId, Nanos, NodeId};
 
 use crate::bad_input::tools::pulled;
 use crate::disk::Disk;

@@ -7,7 +7,8 @@ use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use ringway::engine::{self, PullError, PullOptions, PullReport};
+use ringway::admin::access::Access;
+use ringway::admin::copy::{PullError, PullOptions, PullReport, PullRequest, pull_secured};
 
 use crate::processes::up_command;
 use support::binary::{Running, send_signal};
@@ -65,5 +66,11 @@ pub fn pulled(address: SocketAddr, dest: &Path, secret: &Path) -> Result<PullRep
     let text = fs::read_to_string(secret).expect("ours");
     let options =
         PullOptions { address, dest: dest.to_owned(), delete: false, wait_for_space: false, cores: None };
-    engine::pull(options, &text, &AtomicBool::new(false), |_| {})
+    pull_secured(
+        PullRequest::new(options),
+        Access::new(&text, None).expect("a valid secret"),
+        &AtomicBool::new(false),
+        |_| {},
+    )
+    .map(|outcome| outcome.report)
 }

@@ -263,11 +263,17 @@ fn puts_and_reads_of_objects_check_their_arguments_and_conditions() {
 fn a_node_that_never_founds_finds_its_grown_cluster_and_the_trash_can_be_switched_off() {
     let mut nodes = TestCluster::new(1).and_spares(1);
     nodes.open(2);
-    let role = ringway::engine::MemberRole::NonVoter;
-    nodes.engine(1).add_member(ringway::NodeId(2), nodes.address(2), role, PATIENCE).wait().expect("added");
+    let role = ringway::admin::members::MemberRole::NonVoter;
+    nodes
+        .engine(1)
+        .admin()
+        .add_member(ringway::NodeId(2), nodes.address(2), role, PATIENCE)
+        .wait()
+        .expect("added");
     nodes.shard(1).put("mistake", "content").wait().expect("committed");
     nodes.shard(1).commit(ringway::Batch::new().delete("mistake")).wait().expect("committed");
-    let trashed = |nodes: &TestCluster| nodes.engine(1).trash_status().wait().expect("it answers").files;
+    let trashed =
+        |nodes: &TestCluster| nodes.engine(1).admin().trash_status().wait().expect("it answers").files;
     until("the trash has the file", || trashed(&nodes) == 1);
     until("node 2 has joined", || nodes.engine(2).status().wait().is_ok_and(|status| status.ready));
     nodes.stop(1);

@@ -4,10 +4,10 @@ use std::ffi::{CStr, CString};
 use std::fs;
 use std::ptr::{null, null_mut};
 
+use ringway::admin::access::Certificates;
+use ringway::admin::config::TlsMode;
 use ringway::capi::RingwayResult::{Invalid, Ok as Done};
 use ringway::capi::*;
-use ringway::config::TlsMode;
-use ringway::engine::Certificates;
 use ringway::testing::TestCluster;
 use tempfile::TempDir;
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use ringway::engine::admin_token;
+use ringway::admin::access::admin_token;
 use serde_json::{Value, json};
 
 use crate::cluster::space::Space;

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use std::thread;
 use std::time::Duration;
 
-use ringway::ids::SegmentId;
+use ringway::SegmentId;
 use serde_json::{Value, json};
 
 use crate::cluster::fleet::{Fleet, loopback};
@@ -73,7 +73,7 @@ fn slow_backups_are_incremental_and_restore_a_new_cluster() {
 
     // Every file has the name of its content, as `sha256sum` prints it.
     for file in kept(&dir) {
-        let (digest, _) = ringway::engine::flat_digest(&file).expect("readable");
+        let (digest, _) = ringway::admin::host::flat_digest(&file).expect("readable");
         assert_eq!(file.file_name().and_then(|name| name.to_str()), Some(digest.to_string().as_str()));
     }
 

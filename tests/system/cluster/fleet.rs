@@ -7,8 +7,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
-use ringway::engine::{Builder, Engine};
-use ringway::ids::NodeId;
+use ringway::{Builder, Engine, NodeId};
 use serde_json::Value;
 
 use crate::cluster::asked::{Asked, index};

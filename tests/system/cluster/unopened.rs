@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use ringway::engine::PlacementChange;
-use ringway::ids::ShardId;
+use ringway::ShardId;
+use ringway::admin::members::PlacementChange;
 
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::Fleet;
@@ -96,7 +96,7 @@ fn a_daemon_names_the_holders_of_a_shard_that_embedding_programs_hold() {
     fleet.launch_first(1, true);
     let mut change = PlacementChange::default();
     change.copies = Some(1);
-    until("a leader takes the rules", || engine.set_placement(change, PATIENCE).wait().is_ok());
+    until("a leader takes the rules", || engine.admin().set_placement(change, PATIENCE).wait().is_ok());
     let away = until_some("a shard has left the daemon", || {
         (0..4).map(ShardId).find(|id| fleet.root.join(format!("node-1/shard-000{id}/elsewhere")).exists())
     });

@@ -3,9 +3,10 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 
-use ringway::engine::{LogError, LogPosition, ProblemKind, Shard, block_on};
 use ringway::growing_rules::{encode_log_record, log_path};
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
+use ringway::{LogError, LogPosition, Shard, block_on};
 
 use super::{NAME, START, append, open, options, read, record, replay};
 use support::binary::overwrite;

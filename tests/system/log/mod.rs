@@ -9,15 +9,17 @@ use std::ops::Range;
 use std::thread;
 use std::time::Duration;
 
-use ringway::config::TlsMode;
-use ringway::engine::{
-    Certificates, DirectoryAdapter, LeaseKind, LeaseMode, LeaseRule, Log, LogError, LogOptions, LogPosition,
-    LogReader, SealRule, SegmentFilter, Shard, TailError, TailOptions, block_on,
-};
+use ringway::admin::access::Certificates;
+use ringway::admin::config::TlsMode;
+use ringway::admin::directory::{DirectoryAdapter, SealRule};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::growing_rules::{encode_log_end, encode_log_record, log_path};
-use ringway::ids::NodeId;
 use ringway::limits::TAIL_APPENDS_MAX;
 use ringway::testing::TestCluster;
+use ringway::{
+    Log, LogError, LogOptions, LogPosition, LogReader, NodeId, SegmentFilter, Shard, TailError, TailOptions,
+    block_on,
+};
 
 use support::binary::{run, succeeded};
 use support::wait::{PATIENCE, until, until_some};
@@ -63,7 +65,7 @@ fn error_at(shard: &Shard, from: LogPosition) -> LogError {
 }
 
 fn growing(shard: &Shard) -> Vec<String> {
-    shard.growing_files(PATIENCE).wait().expect("a majority runs")
+    shard.admin().growing_files(PATIENCE).wait().expect("a majority runs")
 }
 
 fn sealed(shard: &Shard) -> usize {
@@ -292,7 +294,7 @@ fn slow_a_log_follows_the_writer_lease_over_tls() {
     // A busy machine must not move the lease.
     let rule = LeaseRule { silence_millis: 30_000, ..rule };
     until("a new cluster takes leases", || {
-        engine.set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok()
+        engine.admin().set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok()
     });
     let holder = || (1..=3).find(|node| nodes.engine(*node).primary_writer().is_some());
     let first = until_some("a node has the lease", holder);
@@ -309,7 +311,8 @@ fn slow_a_log_follows_the_writer_lease_over_tls() {
     let from = old.rotate().wait().expect("it has the lease");
     old.trim(from).wait().expect("it has the lease");
     let mut all = append(&old, 10..20);
-    let handed = engine.hand_lease_over(LeaseKind::Writer, Some(NodeId(next as u64)), PATIENCE).wait();
+    let handed =
+        engine.admin().hand_lease_over(LeaseKind::Writer, Some(NodeId(next as u64)), PATIENCE).wait();
     handed.expect("handed over");
     let new = standby.wait().expect("it has the lease");
     assert_eq!(growing(&nodes.shard(next)), [log_path(NAME, 2)]);

@@ -8,10 +8,14 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use ringway::engine::{
-    Backups, BootstrapError, Durability, Engine, Event, EventCursor, EventKind, LogError, LogOptions,
-    LogPosition, NewSegment, RecoverRequest, SegmentRef, Shard, TailError, TailOptions, Ticket, block_on,
-    recover, verify_segments,
+use ringway::admin::access::Access;
+use ringway::admin::backup::Backups;
+use ringway::admin::members::BootstrapError;
+use ringway::admin::offline::{RecoverRequest, recover_secured, verify_segments};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{
+    Durability, Engine, Event, EventCursor, EventKind, LogError, LogOptions, LogPosition, NewSegment, Shard,
+    TailError, TailOptions, Ticket, block_on,
 };
 
 use super::make::{
@@ -19,6 +23,7 @@ use super::make::{
     pull_to, seal, served, shard,
 };
 use super::unpacked::Unpacked;
+use crate::calls::ShortCalls;
 use crate::nodes::patient;
 use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
@@ -96,8 +101,7 @@ const UNFLUSHED: [&[u8]; 12] = [
 fn whole(shard: &Shard) {
     for segment in shard.segments(None, 1000).wait().expect("it runs").segments {
         assert!(segment.here, "{segment:?}");
-        let mut opened =
-            block_on(shard.open_segment(SegmentRef::Path(segment.path.clone()))).expect("it opens");
+        let mut opened = block_on(shard.open_file(&segment.path)).expect("it opens");
         let mut bytes = Vec::new();
         opened.file.read_to_end(&mut bytes).expect("readable");
         let expected = content(&format!("{} {}", segment.path, segment.version), bytes.len());
@@ -138,7 +142,8 @@ fn told(shard: &Shard, mut after: EventCursor, last: &str) -> Vec<String> {
     };
     let mut words = Vec::new();
     while words.last().is_none_or(|word| word != last) {
-        let events = shard.events(after).wait().unwrap_or_else(|error| panic!("{error}, after {words:?}"));
+        let events =
+            shard.next_events(after).wait().unwrap_or_else(|error| panic!("{error}, after {words:?}"));
         after = events.last().expect("at least one").cursor;
         words.extend(events.iter().filter_map(word));
     }
@@ -179,7 +184,10 @@ fn opens_whole(packed: &[u8], released: u32) {
     assert!(!node.join("shard-0000/segments/base/07").exists(), "its pin is all that there is");
 
     let engine = open(config(scene.path(), 1, 1));
-    assert_eq!(engine.bootstrap().wait(), Err(BootstrapError::AlreadyFounded));
+    assert_eq!(
+        engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(),
+        Err(BootstrapError::AlreadyFounded)
+    );
     engine.ready(PATIENCE).wait().expect("it finds its cluster");
     let level = engine.admin().level().wait().expect("it runs");
     assert!(level.level <= released, "a start leaves the way back to the old build open");
@@ -335,7 +343,7 @@ fn a_log_is_refused_without_a_wait_until_the_level_is_raised() {
     let (first, options) = (shard(&engine, 0), LogOptions::default().within(NEVER).calls_within(NEVER));
     assert_eq!(first.open_log("log", options).wait().err(), Some(LogError::LevelTooLow));
     assert_eq!(block_on(first.follow_log("log", LogPosition::START).next(NEVER)), Err(LogError::LevelTooLow));
-    engine.raise_level(PATIENCE).wait().expect("it is alone");
+    engine.admin().raise_level(PATIENCE).wait().expect("it is alone");
     first
         .open_log("log", options)
         .wait()
@@ -365,7 +373,13 @@ fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root()
     lose_unflushed(&scene.path().join("node-3/shard-0000"));
     let mut request = RecoverRequest::new(config(scene.path(), 2, 3));
     (request.roots, request.confirmed) = (vec![scene.path().join("node-3")], true);
-    assert_eq!(recover(request, SECRET).expect("recovered").growing[0].bytes, Some(all.len() as u64));
+    assert_eq!(
+        recover_secured(request, Access::new(SECRET, None).expect("a valid secret"))
+            .expect("recovered")
+            .growing[0]
+            .bytes,
+        Some(all.len() as u64)
+    );
     let engine = open(config(scene.path(), 2, 3));
     crate::nodes::Appender::with(&shard(&engine, 0), GROWING, b"");
     assert!(fs::read(shard(&engine, 0).directory().join(GROWING)).expect("opened") == all);

@@ -16,12 +16,14 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::config::{NodeConfig, RaftConfig, Rates};
-use ringway::engine::{
-    Ask, Change, Durability, Engine, EventCursor, PullError, PullOptions, Sealed, ServeOptions, Shard,
-    TailOptions, flat_digest, pull, serve,
+use ringway::admin::access::Access;
+use ringway::admin::config::{NodeConfig, RaftConfig, Rates};
+use ringway::admin::copy::{PullError, PullOptions, PullRequest, ServeOptions, pull_secured, serve_renewing};
+use ringway::admin::host::flat_digest;
+use ringway::{
+    Change, ChangeOptions, ClusterId, Durability, Engine, EventCursor, NewSegment, NodeId, Shard, ShardId,
+    TailOptions,
 };
-use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use super::archive::pack;
 use super::make_buckets::buckets;
@@ -56,6 +58,10 @@ const SCENE: &str = "RELEASED_SCENE";
 const OUT: &str = "RELEASED_OUT";
 /// Environment variable with the one scene to write. Without it, all are written.
 const ONLY: &str = "RELEASED_ONLY";
+
+fn access() -> Access {
+    Access::new(SECRET, None).expect("a valid secret")
+}
 
 /// Returns the configuration of a node. The committed membership contains these addresses, so they have to stay. The
 /// network 127.0.0.0/8 belongs to every host, and nothing else uses this part of it.
@@ -133,19 +139,22 @@ pub fn seal(shard: &Shard, path: &str, bytes: &[u8]) {
     fs::rename(new, path).expect("renamed");
 }
 
-fn sealed(shard: &Shard, path: &str, version: u32) -> Sealed {
+fn sealed(shard: &Shard, path: &str, version: u32) -> NewSegment {
     let bytes = if path.contains("large") { LARGE_BYTES } else { 1000 };
     seal(shard, path, &content(&format!("{path} {version}"), bytes));
     let flat = flat_digest(&shard.directory().join(path)).expect("readable").0;
-    Sealed { flat: Some(flat), ..Sealed::at(path) }
+    NewSegment { flat: Some(flat), ..NewSegment::at(path) }
 }
 
-fn ask(durability: Durability) -> Ask {
-    Ask::durable(durability).within(PATIENCE)
+fn ask(durability: Durability) -> ChangeOptions {
+    ChangeOptions::durable(durability).within(PATIENCE)
 }
 
 fn register(shard: &Shard, path: &str) {
-    let done = shard.register(sealed(shard, path, 1), ask(Durability::Committed)).wait().expect("committed");
+    let done = shard
+        .batch(vec![Change::Register(sealed(shard, path, 1))], ask(Durability::Committed))
+        .wait()
+        .expect("committed");
     shard.wait_installed(done.index, PATIENCE).wait().expect("installed");
 }
 
@@ -161,17 +170,22 @@ fn note(dir: &Path, engine: &Engine, cursors: [EventCursor; 2]) {
 /// Runs one node that has written snapshots, updated and deleted. The engine has removed files that Ringway still pins.
 fn one(dir: &Path) {
     let engine = open(config(dir, 1, 1));
-    engine.bootstrap().wait().expect("founded");
+    engine.admin().bootstrap_within(PATIENCE).wait().expect("founded");
     let (first, second) = (shard(&engine, 0), shard(&engine, 1));
     for number in 0..20 {
         register(&first, &format!("base/{number:02}"));
     }
     let labels = vec![("database".to_owned(), "metrics".to_owned()), ("empty".to_owned(), String::new())];
-    let labelled = Sealed { tier: 2, labels, ..sealed(&first, "labelled/ü 漢字", 1) };
-    first.register(labelled, ask(Durability::LandedQuorum)).wait().expect("committed");
-    first.update(sealed(&first, "base/03", 2), ask(Durability::Committed)).wait().expect("committed");
-    let done =
-        first.delete("base/04", "compaction:17", ask(Durability::Committed)).wait().expect("committed");
+    let labelled = NewSegment { tier: 2, labels, ..sealed(&first, "labelled/ü 漢字", 1) };
+    first.batch(vec![Change::Register(labelled)], ask(Durability::LandedQuorum)).wait().expect("committed");
+    first
+        .batch(vec![Change::Update(sealed(&first, "base/03", 2))], ask(Durability::Committed))
+        .wait()
+        .expect("committed");
+    let done = first
+        .batch(vec![Change::delete("base/04", "compaction:17")], ask(Durability::Committed))
+        .wait()
+        .expect("committed");
     first.wait_installed(done.index, PATIENCE).wait().expect("installed");
     let begins = |name: &str| {
         let entries = fs::read_dir(dir.join("node-1/shard-0000/raft")).expect("readable");
@@ -194,14 +208,14 @@ fn one(dir: &Path) {
 /// Runs three nodes. The third has a part of a large segment, and the first has queued changes without a quorum.
 fn three(dir: &Path) {
     let mut nodes: Vec<_> = (1..=3).map(|node| open(config(dir, node, 3))).collect();
-    nodes[0].bootstrap().wait().expect("founded");
+    nodes[0].admin().bootstrap_within(PATIENCE).wait().expect("founded");
     for (number, engine) in nodes.iter().enumerate() {
         (0..3).for_each(|file| register(&shard(engine, 0), &format!("from-{}/{file}", number + 1)));
         register(&shard(engine, 1), &format!("other-{}", number + 1));
     }
     let first = shard(&nodes[0], 0);
     first.enqueue(Change::register("never written")).wait().expect("queued");
-    assert_eq!(first.drain(PATIENCE).wait(), Ok(0), "it is refused");
+    assert_eq!(first.admin().drain(PATIENCE).wait(), Ok(0), "it is refused");
     until("all have all", || {
         nodes.iter().all(|engine| holds(&shard(engine, 0), 9) && holds(&shard(engine, 1), 3))
     });
@@ -211,7 +225,7 @@ fn three(dir: &Path) {
     let third =
         Engine::builder().config(config(dir, 3, 3)).rates(slow).secret(SECRET).open().expect("opened");
     let large = sealed(&first, "large", 1);
-    first.register(large, ask(Durability::Landed(2))).wait().expect("on two nodes");
+    first.batch(vec![Change::Register(large)], ask(Durability::Landed(2))).wait().expect("on two nodes");
     let fetched = || third.status().wait().expect("it runs").shards[0].bytes_fetched;
     until("a part of it", || fetched() >= 2 * 1024 * 1024);
     assert!(!holds(&shard(&third, 0), 10), "it must not have landed");
@@ -226,14 +240,14 @@ fn three(dir: &Path) {
     }
     first.enqueue(Change::Update(sealed(&first, "from-1/0", 2))).wait().expect("queued");
     first.enqueue(Change::delete("from-1/1", "compacted")).wait().expect("queued");
-    assert_eq!(first.registrar().wait().expect("it runs").depth, 6);
+    assert_eq!(first.admin().registrar().wait().expect("it runs").depth, 6);
 }
 
 /// Runs three nodes of level 8 or higher. Their logs have a small file, and their records the end of a growing one.
 fn unflushed(dir: &Path) {
     let nodes: Vec<_> = (1..=3).map(|node| open(config(dir, node, 3))).collect();
-    nodes[0].bootstrap().wait().expect("founded");
-    let is_raised = |engine: &Engine| engine.level().wait().is_ok_and(|found| found.level >= 8);
+    nodes[0].admin().bootstrap_within(PATIENCE).wait().expect("founded");
+    let is_raised = |engine: &Engine| engine.admin().level().wait().is_ok_and(|found| found.level >= 8);
     until("all know the level", || nodes.iter().all(is_raised));
     let first = shard(&nodes[0], 0);
     let tail = first.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a quorum");
@@ -243,7 +257,10 @@ fn unflushed(dir: &Path) {
         tail.advance(count * APPEND_BYTES as u64);
         assert_eq!(tail.wait_durable(3, PATIENCE).wait(), Ok(3));
     }
-    first.register(sealed(&first, "small", 1), ask(Durability::Committed)).wait().expect("committed");
+    first
+        .batch(vec![Change::Register(sealed(&first, "small", 1))], ask(Durability::Committed))
+        .wait()
+        .expect("committed");
     std::process::exit(0);
 }
 
@@ -295,7 +312,8 @@ pub fn served(dir: PathBuf, cache: PathBuf) -> SocketAddr {
     let (ready, address) = mpsc::channel();
     thread::spawn(move || {
         let tell = move |address| ready.send(address).expect("somebody waits");
-        serve(&options, SECRET, &AtomicBool::new(false), &|_| (), tell).expect("served");
+        serve_renewing(&options, access(), mpsc::channel().1, &AtomicBool::new(false), &|_| (), tell)
+            .expect("served");
     });
     address.recv_timeout(PATIENCE).expect("it listens")
 }
@@ -304,7 +322,8 @@ pub fn served(dir: PathBuf, cache: PathBuf) -> SocketAddr {
 pub fn pull_to(address: SocketAddr, dest: PathBuf, stop: &AtomicBool) -> Result<u64, PullError> {
     let cores = NonZeroU16::new(1);
     let options = PullOptions { address, dest, delete: false, wait_for_space: false, cores };
-    pull(options, SECRET, stop, |_| ()).map(|report| report.bytes_fetched)
+    pull_secured(PullRequest::new(options), access(), stop, |_| ())
+        .map(|outcome| outcome.report.bytes_fetched)
 }
 
 #[cfg(feature = "all-tests")]

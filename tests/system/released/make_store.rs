@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use ringway::engine::{Batch, Condition, Engine, LogOptions, TrashRules};
+use ringway::admin::trash::TrashRules;
+use ringway::{Batch, Condition, Engine, LogOptions};
 
 use super::make::{PATIENCE, SECRET, config, content, manifest, shard, until};
 
@@ -146,7 +147,7 @@ fn objects_and_log(dir: &Path) {
     }
     log.trim(starts[0]).wait().expect("trimmed");
     fs::write(dir.join("position"), starts[0].to_string()).expect("written");
-    engines.iter().for_each(|engine| _ = shard(engine, 0).sync(PATIENCE).wait().expect("it has all"));
+    engines.iter().for_each(|engine| _ = shard(engine, 0).admin().sync(PATIENCE).wait().expect("it has all"));
     fs::write(dir.join("manifest-0"), manifest(&first)).expect("written");
     // If a node stops before it has removed the file, its trash may get the file without the path.
     let has_note = |node| {

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use ringway::engine::{
-    Backups, DutyError, Engine, Log, LogError, LogPosition, RestoreOptions, Shard, block_on,
-};
-use ringway::ids::ShardId;
+use ringway::admin::backup::{Backups, RestoreOptions};
+use ringway::admin::duties::DutyError;
 use ringway::testing::TestCluster;
+use ringway::{Engine, Log, LogError, LogPosition, Shard, ShardId, block_on};
 
 use super::make::{content, manifest, shard};
 use super::make_store::{

@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
-use ringway::engine::{Problem, ProblemKind};
+use ringway::status::{Problem, ProblemKind};
 use ringway::testing::TestCluster;
 use serde_json::json;
 

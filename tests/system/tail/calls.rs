@@ -3,12 +3,14 @@
 use std::fs;
 use std::time::Duration;
 
-use ringway::engine::{
-    Change, ChangeError, Condition, Durability, FollowError, Follower, Holders, LeaseKind, LeaseMode,
-    LeaseRule, MemberError, NewSegment, PlacementChange, RemovalOptions, TailError, TailOptions, block_on,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
+use ringway::admin::members::{MemberError, PlacementChange, RemovalOptions};
+use ringway::status::Holders;
 use ringway::testing::TestCluster;
+use ringway::{
+    Change, ChangeError, Condition, Durability, FollowError, Follower, NewSegment, NodeId, ShardId,
+    TailError, TailOptions, block_on,
+};
 
 use super::{Log, PATH, read_to};
 use crate::nodes::{paths, patient, register, seal};
@@ -25,8 +27,8 @@ fn every_change_is_carried_out_although_its_reply_is_dropped() {
     ["deleted", "source", "updated"].into_iter().for_each(|path| _ = register(&shard, path, b"old"));
     let new = ["if", "merged", "once", "queued", "registered", "updated"];
     new.into_iter().for_each(|path| seal(&shard, path, b"new content"));
-    drop(shard.register_file("registered", options));
-    drop(shard.update_file("updated", options));
+    drop(shard.register("registered".into(), options));
+    drop(shard.update("updated".into(), options));
     drop(shard.delete("deleted", "done", options));
     drop(shard.apply_if([Condition::not_registered("if")], [Change::register("if")], options));
     drop(shard.apply_once("token", [], [Change::register("once")], options));
@@ -40,24 +42,24 @@ fn every_change_is_carried_out_although_its_reply_is_dropped() {
     log.append(3);
     log.file.set_len(4).expect("cut");
     drop(log.tail.cut(4));
-    until("the file is cut", || shard.tails().wait().expect("it runs").tails[0].place.offset == 4);
+    until("the file is cut", || shard.admin().tails().wait().expect("it runs").tails[0].place.offset == 4);
     drop(log.tail.seal(NewSegment::at(PATH), options));
     drop(log);
     drop(shard.open_tail("abandoned", TailOptions::default().within(PATIENCE)).wait().expect("a quorum"));
-    drop(shard.remove_tail("abandoned", PATIENCE));
-    until("no file grows", || shard.growing_files(PATIENCE).wait().expect("a leader").is_empty());
+    drop(shard.admin().remove_tail("abandoned", PATIENCE));
+    until("no file grows", || shard.admin().growing_files(PATIENCE).wait().expect("a leader").is_empty());
     assert_eq!(paths(&shard), [&new[..], &[PATH]].concat());
 
     let mut change = PlacementChange::default();
     change.moves = Some(7);
-    drop(engine.set_placement(change, PATIENCE));
-    drop(engine.set_lease(
+    drop(engine.admin().set_placement(change, PATIENCE));
+    drop(engine.admin().set_lease(
         LeaseKind::Writer,
         LeaseRule { mode: LeaseMode::Automatic, ..Default::default() },
         PATIENCE,
     ));
     until("the cluster has both changes", || {
-        engine.placement().wait().expect("it runs").moves == 7 && engine.primary_writer().is_some()
+        engine.admin().placement().wait().expect("it runs").moves == 7 && engine.primary_writer().is_some()
     });
 }
 
@@ -65,13 +67,13 @@ fn every_change_is_carried_out_although_its_reply_is_dropped() {
 #[test]
 fn a_request_reaches_another_node_although_replies_are_dropped_at_both_ends() {
     let nodes = TestCluster::new(2);
-    drop(nodes.engine(2).next_read());
+    drop(nodes.engine(2).admin().next_read());
     let (sender, received) = std::sync::mpsc::channel();
-    let next = nodes.engine(2).next_read();
+    let next = nodes.engine(2).admin().next_read();
     std::thread::spawn(move || sender.send(next.wait().map(|request| request.bytes.clone())));
     // The node answers in order, so it has both calls after this one.
-    nodes.engine(2).cluster().wait().expect("it runs");
-    drop(nodes.engine(1).read_at(NodeId(2), b"question".to_vec(), PATIENCE));
+    nodes.engine(2).admin().cluster().wait().expect("it runs");
+    drop(nodes.engine(1).admin().read_at(NodeId(2), b"question".to_vec(), PATIENCE));
     assert_eq!(received.recv_timeout(PATIENCE), Ok(Ok(b"question".to_vec())));
 }
 
@@ -81,9 +83,9 @@ fn a_cluster_takes_leases_and_rules_right_after_its_founding() {
     let mut nodes = TestCluster::unfounded(3, 1);
     (1..=3).for_each(|node| _ = nodes.open(node));
     let engine = nodes.engine(1);
-    engine.bootstrap_within(PATIENCE).wait().expect("all run");
-    let lease = engine.set_lease(LeaseKind::Writer, LeaseRule::default(), PATIENCE);
-    let rules = engine.set_placement(PlacementChange::default(), PATIENCE);
+    engine.admin().bootstrap_within(PATIENCE).wait().expect("all run");
+    let lease = engine.admin().set_lease(LeaseKind::Writer, LeaseRule::default(), PATIENCE);
+    let rules = engine.admin().set_placement(PlacementChange::default(), PATIENCE);
     assert_eq!((lease.wait(), rules.wait()), (Ok(()), Ok(())));
 }
 
@@ -96,8 +98,8 @@ fn a_node_without_a_majority_does_not_blame_the_level() {
     nodes.open(1);
     let (shard, short) = (nodes.shard(1), Duration::from_millis(100));
     let opened = shard.open_tail(PATH, TailOptions::default().within(short));
-    let removed = shard.remove_tail(PATH, short);
-    let applied = shard.apply_once("token", [], [Change::delete("a", "done")], Durability::Committed);
+    let removed = shard.admin().remove_tail(PATH, short);
+    let applied = shard.apply_once("token", [], [Change::delete("a", "done")], Durability::Committed.into());
     for error in [opened.wait().err(), removed.wait().err()] {
         assert!(matches!(error, Some(TailError::NoQuorum { .. })), "{error:?}");
     }
@@ -110,15 +112,16 @@ fn a_node_without_the_shard_names_its_holders() {
     let nodes = TestCluster::new(2);
     let mut change = PlacementChange::default();
     change.copies = Some(1);
-    nodes.engine(1).set_placement(change, PATIENCE).wait().expect("committed");
-    let is_elsewhere = |node| Some((node, nodes.shard(node).tails().wait().expect("it runs").elsewhere?));
+    nodes.engine(1).admin().set_placement(change, PATIENCE).wait().expect("committed");
+    let is_elsewhere =
+        |node| Some((node, nodes.shard(node).admin().tails().wait().expect("it runs").elsewhere?));
     let (node, holders) = until_some("a node gives the shard up", || (1..=2).find_map(is_elsewhere));
     assert_eq!(named(holders), [3 - node as u64]);
     let (shard, elsewhere) = (nodes.shard(node), Some(TailError::Elsewhere(holders)));
     assert_eq!(shard.open_tail(PATH, TailOptions::default().within(NEVER)).wait().err(), elsewhere);
-    assert_eq!(shard.remove_tail(PATH, NEVER).wait().err(), elsewhere);
-    assert_eq!(shard.growing_files(NEVER).wait().err(), elsewhere);
-    assert_eq!(shard.catch_up_tail(PATH, NEVER).wait().err(), elsewhere);
+    assert_eq!(shard.admin().remove_tail(PATH, NEVER).wait().err(), elsewhere);
+    assert_eq!(shard.admin().growing_files(NEVER).wait().err(), elsewhere);
+    assert_eq!(shard.admin().catch_up_tail(PATH, NEVER).wait().err(), elsewhere);
     assert_eq!(block_on(shard.follow_tail(PATH).next(NEVER)), Err(FollowError::Elsewhere(holders)));
 }
 
@@ -131,7 +134,7 @@ fn a_node_that_is_being_removed_opens_no_file_and_still_serves_readers() {
     nodes.stop(3);
     let mut options = RemovalOptions::default();
     options.wait = Some(Duration::ZERO.into());
-    let removal = nodes.engine(2).remove_member_with(NodeId(2), options, PATIENCE).wait();
+    let removal = nodes.engine(2).admin().remove_member_with(NodeId(2), options, PATIENCE).wait();
     assert!(matches!(removal, Err(MemberError::CopiesNeeded { .. })), "{removal:?}");
     let shard = nodes.engine(2).shard(ShardId(0)).expect("there is one");
     let refused = shard.open_tail(PATH, TailOptions::default().within(NEVER)).wait();
@@ -169,7 +172,7 @@ fn a_reader_learns_that_its_path_is_bad_or_its_file_has_ended() {
         } else {
             let removal = std::thread::scope(|scope| {
                 let waiting = scope.spawn(|| block_on(reader.next(NEVER)));
-                assert_eq!(shard.remove_tail(PATH, PATIENCE).wait(), Ok(true));
+                assert_eq!(shard.admin().remove_tail(PATH, PATIENCE).wait(), Ok(true));
                 waiting.join().expect("it ends")
             });
             assert_eq!(removal, Err(FollowError::Removed));

@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::Duration;
 
-use ringway::engine::{Durability, Engine, NewSegment, TailError, TailOptions};
-use ringway::ids::ShardId;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
+use ringway::{Durability, Engine, NewSegment, ShardId, TailError, TailOptions};
 use serde_json::Value;
 
 use super::{Log, PATH, patient, records};
@@ -31,7 +31,7 @@ fn found() -> (Fleet, Engine) {
     add_config(&fleet.root, 2, "[register.0]\nquiet_seconds = 1\n");
     (2..=3).for_each(|node| fleet.start(node));
     let engine = fleet.embedded(1).open().expect("it starts");
-    engine.bootstrap().wait().expect("the others run");
+    engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("the others run");
     (fleet, engine)
 }
 
@@ -94,7 +94,7 @@ fn an_operator_sees_an_abandoned_file_and_removes_it() {
     }
     succeeded(&ask(&["cluster", "remove-growing", "--yes", PATH]));
     assert_eq!(following.wait().code(), Some(1));
-    assert_eq!(shard.growing_files(PATIENCE).wait(), Ok(Vec::new()));
+    assert_eq!(shard.admin().growing_files(PATIENCE).wait(), Ok(Vec::new()));
     refused(&ask(&["cluster", "remove-growing", "--yes", PATH]), 1, "has no growing file");
 }
 

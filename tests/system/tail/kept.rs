@@ -2,8 +2,9 @@
 
 use std::fs;
 
-use ringway::engine::{Change, ChangeError, Durability, ProblemKind, TailError, TailOptions};
+use ringway::status::ProblemKind;
 use ringway::testing::TestCluster;
+use ringway::{Change, ChangeError, Durability, TailError, TailOptions};
 
 use super::{Log, PATH, records};
 use crate::nodes::patient;
@@ -27,7 +28,7 @@ fn lose_folder(nodes: &mut TestCluster, node: usize) {
 }
 
 fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
-    nodes.shard(node).tails().wait().expect("it runs").tails.iter().map(|tail| tail.durable).sum()
+    nodes.shard(node).admin().tails().wait().expect("it runs").tails.iter().map(|tail| tail.durable).sum()
 }
 
 #[cfg(feature = "all-tests")]
@@ -56,7 +57,7 @@ fn slow_a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted()
     let is_named =
         |node| nodes.engine(node).problems().iter().any(|problem| problem.kind == ProblemKind::FileLost);
     until("the leader names the file", || (1..=3).any(is_named));
-    assert_eq!(nodes.shard(2).accept_tail_loss(PATH).wait(), Ok(true));
+    assert_eq!(nodes.shard(2).admin().accept_tail_loss(PATH).wait(), Ok(true));
     assert!(open().expect("accepted").is_empty());
     until("the problem ends", || !(1..=3).any(is_named));
 }

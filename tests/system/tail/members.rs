@@ -3,10 +3,11 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ringway::config::{Rates, TlsMode};
-use ringway::engine::{Access, Certificates, MemberRole, NewSegment, block_on};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::access::{Access, Certificates};
+use ringway::admin::config::{Rates, TlsMode};
+use ringway::admin::members::MemberRole;
 use ringway::testing::TestCluster;
+use ringway::{NewSegment, NodeId, ShardId, block_on};
 
 use super::{Durability, Log, PATH, patient, read_to, records};
 use crate::nodes::SECRET;
@@ -24,7 +25,7 @@ fn append_until(log: &mut Log, what: &str, mut done: impl FnMut() -> bool) {
 
 /// Returns the members, once all of them vote in both groups and nobody is leaving.
 fn voting(nodes: &TestCluster) -> Vec<u64> {
-    let members = nodes.engine(1).members().wait().expect("it runs");
+    let members = nodes.engine(1).admin().members().wait().expect("it runs");
     let all_vote = members.iter().all(|of| of.seats.len() == 2 && of.seats.iter().all(|seat| seat.voter));
     members.into_iter().filter(|_| all_vote).map(|member| member.node).collect()
 }
@@ -41,9 +42,9 @@ fn slow_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
 
     nodes.open(4);
     let address = nodes.address(4);
-    let joined = nodes.engine(1).add_member(NodeId(4), address, MemberRole::Voter, PATIENCE).wait();
+    let joined = nodes.engine(1).admin().add_member(NodeId(4), address, MemberRole::Voter, PATIENCE).wait();
     joined.expect("committed");
-    let removed = nodes.engine(1).remove_member(NodeId(2), PATIENCE).wait();
+    let removed = nodes.engine(1).admin().remove_member(NodeId(2), PATIENCE).wait();
     removed.expect("committed");
     append_until(&mut log, "node 4 has the place of node 2", || voting(&nodes) == [1, 3, 4]);
     nodes.stop(2);
@@ -94,7 +95,7 @@ fn a_growing_file_is_copied_over_tls() {
     read_to(&mut reader, &mut read, log.len);
     assert!(read == records(0..3000));
     for node in 1..=3 {
-        let access = block_on(nodes.engine(node).access_status()).expect("it runs");
+        let access = block_on(nodes.engine(node).admin().access_status()).expect("it runs");
         assert!(access.plain.is_empty(), "{access:?}");
     }
     // Another node takes the file over, and reads what it lacks over TLS too.
@@ -120,8 +121,13 @@ fn slow_a_growing_file_takes_its_part_of_a_limit() {
     log.durable(2);
     let before = log.len;
     let limits = Rates { serve: Some(RATE), ..Rates::default() };
-    nodes.engine(1).set_rates(limits).wait().expect("they are limits");
-    nodes.engine(2).set_rates(Rates { receive: Some(RATE), ..Rates::default() }).wait().expect("limits");
+    nodes.engine(1).admin().set_rates(limits).wait().expect("they are limits");
+    nodes
+        .engine(2)
+        .admin()
+        .set_rates(Rates { receive: Some(RATE), ..Rates::default() })
+        .wait()
+        .expect("limits");
     let begun = Instant::now();
     log.append(8000);
     log.durable(2);
@@ -154,7 +160,7 @@ fn slow_a_replica_that_catches_up_goes_on_after_a_broken_connection() {
     log.append(1);
     log.durable(2);
     let limits = Rates { receive: Some(2 * MIB), ..Rates::default() };
-    nodes.engine(2).set_rates(limits).wait().expect("they are limits");
+    nodes.engine(2).admin().set_rates(limits).wait().expect("they are limits");
     let received = || {
         let rates = nodes.engine(2).status().wait().expect("it runs").rates;
         let limit = rates.iter().find(|rate| rate.direction == "receive").expect("it is there");
@@ -165,9 +171,9 @@ fn slow_a_replica_that_catches_up_goes_on_after_a_broken_connection() {
     // The connections end with the secret that they rely on.
     let access = |previous| Access::new(OTHER, previous).expect("a secret");
     for node in [1, 2] {
-        block_on(nodes.engine(node).set_access(access(Some(SECRET)))).expect("it runs");
+        block_on(nodes.engine(node).admin().set_access(access(Some(SECRET)))).expect("it runs");
     }
-    block_on(nodes.engine(1).set_access(access(None))).expect("it runs");
+    block_on(nodes.engine(1).admin().set_access(access(None))).expect("it runs");
     log.durable(2);
     assert!(received() < log.len + MIB, "{} bytes for {}", received(), log.len);
 }

@@ -10,12 +10,12 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::time::Duration;
 
-use ringway::engine::{
-    Durability, Duty, FollowError, Follower, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlanChange, Shard,
-    Tail, TailError, TailOptions, block_on,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::duties::{Duty, LeaseKind, LeaseMode, LeaseRule, PlanChange};
 use ringway::testing::TestCluster;
+use ringway::{
+    Durability, FollowError, Follower, NewSegment, NodeId, Shard, ShardId, Tail, TailError, TailOptions,
+    block_on,
+};
 
 use crate::nodes::{fetched, patient};
 use support::wait::{PATIENCE, until, until_some};
@@ -159,7 +159,7 @@ fn slow_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_dura
     read_to(&mut reader, &mut content, second.len);
     assert!(content == [records(0..240), records(1000..1005)].concat());
 
-    let tails = nodes.shard(3).tails().wait().expect("it runs");
+    let tails = nodes.shard(3).admin().tails().wait().expect("it runs");
     assert!(tails.tails[0].is_writer && tails.tails[0].replicas.len() == 3, "{tails:?}");
     second.tail.seal(NewSegment::at(PATH), patient(Durability::Committed)).wait().expect("registered");
     until("the segment is on all nodes", || {
@@ -169,7 +169,7 @@ fn slow_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_dura
         })
     });
     until("no tail is left", || {
-        (1..=3).all(|node| nodes.shard(node).tails().wait().expect("it runs").tails.is_empty())
+        (1..=3).all(|node| nodes.shard(node).admin().tails().wait().expect("it runs").tails.is_empty())
     });
 }
 
@@ -178,7 +178,11 @@ fn a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
     let nodes = TestCluster::new(3);
     let rule = |mode| LeaseRule { mode, ..LeaseRule::default() };
     let engine = nodes.engine(1);
-    engine.set_lease(LeaseKind::Writer, rule(LeaseMode::Automatic), PATIENCE).wait().expect("committed");
+    engine
+        .admin()
+        .set_lease(LeaseKind::Writer, rule(LeaseMode::Automatic), PATIENCE)
+        .wait()
+        .expect("committed");
     let holder = || (1..=3).find(|node| nodes.engine(*node).primary_writer().is_some());
     let first = until_some("a node has the lease", holder);
     let next = first % 3 + 1;
@@ -196,7 +200,8 @@ fn a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
         refused() == TailError::NotHolder { holder: Some(NodeId(first as u64)) }
     });
 
-    let handed = engine.hand_lease_over(LeaseKind::Writer, Some(NodeId(next as u64)), PATIENCE).wait();
+    let handed =
+        engine.admin().hand_lease_over(LeaseKind::Writer, Some(NodeId(next as u64)), PATIENCE).wait();
     handed.expect("handed over");
     let ended = |log: &Log| log.tail.wait_durable(2, Duration::from_millis(10)).wait().err();
     until("the writer has ended", || matches!(ended(&log), Some(TailError::NotHolder { .. })));
@@ -204,9 +209,9 @@ fn a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
     log.append(10);
     log.durable(2);
 
-    engine.set_lease(LeaseKind::Writer, rule(LeaseMode::Off), PATIENCE).wait().expect("committed");
+    engine.admin().set_lease(LeaseKind::Writer, rule(LeaseMode::Off), PATIENCE).wait().expect("committed");
     let change = PlanChange::Duty(Duty::Reader);
-    engine.plan_member(NodeId(next as u64), change, PATIENCE).wait().expect("committed");
+    engine.admin().plan_member(NodeId(next as u64), change, PATIENCE).wait().expect("committed");
     let is_over = |log: &Log| ended(log) == Some(TailError::Duty { duty: Duty::Reader });
     until("the writer has ended with its duty", || is_over(&log));
 }

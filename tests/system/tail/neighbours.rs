@@ -4,12 +4,11 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringway::engine::{
-    ActiveFile, ActiveFiles, CaptureMode, Change, ChangeError, CheckpointError, DirectoryAdapter, Durability,
-    Frozen, NewSegment, PlacementChange, SealRule, TailOptions, Ticket, block_on,
-};
-use ringway::ids::NodeId;
+use ringway::admin::checkpoint::{ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Frozen};
+use ringway::admin::directory::{DirectoryAdapter, SealRule};
+use ringway::admin::members::PlacementChange;
 use ringway::testing::TestCluster;
+use ringway::{Change, ChangeError, Durability, NewSegment, NodeId, TailOptions, Ticket, block_on};
 
 use super::{Log, PATH, read_to, records};
 use crate::nodes::{is_registered, patient, seal, seal_in};
@@ -25,15 +24,15 @@ fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {
     // Node 2 has no file under the path.
     for shard in [nodes.shard(1), nodes.shard(2)] {
         for change in [Change::register(PATH), Change::Update(PATH.into()), Change::delete(PATH, "done")] {
-            let refused = shard.apply([change.clone()], options).wait().expect_err("the file grows");
+            let refused = shard.batch([change.clone()], options).wait().expect_err("the file grows");
             assert!(matches!(refused, ChangeError::Refused { ordinal: Some(0), .. }), "{refused:?}");
             assert!(refused.to_string().contains("seal or remove"), "{refused}");
             shard.enqueue(change).wait().expect("there is room");
         }
         seal(&shard, "other", b"content");
         shard.enqueue(Change::register("other")).wait().expect("there is room");
-        assert_eq!(shard.drain(PATIENCE).wait(), Ok(0));
-        let refused = shard.refused(Ticket(0)).wait().expect("it runs");
+        assert_eq!(shard.admin().drain(PATIENCE).wait(), Ok(0));
+        let refused = shard.admin().refused(Ticket(0)).wait().expect("it runs");
         assert!(refused.len() == 3 && refused.iter().all(|one| one.why.contains("growing")), "{refused:?}");
         assert!(is_registered(&shard, "other"));
     }
@@ -95,7 +94,7 @@ fn a_checkpoint_copies_a_growing_file_and_never_takes_its_path() {
     let checkpoint = |path: &str, deleted: &str| {
         let files = vec![ActiveFile::new(PATH, path, CaptureMode::Copy { bytes: 4 })];
         let hooks = Arc::new(Fixed(Frozen { files, deleted: vec![deleted.to_owned()] }));
-        shard.checkpoint(hooks, PATIENCE, patient(Durability::Committed)).wait()
+        shard.admin().checkpoint(hooks, PATIENCE, patient(Durability::Committed)).wait()
     };
     checkpoint("copy", PATH).expect("the path has no segment to delete");
     let refused = checkpoint(PATH, "copy");
@@ -112,7 +111,7 @@ fn a_view_names_the_growing_files() {
     let nodes = TestCluster::new(2);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
-    let view = || nodes.shard(2).current_partial_view(PATIENCE).wait().expect("a leader");
+    let view = || nodes.shard(2).admin().current_partial_view(PATIENCE).wait().expect("a leader");
     let before = view();
     log.tail.seal(NewSegment::at(PATH), patient(Durability::Landed(2))).wait().expect("registered");
     assert_eq!((before.growing(), view().growing()), (&[PATH.to_owned()][..], &[][..]));
@@ -135,7 +134,7 @@ fn with_abandoned_file() -> (TestCluster, u64) {
 }
 
 fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
-    nodes.shard(node).tails().wait().expect("it runs").tails[0].durable
+    nodes.shard(node).admin().tails().wait().expect("it runs").tails[0].durable
 }
 
 #[cfg(feature = "all-tests")]
@@ -143,7 +142,7 @@ fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
 #[ignore = "CI tier"]
 fn slow_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
     let (nodes, len) = with_abandoned_file();
-    let report = nodes.engine(1).wait_for_copies(PATIENCE).wait().expect("it runs");
+    let report = nodes.engine(1).admin().wait_for_copies(PATIENCE).wait().expect("it runs");
     assert!(report.is_safe(), "{report}");
     assert_eq!(durable_on(&nodes, 3), len);
 }
@@ -154,7 +153,7 @@ fn slow_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
 fn slow_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
     let (mut nodes, len) = with_abandoned_file();
     nodes.open(2);
-    nodes.engine(2).remove_member(NodeId(1), PATIENCE).wait().expect("no loss has to be accepted");
+    nodes.engine(2).admin().remove_member(NodeId(1), PATIENCE).wait().expect("no loss has to be accepted");
     assert_eq!(durable_on(&nodes, 3), len, "the removal has not waited");
     until("node 1 has left the shard", || {
         let groups = nodes.engine(2).status().wait().expect("it runs").groups;
@@ -175,21 +174,23 @@ fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
     let mut nodes = TestCluster::new(3);
     let mut change = PlacementChange::default();
     change.copies = Some(2);
-    let leaving = nodes.engine(1).try_placement(change).wait().expect("it runs").plan[0].from[0];
+    let leaving = nodes.engine(1).admin().try_placement(change).wait().expect("it runs").plan[0].from[0];
     let (away, holder) = (leaving as usize, leaving as usize % 3 + 1);
     let mut log = Log::open(&nodes.shard(holder), 0);
     log.append(3);
     log.durable(3);
     nodes.stop(away);
-    until("a leader takes the rules", || nodes.engine(holder).set_placement(change, PATIENCE).wait().is_ok());
+    until("a leader takes the rules", || {
+        nodes.engine(holder).admin().set_placement(change, PATIENCE).wait().is_ok()
+    });
     let state = |nodes: &TestCluster| {
         let mut replicas =
-            nodes.engine(holder).placement().wait().expect("it runs").shards.remove(0).replicas;
+            nodes.engine(holder).admin().placement().wait().expect("it runs").shards.remove(0).replicas;
         replicas.retain(|replica| replica.node == leaving);
         replicas.pop().map(|replica| replica.state)
     };
     until("the node has left the group", || state(&nodes).as_deref() == Some("deleting"));
-    assert_eq!(nodes.shard(holder).remove_tail(PATH, PATIENCE).wait(), Ok(true));
+    assert_eq!(nodes.shard(holder).admin().remove_tail(PATH, PATIENCE).wait(), Ok(true));
     nodes.open(away);
     until("the node has deleted the shard", || {
         state(&nodes).inspect(|state| assert_eq!(state, "deleting")).is_none()
@@ -202,7 +203,7 @@ fn the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
     log.durable(1);
-    let report = nodes.engine(1).wait_for_copies(Duration::ZERO).wait().expect("it runs");
+    let report = nodes.engine(1).admin().wait_for_copies(Duration::ZERO).wait().expect("it runs");
     assert!(report.at_risk.iter().any(|file| file.growing && file.good_copies == 0), "{report}");
 }
 
@@ -221,7 +222,7 @@ fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
     log.durable(2);
     let not_ready = || nodes.engine(blocked).status().wait().expect("it runs").not_ready;
     until("only the file with bytes counts", || not_ready() == ["shard 0: 1 growing file missing"]);
-    let tails = nodes.shard(blocked).tails().wait().expect("it runs").tails;
+    let tails = nodes.shard(blocked).admin().tails().wait().expect("it runs").tails;
     assert!(
         tails.len() == 2 && tails.iter().all(|tail| tail.is_missing && tail.voters == [1, 2, 3]),
         "{tails:?}"
@@ -247,7 +248,7 @@ fn slow_a_removal_takes_the_file_of_a_former_writer_out_of_its_directory() {
             nodes.stop(1);
             nodes.open(1);
         }
-        assert_eq!(nodes.shard(2).remove_tail(PATH, PATIENCE).wait(), Ok(true));
+        assert_eq!(nodes.shard(2).admin().remove_tail(PATH, PATIENCE).wait(), Ok(true));
         assert_eq!(Log::open(&nodes.shard(1), 0).len, 0, "restarts: {restarts}");
     }
 }

@@ -41,7 +41,7 @@ use crate::state::manifest::SafePath;
 ///
 /// /// At most 200 ms still, then on every replica or an error.
 /// fn checkpoint(shard: &ringway::Shard, log: std::sync::Arc<Log>) {
-///     use ringway::engine::{ChangeOptions, Durability};
+///     use ringway::{ChangeOptions, Durability};
 ///     let lease = std::time::Duration::from_millis(200);
 ///     match shard.checkpoint(log, lease, ChangeOptions::durable(Durability::Landed(3))).wait() {
 ///         Ok(done) => println!("{} files at {}", done.files, done.committed.index),

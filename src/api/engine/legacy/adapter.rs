@@ -99,7 +99,7 @@ impl DirectoryAdapter {
     ///
     /// # Errors
     /// The node did not answer, or the shard is not open on it.
-    /// [`ShardAdmin::check_open`](crate::api::engine::ShardAdmin::check_open) then says where the shard is.
+    /// [`ShardAdmin::check_open`](crate::admin::ShardAdmin::check_open) then says where the shard is.
     pub async fn of(shard: &Shard, rule: SealRule) -> Result<Self, NoAnswer> {
         expect_adapter(shard).await?;
         let mut known = known_paths(shard).await?;
@@ -479,7 +479,7 @@ pub enum CommitError {
     Change(ChangeError),
     /// More than half of the bytes have vanished, and no compaction explains that. Nothing was committed, and the other
     /// nodes keep the files. Call [`DirectoryAdapter::confirm_deletions`] if they are to go, or
-    /// [`ShardAdmin::restore_missing_files`](crate::api::engine::ShardAdmin::restore_missing_files) to get them back.
+    /// [`ShardAdmin::restore_missing_files`](crate::admin::ShardAdmin::restore_missing_files) to get them back.
     #[error(
         "most of the directory has vanished, so nothing was committed: {} files with {bytes} bytes; call \
          `DirectoryAdapter::confirm_deletions` to delete them, or `ShardAdmin::restore_missing_files` to get them back",

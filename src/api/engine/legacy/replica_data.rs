@@ -114,7 +114,7 @@ impl SyncManager {
         Self(shared)
     }
 
-    /// Returns the part for [`Builder::own_data`](crate::api::engine::Builder::own_data).
+    /// Returns the part for [`Builder::own_data`](crate::Builder::own_data).
     #[must_use]
     pub fn own_data(&self) -> SyncedData {
         SyncedData(Arc::clone(&self.0))

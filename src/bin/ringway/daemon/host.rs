@@ -3,7 +3,8 @@
 use std::thread::{self, JoinHandle};
 
 use clap::ValueEnum;
-use ringway::engine::{Builder, Engine, GuestCore, OpenError};
+use ringway::admin::guest::GuestCore;
+use ringway::{Builder, Engine, OpenError};
 
 /// Executor of a node's cores.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -6,8 +6,8 @@ use std::io;
 use std::thread;
 use std::time::Duration;
 
-use ringway::engine::{Engine, NoAnswer, NodeStatus};
-use ringway::ids::NodeId;
+use ringway::status::NodeStatus;
+use ringway::{Engine, NoAnswer, NodeId};
 
 use super::address::Address;
 
@@ -42,7 +42,7 @@ fn look_up(engine: &Engine, status: &NodeStatus, names: &BTreeMap<NodeId, Addres
         let node = NodeId(member.node);
         let now = names.get(&node).and_then(|name| name.resolve().ok());
         if let Some(now) = now.filter(|now| now.to_string() != member.address) {
-            engine.suggest_address(node, now);
+            engine.admin().suggest_address(node, now);
         }
     }
 }

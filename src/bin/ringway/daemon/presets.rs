@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use ringway::engine::PathFilter;
+use ringway::admin::copy::PathFilter;
 use ringway::internal::cuts::Patterns;
 use serde::Deserialize;
 

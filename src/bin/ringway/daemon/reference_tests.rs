@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use ringway::engine::{
+use ringway::admin::trash::{TrashListing, TrashRestored};
+use ringway::status::{
     AccessStatus, ClusterLevel, ClusterReport, HeardStatus, NodeStatus, PlacementReport, Problem,
-    ProblemKind, ScrubReport, SegmentPage, ShardHealth, ShardTails, TailStatus, TrashListing, TrashRestored,
-    TrashStatus,
+    ProblemKind, ScrubReport, SegmentPage, ShardHealth, ShardTails, TailStatus, TrashStatus,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -218,7 +218,7 @@ fn the_page_has_every_field_of_answers() {
         .chain(under("POST /v1/run", fields_of::<RunReport>()))
         .chain(under("POST /v1/invite", fields_of::<InviteReport>()))
         .chain(under("POST /v1/level", fields_of::<LevelReport>()))
-        .chain(under("POST /v1/recover", fields_of::<ringway::engine::ShardRecovery>()))
+        .chain(under("POST /v1/recover", fields_of::<ringway::status::ShardRecovery>()))
         .chain(under("POST /v1/reload", fields_of::<ReloadReport>()))
         .chain(under("POST /v1/restore", fields_of::<RestoreReport>()))
         .chain(under("POST /v1/scrub", fields_of::<ScrubReport>()))

@@ -7,9 +7,9 @@
 use std::path::{self, Path, PathBuf};
 use std::{env, fs};
 
-use ringway::config::NodeConfig;
-use ringway::engine::is_root;
-use ringway::ids::ShardId;
+use ringway::ShardId;
+use ringway::admin::config::NodeConfig;
+use ringway::admin::offline::is_root;
 use ringway::internal::replace_durably;
 use serde::{Deserialize, Serialize};
 

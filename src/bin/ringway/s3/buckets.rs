@@ -9,9 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::TryStreamExt;
 use futures_util::future::try_join_all;
 use hyper::StatusCode;
-use ringway::ids::SegmentId;
 use ringway::internal::buckets::{BUCKET_EXPIRY, DELETED_BUCKET};
-use ringway::{Batch, ChangeError, Condition, NodeId, Shard, ShardId};
+use ringway::{Batch, ChangeError, Condition, NodeId, SegmentId, Shard, ShardId};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_text};
 use super::attempt::Attempt;

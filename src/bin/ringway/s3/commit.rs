@@ -1,7 +1,6 @@
 //! Commits a change of one key, under the conditions of its request.
 
-use ringway::ids::LogIndex;
-use ringway::{Batch, ChangeError, Condition, LocateError, SegmentInfo, Shard, repeat};
+use ringway::{Batch, ChangeError, Condition, LocateError, LogIndex, SegmentInfo, Shard, repeat};
 
 use super::attempt::{Attempt, Token};
 use super::call::Call;

@@ -4,9 +4,8 @@ use std::future::ready;
 use std::sync::Arc;
 
 use hyper::body::Bytes;
-use ringway::ids::SegmentId;
 use ringway::internal::{UploadRecord, Uploads};
-use ringway::{Batch, Shard};
+use ringway::{Batch, SegmentId, Shard};
 
 use super::answer::{Answer, Body, body_of, document, quoted};
 use super::attempt::{Attempt, Token};

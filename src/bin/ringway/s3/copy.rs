@@ -4,8 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use ringway::ids::LogIndex;
-use ringway::{Batch, Condition, LocateError, SegmentInfo, Shard, ShardId};
+use ringway::{Batch, Condition, LocateError, LogIndex, SegmentInfo, Shard, ShardId};
 
 use super::answer::{Answer, Body, document, quoted, seconds, time_of, time_text};
 use super::call::{Call, digest_of};

@@ -97,7 +97,8 @@ impl Exchange {
         let prober = self.peer.ip();
         let probe = self.service.readiness.probe;
         let answer = spawn_blocking(move || probe(&engine, Some(prober))).await;
-        matches!(answer, Ok(Ok(()))) && self.service.engine.level().await.is_ok_and(|now| now.level >= LEVEL)
+        matches!(answer, Ok(Ok(())))
+            && self.service.engine.admin().level().await.is_ok_and(|now| now.level >= LEVEL)
     }
 }
 

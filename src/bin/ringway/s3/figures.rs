@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use ringway::engine::{HistogramStatus, ShardHealth};
 use ringway::internal::keys::AccessKeys;
+use ringway::status::{HistogramStatus, ShardHealth};
 use serde::{Deserialize, Serialize};
 
 use super::call::Service;

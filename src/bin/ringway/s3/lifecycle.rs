@@ -38,7 +38,8 @@ pub(super) async fn put(call: &Call, shard: &Shard, body: Body) -> Result<Answer
     let sent = Payload::of_request(call, body, None)?.document().await?;
     let record = buckets::id(shard, &call.head.bucket).await?;
     let rules = ExpiryRules::parse(&sent)?;
-    let level = call.service.engine.level().await.map_err(|why| Code::ServiceUnavailable.because(why))?.level;
+    let level =
+        call.service.engine.admin().level().await.map_err(|why| Code::ServiceUnavailable.because(why))?.level;
     Code::NotImplemented.unless(
         level >= LEVEL,
         format_args!("expiry needs level {LEVEL}; upgrade all nodes, then run `ringway members raise-level`"),

@@ -10,7 +10,7 @@ use std::time::Duration;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use ringway::NodeId;
-use ringway::engine::Capability;
+use ringway::admin::duties::Capability;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

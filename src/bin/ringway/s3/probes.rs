@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use ringway::engine::{Capability, ClusterMember, ClusterReport, PlacementReport, Problem, ProblemKind};
-use ringway::status::Severity;
+use ringway::admin::duties::Capability;
+use ringway::status::{ClusterMember, ClusterReport, PlacementReport, Problem, ProblemKind, Severity};
 use ringway::{NodeId, ShardId};
 use tokio::time::sleep;
 

@@ -14,9 +14,8 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::HeaderValue;
 use ring::hmac;
-use ringway::engine::{
-    Capability, ClusterMember, ClusterReport, LeaseKind, PlacementReport, Route, Router, Strategy,
-};
+use ringway::admin::duties::{Capability, LeaseKind, Route, Router, Strategy};
+use ringway::status::{ClusterMember, ClusterReport, PlacementReport};
 use ringway::{Engine, Nanos, NodeId, ShardId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -251,7 +250,7 @@ impl Peers {
 
     async fn has_open(&self, shard: ShardId) -> bool {
         let Ok(shard) = self.engine.shard(shard) else { return false };
-        shard.check_open().await.is_ok()
+        shard.admin().check_open().await.is_ok()
     }
 
     async fn report(&self) -> Result<ClusterReport> {

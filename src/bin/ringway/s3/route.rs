@@ -11,7 +11,7 @@ use futures_util::stream::{self, Stream, StreamExt};
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use ringway::NodeId;
-use ringway::engine::Capability;
+use ringway::admin::duties::Capability;
 use ringway::internal::Uploads;
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use ringway::NodeId;
-use ringway::limits::LABEL_BYTES_MAX;
+use ringway::internal::LABEL_BYTES_MAX;
 
 use super::call::digest_of;
 use super::wire::conditions::Conditions;

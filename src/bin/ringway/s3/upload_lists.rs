@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use ringway::Shard;
-use ringway::ids::SegmentId;
 use ringway::internal::Uploads;
+use ringway::{SegmentId, Shard};
 
 use super::answer::{Answer, document, owner, time_text};
 use super::call::Call;

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::future::ready;
 
 use hyper::StatusCode;
-use ringway::ids::SegmentId;
 use ringway::internal::{UploadRecord, Uploads};
-use ringway::{Batch, ChangeError, Shard};
+use ringway::{Batch, ChangeError, SegmentId, Shard};
 
 use super::answer::{Answer, Body, With, document, empty, time_of};
 use super::attempt::Attempt;

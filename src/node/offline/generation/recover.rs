@@ -76,7 +76,7 @@ pub struct Recovery {
     /// Groups that the generation takes over. Empty if the root joins a generation that began on another node.
     pub groups: Vec<RecoveryGroup>,
     /// Shards of which no given root has a holder's log. They wait for
-    /// [`EngineAdmin::recover_shard`](crate::api::engine::EngineAdmin::recover_shard), and their holders keep their
+    /// [`EngineAdmin::recover_shard`](crate::admin::EngineAdmin::recover_shard), and their holders keep their
     /// logs.
     pub waiting: Vec<ShardId>,
     /// Paths with changes that only this root has, by shard, if it joins such a generation. `None` if the log no longer

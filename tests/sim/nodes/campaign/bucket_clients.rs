@@ -4,11 +4,9 @@
 
 use std::error::Error;
 
-use ringway::engine::{Condition, LocateError, Reply, View, ViewError};
-use ringway::ids::{SegmentId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::State;
-use ringway::{Batch, Shard};
+use ringway::{Batch, Condition, LocateError, Reply, SegmentId, Shard, ShardId, View, ViewError};
 
 use crate::nodes::checks::{BUCKET, BUCKET_RECORD, Found};
 use crate::nodes::secs;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use ringway::ids::ShardId;
+use ringway::ShardId;
 
 use crate::nodes::checks::Found;
 use crate::nodes::secs;

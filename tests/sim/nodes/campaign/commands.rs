@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ringway::engine::{Engine, LeaseKind, LeaseMode, LeaseRule, MemberRole, PlacementChange, PlanChange};
-use ringway::ids::{GroupId, NodeId, ShardId};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::admin::members::{MemberRole, PlacementChange};
 use ringway::internal::keys::ClusterKeys;
+use ringway::status::GroupId;
+use ringway::{Engine, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::{millis, secs};

@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringway::cluster::ReplicaState;
-use ringway::ids::{Digest, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::is_hidden;
 use ringway::segment::{RelativePath, SegmentVersion, may_be_draft_for};
+use ringway::status::GroupId;
+use ringway::{Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 
 use crate::nodes::checks::{Found, is_object};
 use crate::nodes::host::ROOT;

@@ -1,7 +1,7 @@
 //! Events of the campaign. They begin one after the other and may overlap.
 
 use ringway::cluster::Level;
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::{Nanos, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::tails::found;

@@ -2,9 +2,8 @@
 
 use std::any::Any;
 
-use ringway::engine::{ChangeOptions, Durability};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::uring::Errno;
+use ringway::{ChangeOptions, Durability, Nanos, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::host::Stage;

@@ -1,6 +1,6 @@
 //! Engines of sealed files in the campaign. `workload` chooses their batches, and `ledger` checks the answers.
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 
 use crate::nodes::checks::Found;
 use crate::nodes::ledger::{Task, file, root_of};

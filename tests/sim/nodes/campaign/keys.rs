@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use ringway::engine::{DutyError, Engine};
+use ringway::Engine;
+use ringway::admin::duties::DutyError;
 use ringway::internal::keys::{AccessKey, ClusterKeys, KeyChange};
 
 use super::plan::Item;

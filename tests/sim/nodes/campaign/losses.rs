@@ -1,6 +1,6 @@
 //! Losses of data. Until the cluster is whole again, only one node loses logs or copies of growing files.
 
-use ringway::ids::{NodeId, ShardId};
+use ringway::{NodeId, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::host::ROOT;

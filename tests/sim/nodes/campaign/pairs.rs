@@ -5,8 +5,8 @@
 
 use std::fmt;
 
-use ringway::engine::LeaseKind;
-use ringway::ids::Nanos;
+use ringway::Nanos;
+use ringway::admin::duties::LeaseKind;
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 
 use crate::nodes::ledger::{Task, Wish, file};
@@ -141,7 +141,7 @@ impl fmt::Display for Table {
 #[test]
 fn a_pair_counts_only_while_both_of_its_items_are_at_work() {
     let mut run = Run::new(1, super::plan::Plan::drawn(1).only(|_| false));
-    let node = ringway::ids::NodeId(1);
+    let node = ringway::NodeId(1);
     for (item, length) in [(Item::Pause, 10), (Item::Rot, 30), (Item::Kill, 10)] {
         run.lasts(item, node, millis(length));
         run.work(millis(if item == Item::Rot { 20 } else { 4 })).expect("no checker minds");

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use ringway::ids::{NodeId, SegmentId, ShardId};
 use ringway::internal::buckets::{Life, NotedRange, Stamp, bucket_of};
 use ringway::manifest::{Change, State};
+use ringway::{NodeId, SegmentId, ShardId};
 
 use crate::nodes::checks::{BUCKET, Found};
 use crate::nodes::tails::found;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use ringway::config::{RaftConfig, Rates, WorkShares};
+use ringway::admin::config::{RaftConfig, Rates, WorkShares};
 
 use crate::nodes::host::{Shape, three};
 use crate::simulator::Rng;

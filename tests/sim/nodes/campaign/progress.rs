@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use ringway::cluster::ReplicaState;
-use ringway::engine::{ChangeOptions, NewSegment, ProblemKind};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::status::{GroupId, ProblemKind};
+use ringway::{ChangeOptions, Nanos, NewSegment, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::markers::confirm;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{Change, ChangeOptions, EnqueueError, NewSegment, Reply, Ticket};
-use ringway::ids::{NodeId, ShardId, UnixNanos};
+use ringway::status::UnixNanos;
+use ringway::{Change, ChangeOptions, EnqueueError, NewSegment, NodeId, Reply, ShardId, Ticket};
 
 use crate::nodes::checks::Found;
 use crate::nodes::host::poll;

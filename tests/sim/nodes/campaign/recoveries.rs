@@ -5,11 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use ringway::engine::{
-    ChangeOptions, Durability, NewSegment, ProblemKind, ShardRecoveryError, ShardRecoveryOptions,
-};
-use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
+use ringway::admin::repair::{ShardRecoveryError, ShardRecoveryOptions};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
+use ringway::status::{GroupId, ProblemKind};
+use ringway::{ChangeOptions, Durability, LogIndex, NewSegment, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::ledger::file;

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 
-use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment, Reply, Shard};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::{
+    Change, ChangeError, ChangeOptions, Committed, Condition, Nanos, NewSegment, NodeId, Reply, Shard,
+    ShardId,
+};
 use support::history::{self, Call, Op};
 
 use crate::nodes::checks::Found;

@@ -6,13 +6,13 @@ use std::fmt::{Arguments, Debug};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::admin::members::PlacementChange;
 use ringway::cluster::Level;
-use ringway::engine::{
-    Engine, LeaseKind, LeaseMode, LeaseRule, PlacementChange, PlanChange, Problem, ProblemKind, Shard,
-};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::{Change, State, is_below_puts};
+use ringway::status::{Problem, ProblemKind};
+use ringway::{Engine, Nanos, NodeId, Shard, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::{Cluster, poll_call};

@@ -1,8 +1,8 @@
 //! Makes the cluster whole after its faults, and checks the end of a run.
 
-use ringway::engine::{Change, ChangeOptions, Engine, PlacedShard, Problem, ProblemKind};
-use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use ringway::raft::GroupRole;
+use ringway::status::{GroupId, PlacedShard, Problem, ProblemKind};
+use ringway::{Change, ChangeOptions, Engine, Nanos, NodeId, ShardId};
 
 use crate::nodes::checks::{BUCKET_RECORD, Found};
 use crate::nodes::leases::check_epochs;

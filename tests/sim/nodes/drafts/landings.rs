@@ -1,9 +1,7 @@
 //! Objects between their entries and their files: who waits for them, who reads them, and what they cost.
 
-use ringway::Batch;
 use ringway::broken::Broken;
-use ringway::engine::Durability;
-use ringway::ids::Nanos;
+use ringway::{Batch, Durability, Nanos};
 
 use super::scene::{FOR_GOOD, SHARD, check};
 use crate::nodes::ledger::file;

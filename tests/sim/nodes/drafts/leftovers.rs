@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use ringway::admin::members::{MemberRole, RemovalOptions};
 use ringway::broken::Broken;
-use ringway::engine::{MemberRole, RemovalOptions};
 use ringway::uring::Errno;
 
 use super::scene::{FOR_GOOD, SHARD, Scene, check};

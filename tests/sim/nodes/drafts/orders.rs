@@ -1,8 +1,8 @@
 //! Orders of events between the confirmation of a draft and its landing.
 
 use ringway::Batch;
+use ringway::admin::members::MemberRole;
 use ringway::broken::Broken;
-use ringway::engine::MemberRole;
 use ringway::uring::Errno;
 
 use super::scene::{FOR_GOOD, SHARD, check};

@@ -1,10 +1,8 @@
 //! Three nodes with a trash, of which a follower puts.
 
-use ringway::Batch;
 use ringway::broken::Broken;
-use ringway::engine::{ChangeError, Committed, Reply};
-use ringway::ids::{LogIndex, Nanos, NodeId, ShardId};
 use ringway::uring::Errno;
+use ringway::{Batch, ChangeError, Committed, LogIndex, Nanos, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::with;

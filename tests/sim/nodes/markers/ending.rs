@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{LeaseKind, Problem, ProblemKind};
-use ringway::ids::{Nanos, NodeId};
+use ringway::admin::duties::LeaseKind;
 use ringway::internal::cuts::{At, CUTS_FOLDER, CutRequest, Disk, Kind};
 use ringway::manifest::Entry;
 use ringway::segment::SegmentVersion;
+use ringway::status::{Problem, ProblemKind};
+use ringway::{Nanos, NodeId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::io;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::internal::cuts::{At, Disk};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 

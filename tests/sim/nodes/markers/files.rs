@@ -7,9 +7,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringway::ids::{NodeId, ShardId, UnixNanos};
 use ringway::internal::cuts::{self, At, Changes, Kind, Stat};
+use ringway::status::UnixNanos;
 use ringway::uring::{Errno, OpenOptions};
+use ringway::{NodeId, ShardId};
 
 use crate::nodes::host::ROOT;
 use crate::simulator::Rng;

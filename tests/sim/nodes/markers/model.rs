@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use ringway::engine::{Reply, Shard};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::internal::cuts::{
     At, CUTS_FOLDER, Changes, CutAnswer, CutControl, CutRequest, Rules, Runner, Section, keep,
 };
 use ringway::limits::INLINE_FILE_BYTES_MAX;
+use ringway::{Nanos, NodeId, Reply, Shard, ShardId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::{Cluster, poll_call};

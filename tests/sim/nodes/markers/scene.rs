@@ -1,8 +1,8 @@
 //! Three nodes with one shard, whose keepers crash between two calls, lose their majority, and hand the lease over.
 
-use ringway::engine::{Engine, LeaseKind};
-use ringway::ids::{Nanos, NodeId};
+use ringway::admin::duties::LeaseKind;
 use ringway::internal::cuts::{At, Disk};
+use ringway::{Engine, Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Wake, Waker};
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 use ringway::internal::cuts::{At, CUTS_FOLDER, CutControl, CutRequest, CutStatus, Disk as _};
 use ringway::uring::Errno;
 use support::seeds::Seeds;

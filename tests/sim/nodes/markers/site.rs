@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringway::engine::PathFilter;
-use ringway::ids::Nanos;
+use ringway::Nanos;
+use ringway::admin::copy::PathFilter;
 use ringway::internal::cuts::{At, CUTS_FOLDER, Changes, Disk, Host, Source, Stat};
 use ringway::uring::Errno;
 

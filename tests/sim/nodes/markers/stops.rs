@@ -1,8 +1,8 @@
 //! Planned stops and crash loops of the engine, as a node and `ringway run` go through them.
 
-use ringway::engine::{DutyError, Engine, Reply};
-use ringway::ids::Nanos;
+use ringway::admin::duties::DutyError;
 use ringway::internal::cuts::{CutAnswer, CutControl, CutRequest};
+use ringway::{Engine, Nanos, Reply};
 
 use crate::nodes::host::poll;
 use crate::nodes::{millis, secs};

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use ringway::broken::Broken;
-use ringway::engine::{Tail, TailOptions};
-use ringway::ids::NodeId;
+use ringway::{NodeId, Tail, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;

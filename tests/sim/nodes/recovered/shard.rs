@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
+use ringway::admin::members::PlacementChange;
+use ringway::admin::repair::{ShardRecoveryError, ShardRecoveryOptions};
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::{
-    ChangeOptions, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange,
-    ProblemKind, ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, TailOptions,
-};
-use ringway::ids::{GroupId, NodeId, ShardId};
+use ringway::status::{GroupId, ProblemKind, ShardRecovery};
+use ringway::{ChangeOptions, Durability, Engine, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;

@@ -2,8 +2,7 @@
 
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::Tail;
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::{Nanos, NodeId, ShardId, Tail};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;

@@ -1,7 +1,6 @@
 //! Growing files that are sealed and deleted while a node is away, and names that are used again.
 
-use ringway::engine::{ChangeOptions, NewSegment};
-use ringway::ids::NodeId;
+use ringway::{ChangeOptions, NewSegment, NodeId};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

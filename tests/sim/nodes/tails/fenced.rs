@@ -1,7 +1,6 @@
 //! Writers and seals of a listed file that meet another opening or other voters.
 
-use ringway::engine::{ChangeOptions, NewSegment, Tail, TailOptions};
-use ringway::ids::{NodeId, ShardId};
+use ringway::{ChangeOptions, NewSegment, NodeId, ShardId, Tail, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

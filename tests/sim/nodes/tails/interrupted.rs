@@ -1,7 +1,7 @@
 //! A replica whose disk refuses every step from some point on, while it gets a new copy and removes it again.
 
-use ringway::engine::{ChangeOptions, NewSegment, TailOptions};
 use ringway::uring::Errno;
+use ringway::{ChangeOptions, NewSegment, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::cluster::Cluster;

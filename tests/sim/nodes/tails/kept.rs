@@ -1,8 +1,7 @@
 //! Copies of a growing file that stay although other voters lack the file, or the disk fails for a while.
 
-use ringway::engine::{Durability, NewSegment};
-use ringway::ids::NodeId;
 use ringway::uring::Errno;
+use ringway::{Durability, NewSegment, NodeId};
 use support::seeds::Seeds;
 
 use crate::nodes::host::three;

@@ -1,7 +1,8 @@
 //! Listed files without a writer, while their shard moves and nodes lose their copies.
 
-use ringway::engine::{ChangeOptions, NewSegment, PlacementChange, PlanChange, TailError, TailOptions};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::duties::PlanChange;
+use ringway::admin::members::PlacementChange;
+use ringway::{ChangeOptions, NewSegment, NodeId, ShardId, TailError, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

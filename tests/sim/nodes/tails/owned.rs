@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use ringway::admin::members::PlacementChange;
 use ringway::broken::Broken;
-use ringway::engine::{
-    ChangeOptions, FollowError, LogOptions, NewSegment, PlacementChange, Reply, Shard, Tail, TailError,
-    TailOptions,
-};
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::uring::Errno;
+use ringway::{
+    ChangeOptions, FollowError, LogOptions, Nanos, NewSegment, NodeId, Reply, Shard, ShardId, Tail,
+    TailError, TailOptions,
+};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;

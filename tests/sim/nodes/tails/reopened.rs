@@ -1,7 +1,6 @@
 //! A log is opened while its earlier writer still rotates.
 
-use ringway::engine::{Log, LogError, LogOptions};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::{Log, LogError, LogOptions, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

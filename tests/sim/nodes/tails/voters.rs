@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{MemberRole, PlacementChange, PlanChange, TailOptions};
+use ringway::admin::duties::PlanChange;
+use ringway::admin::members::{MemberRole, PlacementChange};
 use ringway::growing_rules::{Spread, Term, quorum};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::{Nanos, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;

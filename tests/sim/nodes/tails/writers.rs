@@ -1,7 +1,7 @@
 //! Openings, cuts and seals that meet a slow disk, another writer or a change of the voters.
 
-use ringway::engine::{ChangeError, ChangeOptions, MemberRole, NewSegment, TailOptions};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::members::MemberRole;
+use ringway::{ChangeError, ChangeOptions, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;
@@ -32,7 +32,7 @@ impl Tails {
 
     /// Returns whether a node reports a problem of this kind with this path.
     pub(super) fn reports(&self, node: NodeId, kind: &str, path: &str) -> bool {
-        let problems = self.cluster.host(node).engine().map(ringway::engine::Engine::problems);
+        let problems = self.cluster.host(node).engine().map(ringway::Engine::problems);
         problems.iter().flatten().any(|one| one.kind.name() == kind && one.path.as_deref() == Some(path))
     }
 }

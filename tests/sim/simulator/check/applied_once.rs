@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::{Digest, GroupId, LogIndex};
+use ringway::status::GroupId;
+use ringway::{Digest, LogIndex};
 
 use super::{Verdict, hold};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 
 use super::{Verdict, hold};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::{Nanos, NodeId};
+use ringway::{Nanos, NodeId};
 
 use super::{Verdict, hold};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::ids::{Digest, LogIndex, NodeId, ShardId};
+use ringway::{Digest, LogIndex, NodeId, ShardId};
 
 use super::{Verdict, hold};
 

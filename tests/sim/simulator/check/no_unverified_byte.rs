@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::ids::{Digest, NodeId, ShardId};
+use ringway::{Digest, NodeId, ShardId};
 
 use super::{Verdict, hold};
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::{GroupId, NodeId, Term};
+use ringway::NodeId;
+use ringway::status::{GroupId, Term};
 
 use super::{Verdict, hold};
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ringway::config::Direction;
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::admin::config::Direction;
+use ringway::{Nanos, NodeId, ShardId};
 
 use super::{Verdict, hold};
 

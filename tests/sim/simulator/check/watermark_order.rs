@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::{GroupId, LogIndex, NodeId};
+use ringway::status::GroupId;
+use ringway::{LogIndex, NodeId};
 
 use super::{Verdict, hold};
 

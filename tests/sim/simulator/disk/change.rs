@@ -1,7 +1,7 @@
 //! Changes of names: create, link, rename, unlink, make and remove directories. Each change is atomic, and none is
 //! durable by itself.
 
-use ringway::ids::UnixNanos;
+use ringway::status::UnixNanos;
 use ringway::uring::{Errno, OpenOptions};
 
 use super::super::rng::Rng;

@@ -1,6 +1,6 @@
 //! Access of tests to a disk. Files that a test plants are durable at once, and reading a file does not change it.
 
-use ringway::ids::UnixNanos;
+use ringway::status::UnixNanos;
 
 use super::super::rng::Rng;
 use super::content::{Content, Loss};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ringway::ids::UnixNanos;
+use ringway::status::UnixNanos;
 use ringway::uring::{Errno, FileKind, Name, Space, Stat};
 
 use super::super::options::DiskOptions;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::uring::{Errno, Outcome};
+use ringway::{Nanos, NodeId};
 
 use super::super::job::{Job, Request};
 use super::super::node::{Node, State, Target};

@@ -1,6 +1,6 @@
 //! Links between hosts: delay, rate, partitions, cuts and corruption.
 
-use ringway::ids::{Nanos, NodeId};
+use ringway::{Nanos, NodeId};
 
 use super::super::node::State;
 use super::super::rng::Chance;

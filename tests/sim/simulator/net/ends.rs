@@ -1,6 +1,6 @@
 //! Ends of connections: close, shutdown, reset, kill, power cut.
 
-use ringway::ids::NodeId;
+use ringway::NodeId;
 
 use super::super::node::{Descriptor, Target};
 use super::super::world::World;

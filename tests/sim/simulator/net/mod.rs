@@ -14,8 +14,8 @@ mod stream;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 
-use ringway::ids::{Nanos, NodeId};
 use ringway::uring::Errno;
+use ringway::{Nanos, NodeId};
 
 pub use cable::{Link, Wall};
 

@@ -1,6 +1,6 @@
 //! Network operations that programs submit, and their cancellation.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{Errno, Outcome};
 
 use super::super::faults::Fault;

@@ -1,7 +1,7 @@
 //! Data transfer on a connection: sends within the window, segments, receives, acknowledgements, and notifications of
 //! zero-copy sends.
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::uring::{Completion, Errno, Outcome};
 
 use super::super::job::{Job, OpKind, Request};

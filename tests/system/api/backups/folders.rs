@@ -5,11 +5,11 @@ use std::sync::mpsc;
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use ringway::engine::{
-    BackupError, BackupOptions, BackupSource, Backups, Engine, HeldShard, NodeError, RestoreOptions,
-    SourceCluster, SourceFile, SourceVersion,
+use ringway::admin::backup::{
+    BackupError, BackupOptions, BackupSource, Backups, HeldShard, NodeError, RestoreOptions, SourceCluster,
+    SourceFile, SourceVersion,
 };
-use ringway::ids::ShardId;
+use ringway::{Engine, ShardId};
 
 use super::{
     all_stored, back_up, cluster_with, document, edit, incomplete, keep, names, open, partly, restored,

@@ -5,13 +5,12 @@ use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ringway::Batch;
-use ringway::engine::{
-    BackupSource, Backups, Engine, GapKind, HeldShard, NodeError, RestoreOptions, SourceCluster, SourceFile,
+use ringway::admin::backup::{
+    BackupSource, Backups, GapKind, HeldShard, NodeError, RestoreOptions, SourceCluster, SourceFile,
     SourceVersion,
 };
-use ringway::ids::ShardId;
 use ringway::testing::TestCluster;
+use ringway::{Batch, Engine, ShardId};
 
 use super::{all_stored, back_up, cluster_with, keep, open, partly, scratch};
 use support::binary::{content, errors, files, flip_bit, program};

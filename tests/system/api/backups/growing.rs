@@ -5,12 +5,13 @@ use std::fs;
 use std::path::Path;
 use std::sync::Mutex;
 
-use ringway::engine::{
-    BackupOptions, BackupSource, Backups, Durability, Engine, GapKind, HeldShard, LeaseKind, LeaseMode,
-    LeaseRule, NewSegment, NodeError, RestoreOptions, SourceCluster, SourceVersion, TailBytes, TailPlace,
+use ringway::admin::backup::{
+    BackupOptions, BackupSource, Backups, GapKind, HeldShard, NodeError, RestoreOptions, SourceCluster,
+    SourceVersion,
 };
-use ringway::ids::ShardId;
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule};
 use ringway::testing::TestCluster;
+use ringway::{Durability, Engine, NewSegment, ShardId, TailBytes, TailPlace};
 
 use super::{all_stored, back_up, cluster_with, incomplete, keep, open, partly, scratch};
 use crate::nodes::{Appender, patient, register};
@@ -114,7 +115,7 @@ fn slow_a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
     let removed = meddled(b"old", 0, |nodes, _| {
         register(&nodes.shard(1), "table", b"old");
         Appender::with(&nodes.shard(1), "next", b"new");
-        assert_eq!(nodes.shard(1).remove_tail("wal", PATIENCE).wait(), Ok(true));
+        assert_eq!(nodes.shard(1).admin().remove_tail("wal", PATIENCE).wait(), Ok(true));
     });
     assert_eq!(removed, of(&[("next", b"new"), ("table", b"old")]));
 }
@@ -148,7 +149,9 @@ fn slow_a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
     Appender::with(&old.shard(1), "log/wal", &saved);
     back_up(dir.path(), old.engine(1), &BackupOptions::default());
     let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-    until("the lease is on", || new.engine(1).set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok());
+    until("the lease is on", || {
+        new.engine(1).admin().set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok()
+    });
     let holder = |new: &TestCluster, gone| {
         (1..=3).find(|node| *node != gone && new.engine(*node).primary_writer().is_some())
     };

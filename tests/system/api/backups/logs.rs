@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use ringway::engine::{Backups, Log, LogError, LogOptions, LogPosition, RestoreOptions, block_on};
+use ringway::admin::backup::{Backups, RestoreOptions};
 use ringway::testing::TestCluster;
+use ringway::{Log, LogError, LogOptions, LogPosition, block_on};
 
 use super::{cluster_with, keep, open, scratch};
 use support::wait::{PATIENCE, SetOnDrop, until};

@@ -13,9 +13,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ringway::engine::{
-    BackupError, BackupOptions, BackupReport, Backups, Engine, RestoreOptions, RestoreReport, flat_digest,
+use ringway::Engine;
+use ringway::admin::backup::{
+    BackupError, BackupOptions, BackupReport, Backups, RestoreOptions, RestoreReport,
 };
+use ringway::admin::host::flat_digest;
 use ringway::testing::TestCluster;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -27,7 +29,9 @@ use support::wait::until;
 /// Starts a cluster of one node with these files. Each has its path as its content.
 fn cluster_with(paths: &[&str]) -> TestCluster {
     let nodes = TestCluster::new(1);
-    until("the founding has its id", || nodes.engine(1).founding().wait().is_ok_and(|id| id.is_some()));
+    until("the founding has its id", || {
+        nodes.engine(1).admin().founding().wait().is_ok_and(|id| id.is_some())
+    });
     paths.iter().for_each(|path| drop(register(&nodes.shard(1), path, path.as_bytes())));
     nodes
 }

@@ -3,11 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use ringway::engine::{
-    BackupOptions, BackupSource, Backups, Durability, Engine, HeldShard, NodeError, RestoreOptions,
-    SourceCluster, SourceVersion,
+use ringway::admin::backup::{
+    BackupOptions, BackupSource, Backups, HeldShard, NodeError, RestoreOptions, SourceCluster, SourceVersion,
 };
-use ringway::ids::ShardId;
+use ringway::{Durability, Engine, ShardId};
 
 use super::{all_stored, back_up, cluster_with, dated, document, keep, names, open, restored, scratch};
 use crate::nodes::{patient, register};

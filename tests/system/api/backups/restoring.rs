@@ -5,12 +5,10 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown, symlink};
 use std::thread;
 
-use ringway::config::NodeConfig;
-use ringway::engine::{
-    BackupError, Durability, Engine, GapKind, NewSegment, NodeError, PlacementReport, RestoreOptions,
-    RestoreReport, RestoreTarget, SegmentFilter,
-};
-use ringway::ids::ShardId;
+use ringway::admin::backup::{BackupError, GapKind, NodeError, RestoreOptions, RestoreReport, RestoreTarget};
+use ringway::admin::config::NodeConfig;
+use ringway::status::PlacementReport;
+use ringway::{Durability, Engine, NewSegment, SegmentFilter, ShardId};
 
 use super::{back_up, cluster_with, document, edit, keep, open, partly, restored, scratch, stored};
 use crate::nodes::{patient, register, seal};

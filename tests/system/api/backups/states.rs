@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use ringway::engine::{BackupError, Backups, Durability, NewSegment, RestoreOptions};
-use ringway::ids::{ClusterId, NodeId};
+use ringway::admin::backup::{BackupError, Backups, RestoreOptions};
 use ringway::testing::TestCluster;
+use ringway::{ClusterId, Durability, NewSegment, NodeId};
 
 use super::{back_up, cluster_with, incomplete, keep, names, open, restored, scratch};
 use crate::nodes::{FETCHED_BYTES, patient, register, seal};
@@ -12,7 +12,7 @@ use support::binary::{content, files};
 use support::wait::{PATIENCE, until, until_some};
 
 fn founding(nodes: &TestCluster, node: usize) -> ClusterId {
-    until_some("the node knows the founding", || nodes.engine(node).founding().wait().ok().flatten())
+    until_some("the node knows the founding", || nodes.engine(node).admin().founding().wait().ok().flatten())
 }
 
 /// A node without a leader gave a backup that lacked acknowledged files, and the complete one was removed for it.
@@ -73,9 +73,9 @@ fn the_founding_has_one_id_on_all_members_and_after_restarts() {
     nodes.stop(1);
     nodes.open(1);
     nodes.open(2);
-    let (address, role) = (nodes.address(2), ringway::engine::MemberRole::Voter);
+    let (address, role) = (nodes.address(2), ringway::admin::members::MemberRole::Voter);
     until("node 2 is added", || {
-        nodes.engine(1).add_member(NodeId(2), address, role, PATIENCE).wait().is_ok()
+        nodes.engine(1).admin().add_member(NodeId(2), address, role, PATIENCE).wait().is_ok()
     });
     assert_eq!((founding(&nodes, 1), founding(&nodes, 2)), (id, id));
     assert_ne!(founding(&TestCluster::new(1), 1), id);

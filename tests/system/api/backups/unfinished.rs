@@ -1,6 +1,7 @@
 //! Restores into a cluster that has gone on meanwhile.
 
-use ringway::engine::{BackupError, BackupOptions, GapKind, RestoreOptions, TailOptions};
+use ringway::TailOptions;
+use ringway::admin::backup::{BackupError, BackupOptions, GapKind, RestoreOptions};
 
 use super::{back_up, cluster_with, open, partly, scratch};
 use support::wait::PATIENCE;

@@ -10,9 +10,9 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, Durability, Frozen, SegmentRef, Shard};
-use ringway::ids::SegmentId;
+use ringway::admin::checkpoint::{ActiveFile, ActiveFiles, CaptureMode, Frozen};
 use ringway::testing::TestCluster;
+use ringway::{Durability, SegmentId, Shard};
 
 use super::engine::LEASE;
 use crate::nodes::patient;
@@ -130,7 +130,7 @@ fn state(shard: &Shard) -> Option<u64> {
     let mut files = BTreeMap::new();
     for segment in page.segments {
         let id = SegmentId::parse(&segment.segment).expect("as it is shown");
-        let mut opened = pollster::block_on(shard.open_segment(SegmentRef::Id(id))).ok()?;
+        let mut opened = pollster::block_on(shard.open_file(id)).ok()?;
         let mut content = Vec::new();
         opened.file.read_to_end(&mut content).expect("readable");
         assert_eq!(content.len() as u64, segment.bytes);
@@ -201,7 +201,7 @@ fn slow_each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
             let before = database.written.load(Ordering::Relaxed);
             let durability = if number % 2 == 0 { Durability::Landed(3) } else { Durability::Committed };
             let hooks = Arc::clone(&database) as Arc<dyn ActiveFiles>;
-            let done = nodes.shard(1).checkpoint(hooks, LEASE, patient(durability)).wait();
+            let done = nodes.shard(1).admin().checkpoint(hooks, LEASE, patient(durability)).wait();
             let done = done.unwrap_or_else(|error| panic!("checkpoint {number}: {error}"));
             assert!(done.files >= 2 && done.committed.reached, "{done:?}");
             until("the writer goes on", || database.written.load(Ordering::Relaxed) > before);

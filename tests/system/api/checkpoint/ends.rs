@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Durability, Frozen};
+use ringway::Durability;
+use ringway::admin::checkpoint::{ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Frozen};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
 
 use super::engine::{Engine, LEASE, ask, endless, nothing_left, within};
@@ -54,8 +56,8 @@ fn slow_a_disk_that_hangs_does_not_keep_the_engine_frozen() {
     let Some(_disk) = Disk::mount(dir.path(), 64) else { return };
     let mut nodes = TestCluster::unfounded(1, 1);
     let segments = dir.path().join("segments");
-    nodes.open_as(1, |builder| builder.segments(ringway::ids::ShardId(0), segments));
-    assert_eq!(nodes.engine(1).bootstrap().wait(), Ok(()));
+    nodes.open_as(1, |builder| builder.segments(ringway::ShardId(0), segments));
+    assert_eq!(nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(), Ok(()));
     nodes.leader();
     let source = nodes.root(1).join("active");
     fs::write(&source, b"active").expect("written");
@@ -110,7 +112,7 @@ fn dropping_the_reply_ends_the_freeze_at_once() {
         thread::scope(|scope| {
             let (shard, engine) = (nodes.shard(1), &engine);
             let asker = scope.spawn(move || {
-                let asked = shard.checkpoint(
+                let asked = shard.admin().checkpoint(
                     Arc::clone(engine) as Arc<dyn ActiveFiles>,
                     LEASE,
                     patient(Durability::Committed),

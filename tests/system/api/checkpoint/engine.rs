@@ -5,10 +5,11 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use ringway::engine::{
-    ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Checkpointing, Durability, Frozen, Shard,
+use ringway::admin::checkpoint::{
+    ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Checkpointing, Frozen,
 };
 use ringway::testing::TestCluster;
+use ringway::{Durability, Shard};
 use tempfile::TempDir;
 
 use crate::nodes::patient;
@@ -80,13 +81,20 @@ impl ActiveFiles for Engine {
 
 /// Starts a checkpoint of an engine with a long lease.
 pub fn ask(shard: &Shard, engine: &Arc<Engine>) -> Checkpointing {
-    shard.checkpoint(Arc::clone(engine) as Arc<dyn ActiveFiles>, LEASE, patient(Durability::Committed))
+    shard.admin().checkpoint(
+        Arc::clone(engine) as Arc<dyn ActiveFiles>,
+        LEASE,
+        patient(Durability::Committed),
+    )
 }
 
 /// Runs a checkpoint that has to fail, with the given lease, and returns its error.
 pub fn within(shard: &Shard, engine: &Arc<Engine>, lease: Duration) -> CheckpointError {
-    let asked =
-        shard.checkpoint(Arc::clone(engine) as Arc<dyn ActiveFiles>, lease, patient(Durability::Committed));
+    let asked = shard.admin().checkpoint(
+        Arc::clone(engine) as Arc<dyn ActiveFiles>,
+        lease,
+        patient(Durability::Committed),
+    );
     asked.wait().expect_err("there is none")
 }
 

@@ -5,7 +5,8 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
-use ringway::engine::{ActiveFile, CaptureMode, Durability, Frozen};
+use ringway::Durability;
+use ringway::admin::checkpoint::{ActiveFile, CaptureMode, Frozen};
 use ringway::testing::TestCluster;
 
 use super::engine::{Engine, LEASE, ask};
@@ -30,8 +31,9 @@ fn a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
         ActiveFile::new(&grows, "db/grows", CaptureMode::Copy { bytes: 5 }),
         ActiveFile::new(&grows, "db/empty", CaptureMode::Copy { bytes: 0 }),
     ]);
-    let hooks = std::sync::Arc::clone(&engine) as std::sync::Arc<dyn ringway::engine::ActiveFiles>;
-    let done = shard.checkpoint(hooks, LEASE, patient(Durability::Landed(2))).wait().expect("registered");
+    let hooks = std::sync::Arc::clone(&engine) as std::sync::Arc<dyn ringway::admin::checkpoint::ActiveFiles>;
+    let done =
+        shard.admin().checkpoint(hooks, LEASE, patient(Durability::Landed(2))).wait().expect("registered");
     assert_eq!((done.files, done.linked, done.bytes_copied), (3, 1, 5));
     assert_eq!((done.committed.segments.len(), done.committed.landed), (3, 2));
     let calls = engine.calls();

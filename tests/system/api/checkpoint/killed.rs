@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use ringway::engine::{ActiveFile, CaptureMode};
+use ringway::admin::checkpoint::{ActiveFile, CaptureMode};
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
 
 use super::engine::{Engine, ask, endless, nothing_left};
@@ -18,7 +19,7 @@ fn child_that_is_killed_while_it_copies() {
     let Some(root) = std::env::var_os(ROOT).map(PathBuf::from) else { return };
     let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open_as(1, |builder| builder.root(root.clone()));
-    nodes.engine(1).bootstrap().wait().expect("founded");
+    nodes.engine(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait().expect("founded");
     let (memory, active) = endless();
     fs::write(root.join("memory"), memory.path().as_os_str().as_encoded_bytes()).expect("told");
     let small = ActiveFile::new(root.join("identity"), "identity", CaptureMode::Link);

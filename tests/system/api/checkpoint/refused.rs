@@ -8,10 +8,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringway::engine::{
-    ActiveFile, ActiveFiles, CaptureMode, ChangeError, ChangeOptions, CheckpointError, Durability, Frozen,
-};
+use ringway::admin::checkpoint::{ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Frozen};
 use ringway::testing::TestCluster;
+use ringway::{ChangeError, ChangeOptions, Durability};
 
 use super::engine::{Engine, LEASE, ask, endless, nothing_left, within};
 use crate::nodes::{patient, register, seal};
@@ -133,7 +132,7 @@ fn there_is_one_checkpoint_of_a_shard_at_a_time() {
     let second = Engine::of(Vec::new());
     assert_eq!(within(&nodes.shard(1), &second, LEASE), CheckpointError::Busy);
     assert_eq!(second.calls().frozen, 0, "it was not even asked to hold still");
-    let other = nodes.engine(1).shard(ringway::ids::ShardId(1)).expect("there are two");
+    let other = nodes.engine(1).shard(ringway::ShardId(1)).expect("there are two");
     assert!(matches!(within(&other, &second, LEASE), CheckpointError::Count { .. }), "of another shard");
     drop(under_way);
     first.until("thawed", |calls| calls.thawed == 1);
@@ -156,7 +155,7 @@ fn slow_without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_no_eng
     let shard = nodes.shard(1);
     let asked = |durability: ChangeOptions| {
         let hooks = Arc::clone(&engine) as Arc<dyn ActiveFiles>;
-        shard.checkpoint(hooks, LEASE, durability).wait()
+        shard.admin().checkpoint(hooks, LEASE, durability).wait()
     };
     let refused =
         asked(ChangeOptions::default().within(Duration::from_millis(700))).expect_err("nobody leads");

@@ -7,11 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{env, thread};
 
-use ringway::engine::{
-    Engine, GroupStatus, LeaseKind, LeaseMode, LeaseRule, Log, LogError, LogOptions, LogPosition, PlanChange,
-    Shard, block_on,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::duties::{LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::status::GroupStatus;
+use ringway::{Engine, Log, LogError, LogOptions, LogPosition, NodeId, Shard, ShardId, block_on};
 
 use crate::log::{NAME, START};
 use crate::nodes::{CLUSTER, SECRET};
@@ -98,9 +96,11 @@ impl Node {
 
     fn found(&self) {
         if self.number == 1 && !self.dir.join("founded").exists() {
-            self.engine.bootstrap_within(PATIENCE).wait().expect("all run");
+            self.engine.admin().bootstrap_within(PATIENCE).wait().expect("all run");
             let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-            until("the lease is on", || self.engine.set_lease(LeaseKind::Writer, rule, CALL).wait().is_ok());
+            until("the lease is on", || {
+                self.engine.admin().set_lease(LeaseKind::Writer, rule, CALL).wait().is_ok()
+            });
             fs::write(self.dir.join("founded"), "").expect("written");
         }
     }
@@ -110,18 +110,18 @@ impl Node {
         if let Some(pair) = fs::read(self.dir.join("pair")).ok().filter(|_| self.number == 1) {
             let set = |node: u8| {
                 let zone = PlanChange::Zone(format!("z{}", if pair.contains(&node) { 0 } else { node }));
-                self.engine.plan_member(NodeId(node.into()), zone, CALL).wait().is_ok()
+                self.engine.admin().plan_member(NodeId(node.into()), zone, CALL).wait().is_ok()
             };
             if (1..=4).all(set) {
                 fs::remove_file(self.dir.join("pair")).expect("it is there");
             }
         }
-        let Ok(placement) = self.engine.placement().wait() else { return };
+        let Ok(placement) = self.engine.admin().placement().wait() else { return };
         let holders: Vec<NodeId> = placement.nodes_of(ShardId(0)).collect();
         let holds = holders.contains(&NodeId(self.number.into()));
         if !holds && !holders.is_empty() && self.engine.primary_writer().is_some() {
             let to = holders[now() as usize / 1000 % holders.len()];
-            let _tried_again = self.engine.hand_lease_over(LeaseKind::Writer, Some(to), CALL).wait();
+            let _tried_again = self.engine.admin().hand_lease_over(LeaseKind::Writer, Some(to), CALL).wait();
         }
         if !self.own("holders").exists() {
             let Ok(status) = self.engine.status().wait() else { return };

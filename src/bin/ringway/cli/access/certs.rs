@@ -14,8 +14,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
-use ringway::engine::{CertificateRole, Certificates};
-use ringway::ids::NodeId;
+use ringway::NodeId;
+use ringway::admin::access::{CertificateRole, Certificates};
 use ringway::internal::replace_durably;
 use serde::Serialize;
 use time::OffsetDateTime;

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use ringway::engine::{Access, CertificateRole, Certificates, Problem};
+use ringway::admin::access::{Access, CertificateRole, Certificates};
 use ringway::internal::{UnstatedLinks, keeps_plain_links, signer_of};
+use ringway::status::Problem;
 
 use super::{s3_certificate, secret};
 use crate::cli::process::exit::{Exit, Failure};

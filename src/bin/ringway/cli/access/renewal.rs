@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use ringway::engine::{Access, Certificates};
+use ringway::admin::access::{Access, Certificates};
 
 use super::credentials::OwnTls;
 use crate::cli::process::exit::Failure;

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use ringway::engine::{Problem, ProblemKind};
 use ringway::internal::signer;
-use ringway::status::Severity;
+use ringway::status::{Problem, ProblemKind, Severity};
 use rustls::sign::CertifiedKey;
 use x509_parser::parse_x509_certificate;
 

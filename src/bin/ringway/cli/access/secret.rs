@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use clap::Subcommand;
-use ringway::engine::{OpenError, admin_token};
+use ringway::OpenError;
+use ringway::admin::access::admin_token;
 use ringway::internal::{create_flushed, replace_durably};
 use serde::Serialize;
 

@@ -4,7 +4,8 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use ringway::engine::{JoinToken, TokenRight, limited_token};
+use ringway::admin::access::{TokenRight, limited_token};
+use ringway::admin::members::JoinToken;
 use serde::Serialize;
 
 use super::credentials::now;

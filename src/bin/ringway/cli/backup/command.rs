@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use ringway::engine::{
+use ringway::ShardId;
+use ringway::admin::backup::{
     BackupError, BackupNote, BackupOptions, BackupReport, Backups, GapKind, GrowingFile, NodeError,
     RestoreOptions, RestoreReport,
 };
-use ringway::ids::ShardId;
 
 use super::source::Source;
 use super::target::Target;

@@ -1,10 +1,8 @@
 //! Reads a node for a backup through its admin endpoint. The node passes requests on for shards that others hold.
 
-use ringway::engine::{
-    BackupSource, HeldShard, NodeError, PlacementReport, SourceCluster, SourceFile, SourceVersion, TailBytes,
-    TailPlace,
-};
-use ringway::ids::{LogIndex, ShardId};
+use ringway::admin::backup::{BackupSource, HeldShard, NodeError, SourceCluster, SourceFile, SourceVersion};
+use ringway::status::PlacementReport;
+use ringway::{LogIndex, ShardId, TailBytes, TailPlace};
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client, repeated};

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ringway::config::NodeConfig;
-use ringway::engine::{ClusterReport, NewSegment, NodeError, PlacementReport, RestoreTarget, TrashListing};
-use ringway::ids::{Digest, ShardId};
+use ringway::admin::backup::{NodeError, RestoreTarget};
+use ringway::admin::config::NodeConfig;
+use ringway::admin::trash::TrashListing;
 use ringway::internal::RestoredFiles;
+use ringway::status::{ClusterReport, PlacementReport};
+use ringway::{Digest, NewSegment, ShardId};
 use serde::de::IgnoredAny;
 
 use crate::cli::access::secret;

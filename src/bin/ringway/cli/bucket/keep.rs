@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ringway::engine::TrashSelection;
+use ringway::admin::trash::TrashSelection;
 
 use crate::cli::client::endpoint::{Endpoint, again};
 use crate::cli::files::trash::trashed;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use ringway::engine::Backups;
+use ringway::admin::backup::Backups;
 use ringway::internal::buckets::{BucketVersion, SavedBucket, saved_bucket};
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringway::engine::{TokenRight, limited_token, same_token};
+use ringway::admin::access::{TokenRight, limited_token, same_token};
 
 use crate::cli::access::secret::TOKEN_START;
 use crate::daemon::{EndedBody, time_proof};
@@ -71,7 +71,7 @@ pub(super) struct Refusal<'a> {
 
 #[cfg(test)]
 mod tests {
-    use ringway::engine::{TokenError, token_right};
+    use ringway::admin::access::{TokenError, token_right};
 
     use super::*;
 

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{io, thread};
 
-use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind, TokenRight};
+use ringway::admin::access::{Certificates, TokenRight};
+use ringway::admin::backup::NodeError;
+use ringway::status::{NodeStatus, ProblemKind};
 use rustls::crypto::ring;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

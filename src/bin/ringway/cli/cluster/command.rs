@@ -1,8 +1,7 @@
 //! `ringway cluster` and its subcommands.
 
 use clap::{Args, Subcommand};
-use ringway::engine::ClusterReport;
-use ringway::status::Severity;
+use ringway::status::{ClusterReport, Severity};
 
 use super::duties::{HandOver, Lease, Plan, hand_over, lease, plan};
 use super::growing::{self, AcceptLoss, RemoveGrowing};

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ringway::engine::{ClusterReport, CopyReport};
+use ringway::status::{ClusterReport, CopyReport};
 use serde::Serialize;
 
 use super::obstacles::{lost_majorities, moving_clients, remaining_work};

@@ -1,7 +1,7 @@
 //! `ringway cluster plan`, `lease` and `hand-over`, and `ringway transfer-leader`: which node does which work.
 
 use clap::{Args, ValueEnum};
-use ringway::engine::ClusterReport;
+use ringway::status::ClusterReport;
 
 use crate::cli::client::args::{WriteArgs, value_word};
 use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, cluster_client};

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
+use ringway::status::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
 use serde::Serialize;
 
 use super::removal::{loss_by_removal, remove_member, write_losses};
@@ -295,7 +295,7 @@ fn write_member(out: &mut dyn Write, member: &MemberStatus, heard: &[HeardStatus
 
 #[cfg(test)]
 mod tests {
-    use ringway::engine::{GroupStatus, SeatStatus};
+    use ringway::status::{GroupStatus, SeatStatus};
 
     use super::*;
 

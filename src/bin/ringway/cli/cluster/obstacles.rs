@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringway::engine::{ClusterMember, ClusterReport, GroupStatus, LeaseStatus, NodeStatus, ProblemKind};
+use ringway::status::{ClusterMember, ClusterReport, GroupStatus, LeaseStatus, NodeStatus, ProblemKind};
 
 use crate::cli::process::output::count;
 use crate::daemon::StatusReport;
@@ -156,7 +156,7 @@ fn named(groups: &[u32]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringway::engine::Problem;
+    use ringway::status::Problem;
 
     use super::*;
     use crate::daemon::sample::sample;

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 use clap::Args;
-use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
+use ringway::status::{PlacedShard, PlacementReport, PlannedMove};
 
 use crate::cli::client::args::{ReadArgs, WriteArgs};
 use crate::cli::client::endpoint::{COMMIT_MILLIS, cluster_client, read_client};
@@ -144,7 +144,7 @@ fn write_rules(out: &mut dyn Write, report: &PlacementReport) -> io::Result<()> 
 }
 
 fn write_shard(out: &mut dyn Write, shard: &PlacedShard) -> io::Result<()> {
-    let replica = |replica: &ringway::engine::PlacedReplica| match replica.state.as_str() {
+    let replica = |replica: &ringway::status::PlacedReplica| match replica.state.as_str() {
         "present" => replica.node.to_string(),
         state => format!("{} ({state})", replica.node),
     };

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use ringway::engine::{ShardRecovery, ShardSurvivor};
+use ringway::status::{ShardRecovery, ShardSurvivor};
 
 use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::cluster_client;

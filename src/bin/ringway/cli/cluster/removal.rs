@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use ringway::engine::CopyReport;
+use ringway::status::CopyReport;
 use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;

@@ -5,10 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use ringway::engine::{
+use ringway::status::{
     ClusterMember, ClusterReport, LeaseStatus, NodeStatus, PlacedReplica, PlacedShard, PlacementReport,
+    Severity,
 };
-use ringway::status::Severity;
 use serde::Serialize;
 
 use crate::cli::client::args::ReadArgs;

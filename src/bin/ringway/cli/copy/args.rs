@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
-use ringway::config::TlsMode;
-use ringway::engine::{Access, CertificateRole};
+use ringway::admin::access::{Access, CertificateRole};
+use ringway::admin::config::TlsMode;
 
 use crate::cli::access::credentials::{OwnTls, access};
 use crate::cli::access::secret;

@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ringway::engine::{flat_digest, tree_digest};
+use ringway::admin::host::{flat_digest, tree_digest};
 use serde::Serialize;
 
 use crate::cli::process::exit::Failure;

@@ -6,9 +6,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Args;
-use ringway::engine::{
-    self, CertificateRole, LeftOutReason, PullError, PullOptions, PullOutcome, PullProgress, PullRequest,
-};
+use ringway::admin::access::CertificateRole;
+use ringway::admin::copy::{LeftOutReason, PullError, PullOptions, PullOutcome, PullProgress, PullRequest};
 
 use super::args::{self, SecretFile, TlsOfPeer, expanded};
 use crate::cli::process::exit::{Exit, Failure};
@@ -110,7 +109,7 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
             tracing::warn!("the source is busy; waiting for its turn");
         }
     };
-    let outcome = engine::pull_secured(request, access, &stop, tell);
+    let outcome = ringway::admin::copy::pull_secured(request, access, &stop, tell);
     bar.finish_and_clear();
     let outcome = outcome.map_err(|error| {
         if matches!(error, PullError::Plain { .. }) {

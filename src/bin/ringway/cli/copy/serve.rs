@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use clap::Args;
-use ringway::engine::{self, CertificateRole, ServeError, ServeOptions};
+use ringway::admin::access::CertificateRole;
+use ringway::admin::copy::{ServeError, ServeOptions};
 use serde::Serialize;
 
 use super::args::{self, SecretFile, TlsOfPeer, expanded};
@@ -61,7 +62,7 @@ pub(crate) fn run(mut args: Serve, output: Output, quiet: bool) -> Result<(), Fa
     let cache = digests_of(&args.dir, args.cache);
     let options = ServeOptions { dir: args.dir, listen, cache };
     let bar = bar(quiet);
-    let tell = |progress: engine::DigestProgress| {
+    let tell = |progress: ringway::admin::copy::DigestProgress| {
         bar.set_length(progress.bytes);
         bar.set_position(progress.bytes_done);
         bar.set_message("digesting");
@@ -75,13 +76,15 @@ pub(crate) fn run(mut args: Serve, output: Output, quiet: bool) -> Result<(), Fa
         announce(output, &ready, &format!("listening on {address}"));
         listens.set(true);
     };
-    engine::serve_renewing(&options, access, renewals, &stop, &tell, ready).map_err(|error| {
-        if matches!(error, ServeError::Plain { .. }) {
-            return args::plain_refused(&error);
-        }
-        let exit = if matches!(error, ServeError::Secret { .. }) { Exit::Config } else { Exit::Failed };
-        Failure::new(exit, error)
-    })?;
+    ringway::admin::copy::serve_renewing(&options, access, renewals, &stop, &tell, ready).map_err(
+        |error| {
+            if matches!(error, ServeError::Plain { .. }) {
+                return args::plain_refused(&error);
+            }
+            let exit = if matches!(error, ServeError::Secret { .. }) { Exit::Config } else { Exit::Failed };
+            Failure::new(exit, error)
+        },
+    )?;
     has_listened
         .get()
         .then_some(())

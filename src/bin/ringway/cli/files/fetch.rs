@@ -5,8 +5,8 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use ringway::engine::SegmentChunks;
-use ringway::ids::Digest;
+use ringway::Digest;
+use ringway::admin::repair::SegmentChunks;
 
 use super::stale::{AllowStale, warn_of_stale};
 use super::target::Target;

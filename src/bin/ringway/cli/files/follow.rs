@@ -12,8 +12,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ringway::engine::{ShardTails, TailPlace, TailStatus};
+use ringway::TailPlace;
 use ringway::internal::replace_flushed;
+use ringway::status::{ShardTails, TailStatus};
 use serde::{Deserialize, Serialize};
 
 use super::stale::{AllowStale, warn_of_stale};

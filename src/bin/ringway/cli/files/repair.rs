@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use ringway::engine::ScrubReport;
+use ringway::status::ScrubReport;
 use serde::Serialize;
 
 use super::change::{Durability, Register, register};

@@ -3,7 +3,7 @@
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use ringway::engine::TailStatus;
+use ringway::status::TailStatus;
 use serde::Serialize;
 
 use super::follow::write_tail;

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use ringway::engine::NodeStatus;
+use ringway::status::NodeStatus;
 use serde::Serialize;
 
 use crate::cli::client::args::{LIMIT_MIN, WriteArgs};

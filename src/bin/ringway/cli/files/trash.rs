@@ -8,13 +8,13 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use ringway::engine::{
-    ClusterReport, TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashStatus,
-    TrashedFile, UnaskedNode,
+use ringway::admin::trash::{
+    TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashedFile, UnaskedNode,
 };
-use ringway::ids::{Digest, SegmentId, ShardId};
 use ringway::internal::buckets::bucket_of;
 use ringway::internal::with_folders;
+use ringway::status::{ClusterReport, TrashStatus};
+use ringway::{Digest, SegmentId, ShardId};
 use serde::Serialize;
 
 use crate::cli::client::args::WriteArgs;

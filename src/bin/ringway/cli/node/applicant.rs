@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use ringway::engine::{Engine, MemberStatus, NoAnswer};
+use ringway::status::MemberStatus;
+use ringway::{Engine, NoAnswer};
 
 use crate::cli::client::args::EndpointArgs;
 use crate::cli::client::bearer::TOKEN_TIME;

@@ -7,9 +7,9 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{self, Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use ringway::engine::{Problem, new_cluster_id};
-use ringway::internal::{Permit, check_links, create_flushed, project_of};
-use ringway::limits::CORES_MAX;
+use ringway::admin::new_cluster_id;
+use ringway::internal::{CORES_MAX, Permit, check_links, create_flushed, project_of};
+use ringway::status::Problem;
 use serde::Serialize;
 
 use super::start;

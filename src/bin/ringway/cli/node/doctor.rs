@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::engine::{CheckStatus, HostCheck, doctor};
-use ringway::limits::CORES_MAX;
+use ringway::admin::host::{CheckStatus, HostCheck, doctor};
+use ringway::internal::CORES_MAX;
 use serde::Serialize;
 
 use crate::cli::process::exit::Failure;

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::Engine;
+use ringway::Engine;
 
 use crate::daemon::serving;
 use crate::s3::{Server, figures};

@@ -5,8 +5,10 @@ use std::path::Path;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use ringway::engine::{BootstrapError, Engine, NoAnswer};
+use ringway::admin::members::BootstrapError;
+use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::internal::Permit;
+use ringway::{Engine, NoAnswer};
 use serde::Serialize;
 
 use crate::cli::process::exit::{Exit, Failure, at};
@@ -68,7 +70,7 @@ fn run(engine: &Engine, permit: &Permit, is_asked: bool) -> Result<(), Failure> 
 
 /// Tries to found the cluster. Returns the reason if the node may not, and logs it unless it is the `last` one.
 fn attempt(engine: &Engine, last: Option<String>) -> Result<Option<String>, Failure> {
-    match engine.bootstrap().wait() {
+    match engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait() {
         Ok(()) => tracing::info!("the cluster is founded"),
         Err(BootstrapError::AlreadyFounded) => tracing::info!("the cluster was founded before"),
         Err(error @ BootstrapError::NotAllowed { .. }) => {

@@ -12,7 +12,8 @@ use std::time::Duration;
 use std::{fs, io};
 
 use clap::Args;
-use ringway::engine::{Engine, Invitation, JoinToken};
+use ringway::Engine;
+use ringway::admin::members::{Invitation, JoinToken};
 use ringway::internal::{attachment_of, sync_folder};
 
 use super::applicant::{Applicant, soon};

@@ -9,9 +9,8 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use ringway::engine::{Builder, Engine, OpenError, block_on};
-use ringway::ids::{NodeId, ShardId};
 use ringway::internal::Permit;
+use ringway::{Builder, Engine, NodeId, OpenError, ShardId, block_on};
 use serde::Serialize;
 
 use super::reload::Running;
@@ -122,7 +121,7 @@ fn run_once(
     let node = loaded.node.node.0;
     let (engine, executors) = open(host, &args.config, &loaded, &read)?;
     let timeouts = loaded.changeable.timeouts;
-    block_on(engine.set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
+    block_on(engine.admin().set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
     serving::open();
     let s3 = read.s3.clone().map(|rules| serve_s3(&engine, rules)).transpose()?;

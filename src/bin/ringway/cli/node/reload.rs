@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::Args;
-use ringway::engine::{Access, Engine, Problem, ProblemKind, ProblemReporter, block_on};
+use ringway::admin::access::Access;
 use ringway::internal::{check_links, name_config_file};
-use ringway::status::Severity;
+use ringway::status::{Problem, ProblemKind, ProblemReporter, Severity};
+use ringway::{Engine, block_on};
 
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::access::renewal::Renewal;
@@ -169,11 +170,11 @@ impl Running {
         log::set(loaded.changeable.log.as_deref())?;
         let report = self.report(&loaded, &read, &state);
         let Loaded { node, changeable, .. } = loaded;
-        let set = self.engine.set_rates(node.transfer.rates).wait();
+        let set = self.engine.admin().set_rates(node.transfer.rates).wait();
         set.map_err(|error| error.to_string())?;
         let timeouts = changeable.timeouts;
-        block_on(self.engine.set_connection_timeouts(timeouts)).map_err(|error| error.to_string())?;
-        block_on(self.engine.set_access(access)).map_err(|error| error.to_string())?;
+        block_on(self.engine.admin().set_connection_timeouts(timeouts)).map_err(|error| error.to_string())?;
+        block_on(self.engine.admin().set_access(access)).map_err(|error| error.to_string())?;
         self.admin.set(read.admin.clone());
         self.s3.iter().zip(&read.s3).for_each(|(server, rules)| server.set_rules(rules.clone()));
         self.problems.set(changeable.tls_unused);
@@ -224,7 +225,7 @@ impl Running {
         renewal.look(tls, |new| {
             let access = Access::new(secret, previous.as_deref()).map_err(Failure::failed)?;
             let access = access.with_tls(mode, new.clone()).with_unstated_links(*unstated);
-            block_on(self.engine.set_access(access)).map_err(Failure::failed)?;
+            block_on(self.engine.admin().set_access(access)).map_err(Failure::failed)?;
             admin.tls = admin.tls.is_some().then(|| new.https());
             self.admin.set(admin.clone());
             if let Some((server, rules)) = self.s3.as_ref().zip(s3.as_mut()) {

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use ringway::engine::{Engine, NoAnswer};
+use ringway::{Engine, NoAnswer};
 
 use super::systemd;
 use crate::cli::process::exit::{Exit, Failure};
@@ -68,7 +68,7 @@ pub(super) fn compare_copies(engine: Engine, configured: u32) -> io::Result<()> 
         while matches!(engine.status().wait().map(|status| status.ready), Ok(false) | Err(NoAnswer::Busy)) {
             thread::sleep(LOOK_INTERVAL);
         }
-        let present = engine.placement().wait().ok().and_then(|placement| placement.copies);
+        let present = engine.admin().placement().wait().ok().and_then(|placement| placement.copies);
         if let Some(present) = present.filter(|present| *present != configured) {
             tracing::warn!(
                 "`copies = {configured}` has no effect: the cluster has {present}; use `ringway cluster replicas`"

@@ -4,10 +4,10 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::engine::{
-    ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, ShardHealth, ShardStatus,
+use ringway::status::{
+    ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, Severity, ShardHealth,
+    ShardStatus,
 };
-use ringway::status::Severity;
 use serde::Serialize;
 
 use crate::cli::access::secret::read_token;

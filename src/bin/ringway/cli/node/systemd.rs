@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use std::{io, thread};
 
-use ringway::engine::Engine;
+use ringway::Engine;
 use sd_notify::NotifyState;
 
 /// Tells why the node is not open. `systemctl status` shows the line.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::engine::{AdoptError, adopt};
+use ringway::admin::offline::{AdoptError, adopt};
 use serde::Serialize;
 
 use crate::cli::process::exit::{Exit, Failure};

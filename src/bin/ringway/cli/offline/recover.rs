@@ -4,8 +4,8 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::engine::{self, RecoverError, RecoverRequest, Recovery, recover_secured};
-use ringway::ids::GroupId;
+use ringway::admin::offline::{RecoverError, RecoverRequest, Recovery, recover_secured};
+use ringway::status::GroupId;
 use serde::Serialize;
 
 use crate::cli::access::credentials;
@@ -148,7 +148,7 @@ impl RecoverySummary {
     }
 }
 
-fn group(found: engine::RecoveryGroup) -> Group {
+fn group(found: ringway::admin::offline::RecoveryGroup) -> Group {
     let elsewhere = found.elsewhere.iter().map(|(node, end)| Elsewhere {
         node: node.0,
         term: end.term.0,
@@ -169,7 +169,7 @@ fn group(found: engine::RecoveryGroup) -> Group {
     }
 }
 
-fn growing_file(file: engine::RecoveryFile) -> Growing {
+fn growing_file(file: ringway::admin::offline::RecoveryFile) -> Growing {
     let text = |root: Option<PathBuf>| root.map(|root| root.display().to_string());
     let further = file.further.into_iter().map(|copy| Further {
         node: copy.node.map(|node| node.0),

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::engine::{RejoinError, rejoin};
-use ringway::ids::{GroupId, ShardId};
+use ringway::ShardId;
+use ringway::admin::offline::{RejoinError, rejoin};
+use ringway::status::GroupId;
 use serde::Serialize;
 
 use crate::cli::process::exit::{Exit, Failure};

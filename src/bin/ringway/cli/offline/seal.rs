@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use ringway::engine::{SealError, seal, take};
+use ringway::admin::offline::{SealError, seal, take};
 use serde::Serialize;
 
 use crate::cli::process::exit::{Exit, Failure};

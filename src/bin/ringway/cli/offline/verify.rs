@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::Args;
-use ringway::config::NodeConfig;
-use ringway::engine::{is_root, segment_bytes, shards_of, verify_segments};
-use ringway::ids::ShardId;
+use ringway::ShardId;
+use ringway::admin::config::NodeConfig;
+use ringway::admin::offline::{is_root, segment_bytes, shards_of, verify_segments};
 use ringway::internal::ELSEWHERE;
 use serde::Serialize;
 

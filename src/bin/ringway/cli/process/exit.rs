@@ -4,7 +4,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::{fmt, io};
 
-use ringway::engine::{ChangeError, RootError};
+use ringway::ChangeError;
+use ringway::admin::offline::RootError;
 
 use crate::daemon::FileError;
 

@@ -11,7 +11,7 @@ use std::os::fd::AsFd;
 use std::sync::{Arc, OnceLock};
 use std::{panic, thread};
 
-use ringway::engine::Problem;
+use ringway::status::Problem;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Problem, ProblemKind};
+use ringway::status::{Problem, ProblemKind};
 
 use super::output::count;
 

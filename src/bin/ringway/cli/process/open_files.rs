@@ -3,7 +3,7 @@
 
 use std::{fs, io};
 
-use ringway::config::NodeConfig;
+use ringway::admin::config::NodeConfig;
 
 use super::output::count;
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use ring::digest::{SHA256, digest};
-use ringway::engine::{Found, SkipReason, Skipped, walk};
+use ringway::admin::directory::{SkipReason, Skipped};
+use ringway::internal::{Found, walk};
 
 use super::sample::Sample;
 use crate::cli::process::exit::{Exit, Failure, at};

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use ringway::ids::ShardId;
+use ringway::ShardId;
 
 use super::args::Up;
 use super::import;

@@ -96,7 +96,7 @@ impl Plan {
 impl LocalNode {
     /// Directory of a shard's segments in the node's root.
     pub(super) fn segments(&self, shard: u32) -> PathBuf {
-        self.dir.join(ringway::ids::ShardId(shard).group().folder()).join("segments")
+        self.dir.join(ringway::ShardId(shard).group().folder()).join("segments")
     }
 }
 

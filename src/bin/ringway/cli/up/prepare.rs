@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use ringway::ids::ClusterId;
+use ringway::ClusterId;
 use ringway::internal::Permit;
 
 use super::args::Up;

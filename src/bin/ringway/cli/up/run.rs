@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Skipped, TokenRight, limited_token};
+use ringway::admin::access::{TokenRight, limited_token};
+use ringway::admin::directory::Skipped;
 use serde::Serialize;
 
 use super::args::{Up, Verbosity};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringway::engine::NodeStatus;
+use ringway::status::NodeStatus;
 
 use super::plan::Plan;
 use crate::cli::client::endpoint::Endpoint;
@@ -94,7 +94,7 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringway::engine::{GroupStatus, RegistrarStatus, ShardStatus};
+    use ringway::status::{GroupStatus, RegistrarStatus, ShardStatus};
 
     fn group(group: u32) -> GroupStatus {
         let role = "follower".to_owned();

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
-use ringway::engine::{self, TokenError, TokenRight};
+use ringway::admin::access::{TokenError, TokenRight};
 use rustls::ServerConfig;
 use serde::{Deserialize, Serialize};
 
@@ -107,7 +107,7 @@ impl AdminAccess {
         };
         let time = since_epoch().as_secs();
         for own in &rules.tokens {
-            match engine::token_right(given, own, time) {
+            match ringway::admin::access::token_right(given, own, time) {
                 Ok(right) if right >= needed => return Ok(()),
                 Ok(_) => {
                     return refused(
@@ -130,5 +130,5 @@ impl AdminAccess {
 /// Returns the proof that a holder of the cluster's token has refused a token at this time. The proof is made like a
 /// token, but under a key of its own, so it permits nothing.
 pub(crate) fn time_proof(cluster_token: &str, refused: &str, time: u64) -> String {
-    engine::limited_token(&format!("{cluster_token} {refused}"), TokenRight::Read, Some(time))
+    ringway::admin::access::limited_token(&format!("{cluster_token} {refused}"), TokenRight::Read, Some(time))
 }

@@ -1,10 +1,10 @@
 //! Changes of a manifest, as the command line sends them.
 
-use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Committed, Durability, Engine, NewSegment, SegmentFilter, Shard,
-};
-use ringway::ids::{Nanos, ShardId};
 use ringway::internal::{Attributes, RestoredFiles};
+use ringway::{
+    Change, ChangeError, ChangeOptions, Committed, Durability, Engine, Nanos, NewSegment, SegmentFilter,
+    Shard, ShardId,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Empty, Refusal, declined, not_found, unavailable};

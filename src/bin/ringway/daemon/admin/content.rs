@@ -4,9 +4,10 @@
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use ringway::engine::{Engine, LocateError, Problem, ProblemKind, SegmentChunks, SegmentRef, block_on};
-use ringway::ids::{SegmentId, ShardId};
+use ringway::admin::repair::SegmentChunks;
 use ringway::internal::{CachedPart, append_segments, cached_segments};
+use ringway::status::{Problem, ProblemKind};
+use ringway::{Engine, LocateError, SegmentId, ShardId, block_on};
 use serde::{Deserialize, Serialize};
 
 use super::current::become_current;
@@ -69,7 +70,7 @@ pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport,
     // A segment that is damaged or on its way is fetched first.
     let named = |error| at_paths(refused(&error), args.shard, std::slice::from_ref(&args.path));
     let segment = shard.open_within(args.path.as_str(), BRING_TIME).wait().map_err(named)?;
-    let chunks = shard.chunks(segment.id).wait().map_err(named)?;
+    let chunks = shard.admin().chunks(segment.id).wait().map_err(named)?;
     Ok(ChunksReport {
         segment: chunks.id().to_string(),
         bytes: chunks.bytes(),
@@ -89,7 +90,7 @@ pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Res
     let opened = match &view {
         Some(view) => block_on(view.open(id)),
         None if !further.is_empty() => return Err(bad("further needs a view")),
-        None => block_on(shard.open_segment(SegmentRef::Id(id))),
+        None => block_on(shard.open_file(id)),
     };
     let segment = opened.map_err(|error| refused(&error))?;
     let offset = u64::from(args.chunk) * SegmentChunks::CHUNK_BYTES as u64;

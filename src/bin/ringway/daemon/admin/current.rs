@@ -1,7 +1,6 @@
 //! Read barrier of the routes that tell of a shard's files.
 
-use ringway::engine::{LocateError, Shard};
-use ringway::ids::Nanos;
+use ringway::{LocateError, Nanos, Shard};
 
 use crate::daemon::http::{Refusal, unavailable};
 

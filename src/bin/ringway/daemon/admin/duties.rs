@@ -1,10 +1,10 @@
 //! Requests about duties, leases and compaction at the admin endpoint.
 
-use ringway::engine::{
-    ClusterReport, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlanChange, block_on,
-};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::admin::duties::{Duty, DutyError, LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::internal::FileChanges;
 use ringway::internal::invite_with;
+use ringway::status::ClusterReport;
+use ringway::{Engine, Nanos, NewSegment, NodeId, ShardId, block_on};
 use serde::{Deserialize, Serialize};
 
 use super::access::AdminAccess;
@@ -102,7 +102,7 @@ pub(super) fn invite(engine: &Engine, access: &AdminAccess, body: &str) -> Resul
 }
 
 pub(super) fn cluster(engine: &Engine) -> Result<ClusterReport, Refusal> {
-    engine.cluster().wait().map_err(unavailable)
+    engine.admin().cluster().wait().map_err(unavailable)
 }
 
 pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
@@ -128,7 +128,7 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             ];
             let timeout = Nanos::from_millis(timeout_millis);
             changes.into_iter().flatten().try_for_each(|change| {
-                engine.plan_member(NodeId(node), change, timeout).wait().map_err(duty_refusal)
+                engine.admin().plan_member(NodeId(node), change, timeout).wait().map_err(duty_refusal)
             })
         }
         DutyBody::Lease {
@@ -157,8 +157,8 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             };
             let timeout = Nanos::from_millis(timeout_millis);
             let set = match shard {
-                Some(shard) => engine.set_shard_lease(shard, kind, rule, timeout),
-                None => engine.set_lease(kind, rule, timeout),
+                Some(shard) => engine.admin().set_shard_lease(shard, kind, rule, timeout),
+                None => engine.admin().set_lease(kind, rule, timeout),
             };
             set.wait().map_err(duty_refusal)
         }
@@ -167,8 +167,8 @@ pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
             let to = to.map(NodeId);
             let timeout = Nanos::from_millis(timeout_millis);
             let handed = match shard {
-                Some(shard) => engine.hand_shard_lease_over(ShardId(shard), kind, to, timeout),
-                None => engine.hand_lease_over(kind, to, timeout),
+                Some(shard) => engine.admin().hand_shard_lease_over(ShardId(shard), kind, to, timeout),
+                None => engine.admin().hand_lease_over(kind, to, timeout),
             };
             handed.wait().map_err(duty_refusal)
         }
@@ -188,7 +188,7 @@ pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport
     let shard = shard_for(engine, args.shard, args.impatient)?;
     let outputs = args.outputs.into_iter().map(NewSegment::at).collect();
     let options = options(&args.durability, args.timeout_millis)?;
-    let done = shard.compact(&args.job, outputs, args.sources, options).wait();
+    let done = shard.batch(FileChanges::compaction(&args.job, outputs, args.sources), options).wait();
     let done = done.map_err(|error| refusal_in(&shard, &error, &[]))?;
     Ok(ChangeReport::new(&done, Vec::new()))
 }

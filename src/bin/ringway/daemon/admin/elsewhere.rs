@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
-use ringway::engine::{ClusterReport, Engine, EngineRequest, NoAnswer, Problem, ProblemKind, RouteError};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::admin::duties::{EngineRequest, RouteError};
+use ringway::status::{ClusterReport, Problem, ProblemKind};
+use ringway::{Engine, Nanos, NoAnswer, NodeId, ShardId};
 use serde::Deserialize;
 
 use super::current::become_current;
@@ -65,11 +66,11 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
     let mut refusal = None;
     let mut silence = (code, absence.clone());
     views.prefer_answering(shard, &mut nodes);
-    if opens_view && let Ok(cluster) = engine.cluster().wait() {
+    if opens_view && let Ok(cluster) = engine.admin().cluster().wait() {
         prefer_complete(&cluster, shard, &mut nodes);
     }
     for node in nodes {
-        match engine.read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
+        match engine.admin().read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
             Ok(bytes) => match answer_of(target, bytes) {
                 Ok(answer) => {
                     views.note_answer(shard, node);
@@ -107,7 +108,7 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
 /// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
 /// Any other lack of figures is an error.
 pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFigures {
-    let reply = engine.read_at(node, passed_on("/v1/status", String::new()), within);
+    let reply = engine.admin().read_at(node, passed_on("/v1/status", String::new()), within);
     Box::new(move || match reply.wait().map(|bytes| answer_of("/v1/status", bytes)) {
         Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
         Ok(Err((404, _))) => Ok(None),
@@ -121,7 +122,7 @@ pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFi
 pub(crate) const RUNS: Exchange = Exchange {
     send: |engine, node, runs, within| {
         let body = serde_json::to_string(runs).expect("runs serialise");
-        engine.read_at(node, passed_on("/v1/runs", body), within)
+        engine.admin().read_at(node, passed_on("/v1/runs", body), within)
     },
     read: |reply| match reply.map(|bytes| answer_of("", bytes)) {
         Ok(answer) => Some(
@@ -199,7 +200,7 @@ pub(crate) fn serve(engine: Engine) -> io::Result<()> {
     let views = Views::default();
     let served = Arc::new(AtomicUsize::new(0));
     let work = move || loop {
-        let request = match engine.next_read().wait() {
+        let request = match engine.admin().next_read().wait() {
             Ok(request) => request,
             Err(NoAnswer::Busy) => {
                 thread::sleep(PAUSE);

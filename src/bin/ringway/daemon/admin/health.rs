@@ -1,10 +1,9 @@
 //! Routes about missing and damaged segments: catch-up, scrubs, and files that have changed in place.
 
-use ringway::engine::{
-    Engine, LocateError, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardError, ShardHealth, SyncError,
-    Synced, TailStatus, block_on,
-};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::admin::ShardError;
+use ringway::admin::repair::SyncError;
+use ringway::status::{ScrubReport, SegmentPage, SegmentStatus, ShardHealth, Synced, TailStatus};
+use ringway::{Engine, LocateError, Nanos, NodeId, Shard, ShardId, block_on};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Refusal, json, not_found, parse, unavailable};
@@ -65,7 +64,7 @@ pub(super) fn segments(
     current: bool,
 ) -> Result<SegmentRows, ShardError> {
     // A file that is sealed between the two requests is among the segments.
-    let growing = if after.is_none() { shard.tails().wait()?.tails } else { Vec::new() };
+    let growing = if after.is_none() { shard.admin().tails().wait()?.tails } else { Vec::new() };
     let SegmentPage { segments, next } = shard.segments(after, limit).or_elsewhere().wait()?;
     let paths = segments.iter().map(|segment| segment.path.clone()).collect();
     let verified = shard.verified_at(paths).or_elsewhere().wait()?;
@@ -77,15 +76,15 @@ pub(super) fn scrub(engine: &Engine, args: ScrubBody) -> Result<ScrubReport, Ref
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
     let timeout = Nanos::from_millis(args.timeout_millis);
     let done = match args.paths.is_empty() {
-        true => shard.scrub(timeout),
-        false => shard.scrub_paths(args.paths.clone(), timeout),
+        true => shard.admin().scrub(timeout),
+        false => shard.admin().scrub_paths(args.paths.clone(), timeout),
     };
     done.wait().map_err(|error| at_paths(refused(error), args.shard, &args.paths))
 }
 
 pub(super) fn restore(engine: &Engine, args: RestoreBody) -> Result<RestoreReport, Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
-    let restored = shard.restore_file(args.path.clone()).wait();
+    let restored = shard.admin().restore_file(args.path.clone()).wait();
     let restored = restored.map_err(|error| at_paths(refused(error), args.shard, &[args.path]))?;
     Ok(RestoreReport { restored })
 }
@@ -93,7 +92,9 @@ pub(super) fn restore(engine: &Engine, args: RestoreBody) -> Result<RestoreRepor
 /// Returns the health of all shards on the node.
 pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
     let replies: Vec<_> = (0..engine.config().shards)
-        .filter_map(|shard| engine.shard(ShardId(shard)).ok().map(|shard| shard.health().or_elsewhere()))
+        .filter_map(|shard| {
+            engine.shard(ShardId(shard)).ok().map(|shard| shard.admin().health().or_elsewhere())
+        })
         .collect();
     let answered = replies.into_iter().filter_map(|health| match block_on(health) {
         Err(ShardError::Elsewhere(_)) => None,
@@ -153,7 +154,7 @@ pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let timeout = Nanos::from_millis(args.timeout_millis);
     let report = match args.to {
         Some(node) => {
-            let due = shard.sync_member(NodeId(node), timeout).wait().map_err(|error| {
+            let due = shard.admin().sync_member(NodeId(node), timeout).wait().map_err(|error| {
                 let is_unknown = matches!(error, SyncError::NotAMember { .. });
                 if is_unknown { not_found(error) } else { unavailable(error) }
             })?;
@@ -161,7 +162,7 @@ pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
         }
         None => {
             let Synced { due, snapshot, landed, bytes_fetched } =
-                shard.sync(timeout).wait().map_err(unavailable)?;
+                shard.admin().sync(timeout).wait().map_err(unavailable)?;
             let snapshot = snapshot.map(|index| index.0);
             SyncReport { due: due.0, snapshot, landed: Some(landed), bytes_fetched: Some(bytes_fetched) }
         }

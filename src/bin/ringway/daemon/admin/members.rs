@@ -2,10 +2,9 @@
 
 use std::net::SocketAddr;
 
-use ringway::engine::{
-    self, CopyReport, Engine, LevelError, MemberError, RemovalOptions, TransferLeaderError,
-};
-use ringway::ids::{GroupId, Nanos, NodeId};
+use ringway::admin::members::{LevelError, MemberError, RemovalOptions, TransferLeaderError};
+use ringway::status::{CopyReport, GroupId};
+use ringway::{Engine, Nanos, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Empty, Refusal, declined, json, parse};
@@ -35,7 +34,7 @@ pub(super) fn wait_for_copies(engine: &Engine, body: &str) -> Result<String, Ref
         watch::register_closed_files(watch::LEAVING_TIME).map_err(|why| (424, why))?;
         return Ok(json(RemovalReport { copies: None }));
     }
-    answer(engine.wait_for_copies(Nanos::from_millis(args.timeout_millis)).wait())
+    answer(engine.admin().wait_for_copies(Nanos::from_millis(args.timeout_millis)).wait())
 }
 
 pub(super) fn remove(
@@ -48,7 +47,7 @@ pub(super) fn remove(
         let registered = watch::register_closed_files(watch::LEAVING_TIME);
         registered.or_else(|why| if options.accept_loss { Ok(()) } else { Err((424, why)) })?;
     }
-    answer(engine.remove_member_with(node, options, timeout).wait())
+    answer(engine.admin().remove_member_with(node, options, timeout).wait())
 }
 
 fn answer(done: Result<CopyReport, MemberError>) -> Result<String, Refusal> {
@@ -125,15 +124,15 @@ pub(crate) struct TransferBody {
 
 pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let role = |role| match role {
-        MemberRole::Voter => engine::MemberRole::Voter,
-        MemberRole::NonVoter => engine::MemberRole::NonVoter,
+        MemberRole::Voter => ringway::admin::members::MemberRole::Voter,
+        MemberRole::NonVoter => ringway::admin::members::MemberRole::NonVoter,
     };
     let done = match parse(body)? {
         MemberBody::Add { node, address, role: given, timeout_millis } => {
-            engine.add_member(NodeId(node), address, role(given), Nanos::from_millis(timeout_millis))
+            engine.admin().add_member(NodeId(node), address, role(given), Nanos::from_millis(timeout_millis))
         }
         MemberBody::Role { node, role: given, timeout_millis } => {
-            engine.set_member_role(NodeId(node), role(given), Nanos::from_millis(timeout_millis))
+            engine.admin().set_member_role(NodeId(node), role(given), Nanos::from_millis(timeout_millis))
         }
         MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis } => {
             let mut options = RemovalOptions::default();
@@ -147,7 +146,7 @@ pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refu
 
 pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let args: LevelBody = parse(body)?;
-    let raised = engine.raise_level(Nanos::from_millis(args.timeout_millis)).wait();
+    let raised = engine.admin().raise_level(Nanos::from_millis(args.timeout_millis)).wait();
     raised.map(|level| json(LevelReport { level })).map_err(|error| {
         let is_later = error.is_retryable() || error == LevelError::Stopped;
         declined(is_later, error)
@@ -156,7 +155,7 @@ pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal
 
 pub(super) fn transfer_leader(engine: &Engine, body: &str) -> Result<String, Refusal> {
     let args: TransferBody = parse(body)?;
-    let done = engine.transfer_leader(GroupId(args.group), NodeId(args.to)).wait();
+    let done = engine.admin().transfer_leader(GroupId(args.group), NodeId(args.to)).wait();
     done.map(|()| json(Empty {})).map_err(|error| {
         let is_later = matches!(
             error,

@@ -1,7 +1,9 @@
 //! Requests about the placement of the shards at the admin endpoint.
 
-use ringway::engine::{Engine, PlacementChange, PlacementReport, Problem, ProblemKind, ShardError};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::admin::ShardError;
+use ringway::admin::members::PlacementChange;
+use ringway::status::{PlacementReport, Problem, ProblemKind};
+use ringway::{Engine, Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::duties::duty_refusal;
@@ -54,7 +56,7 @@ pub(super) fn elsewhere(engine: &Engine, shard: ShardId) -> Option<(Vec<u64>, Re
 }
 
 pub(super) fn show(engine: &Engine) -> Result<PlacementReport, Refusal> {
-    engine.placement().wait().map_err(unavailable)
+    engine.admin().placement().wait().map_err(unavailable)
 }
 
 pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
@@ -63,9 +65,9 @@ pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Ref
     (change.copies, change.moves, change.held) = (args.copies, args.moves, args.held);
     change.replace_after_seconds = args.replace_after_seconds;
     if args.dry_run {
-        return engine.try_placement(change).wait().map_err(unavailable);
+        return engine.admin().try_placement(change).wait().map_err(unavailable);
     }
-    let done = engine.set_placement(change, Nanos::from_millis(args.timeout_millis)).wait();
+    let done = engine.admin().set_placement(change, Nanos::from_millis(args.timeout_millis)).wait();
     done.map_err(duty_refusal)?;
     show(engine)
 }
@@ -76,8 +78,8 @@ pub(super) fn pin(engine: &Engine, body: &str) -> Result<PlacementReport, Refusa
     let node = NodeId(args.node);
     let timeout = Nanos::from_millis(args.timeout_millis);
     let done = match args.pinned {
-        true => engine.pin_shard(shard, node, timeout),
-        false => engine.unpin_shard(shard, node, timeout),
+        true => engine.admin().pin_shard(shard, node, timeout),
+        false => engine.admin().unpin_shard(shard, node, timeout),
     };
     done.wait().map_err(duty_refusal)?;
     show(engine)

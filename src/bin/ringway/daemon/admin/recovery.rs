@@ -1,7 +1,9 @@
 //! The recovery of one shard at the admin endpoint.
 
-use ringway::engine::{DutyError, Engine, ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
-use ringway::ids::{Nanos, ShardId};
+use ringway::admin::duties::DutyError;
+use ringway::admin::repair::{ShardRecoveryError, ShardRecoveryOptions};
+use ringway::status::ShardRecovery;
+use ringway::{Engine, Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Refusal, parse};
@@ -21,7 +23,8 @@ pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refu
     let args: RecoveryBody = parse(body)?;
     let mut options = ShardRecoveryOptions::default();
     (options.confirmed, options.accept_loss) = (args.confirmed, args.accept_loss);
-    let done = engine.recover_shard(ShardId(args.shard), options, Nanos::from_millis(args.timeout_millis));
+    let done =
+        engine.admin().recover_shard(ShardId(args.shard), options, Nanos::from_millis(args.timeout_millis));
     done.wait().map_err(|error| {
         let code = match &error {
             ShardRecoveryError::NoSuchShard(_) => 404,

@@ -4,7 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ringway::engine::{Engine, TokenRight};
+use ringway::Engine;
+use ringway::admin::access::TokenRight;
 
 use super::access::{AdminAccess, Needed};
 use super::health::{self, sync};

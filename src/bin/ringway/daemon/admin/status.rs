@@ -1,9 +1,10 @@
 //! Routes that report the state of this node: status, readiness, members and metrics.
 
-use ringway::engine::{
-    AccessStatus, ClusterLevel, Engine, HeardStatus, MemberStatus, NodeStatus, Problem, ShardHealth,
-    ShardTails, TrashStatus, block_on,
+use ringway::status::{
+    AccessStatus, ClusterLevel, HeardStatus, MemberStatus, NodeStatus, Problem, ShardHealth, ShardTails,
+    TrashStatus,
 };
+use ringway::{Engine, block_on};
 use serde::{Deserialize, Serialize};
 
 use super::{health, tails};
@@ -81,17 +82,17 @@ fn node_status(engine: &Engine) -> Result<NodeStatus, Refusal> {
 
 pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
     let (level, heard) = peers(engine)?;
-    let warnings = block_on(engine.warnings()).map_err(unavailable)?;
+    let warnings = block_on(engine.admin().warnings()).map_err(unavailable)?;
     let status = node_status(engine)?;
     let build = env!("CARGO_PKG_VERSION").to_owned();
     let disk = Disk::of(&engine.config().root);
     let health = health::all(engine)?;
     let level = Some(level);
-    let access = block_on(engine.access_status()).map_err(unavailable)?;
+    let access = block_on(engine.admin().access_status()).map_err(unavailable)?;
     let growing = tails::all(engine)?;
     let problems = engine.problems();
     let s3 = figures::status(&health);
-    let founding = engine.founding().wait().map_err(unavailable)?.map(|id| id.to_string());
+    let founding = engine.admin().founding().wait().map_err(unavailable)?.map(|id| id.to_string());
     Ok(json(StatusReport {
         status,
         founding,
@@ -103,7 +104,7 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
         access,
         growing,
         cuts: cuts::status(),
-        trash: engine.trash_status().wait().map_err(unavailable)?,
+        trash: engine.admin().trash_status().wait().map_err(unavailable)?,
         build,
         disk,
         s3,
@@ -113,13 +114,13 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
 
 /// Returns the metrics of the node in the format of Prometheus.
 pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
-    let level = engine.level().wait().map_err(unavailable)?;
-    let told = block_on(engine.access_status()).map_err(unavailable)?;
+    let level = engine.admin().level().wait().map_err(unavailable)?;
+    let told = block_on(engine.admin().access_status()).map_err(unavailable)?;
     let status = node_status(engine)?;
     let health = health::all(engine)?;
     let clock = since_epoch().as_secs();
-    let heard = engine.heard().wait().map_err(unavailable)?;
-    let trash = engine.trash_status().wait().map_err(unavailable)?;
+    let heard = engine.admin().heard().wait().map_err(unavailable)?;
+    let trash = engine.admin().trash_status().wait().map_err(unavailable)?;
     let host = HostFacts {
         disk: Disk::of(&engine.config().root),
         clock,
@@ -143,6 +144,7 @@ pub(super) fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
 pub(super) fn members(engine: &Engine) -> Result<String, Refusal> {
     let (level, heard) = peers(engine)?;
     engine
+        .admin()
         .members()
         .wait()
         .map_err(unavailable)
@@ -151,7 +153,10 @@ pub(super) fn members(engine: &Engine) -> Result<String, Refusal> {
 
 /// Returns the level of the cluster, and which members are heard.
 fn peers(engine: &Engine) -> Result<(ClusterLevel, Vec<HeardStatus>), Refusal> {
-    Ok((engine.level().wait().map_err(unavailable)?, engine.heard().wait().map_err(unavailable)?))
+    Ok((
+        engine.admin().level().wait().map_err(unavailable)?,
+        engine.admin().heard().wait().map_err(unavailable)?,
+    ))
 }
 
 pub(super) fn ready(engine: &Engine) -> Result<String, Refusal> {

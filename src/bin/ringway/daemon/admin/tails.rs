@@ -1,10 +1,10 @@
 //! Serves growing files to tools, piece by piece. Each answer names the place after its bytes, from which the client
 //! goes on.
 
-use ringway::engine::{
-    Engine, FollowError, NodeError, Shard, ShardError, ShardTails, TailBytes, TailError, TailPlace, block_on,
-};
-use ringway::ids::{Nanos, ShardId};
+use ringway::admin::ShardError;
+use ringway::admin::backup::NodeError;
+use ringway::status::ShardTails;
+use ringway::{Engine, FollowError, Nanos, Shard, ShardId, TailBytes, TailError, TailPlace, block_on};
 use serde::{Deserialize, Serialize};
 
 use super::current::become_current;
@@ -88,7 +88,7 @@ pub(super) fn restore(
 /// Lets the voters of a shard change without a growing file.
 pub(super) fn accept_loss(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
     let shard = engine.shard(ShardId(args.shard)).map_err(not_found)?;
-    match shard.accept_tail_loss(&args.path).wait() {
+    match shard.admin().accept_tail_loss(&args.path).wait() {
         Ok(true) => Ok(()),
         Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", args.path))),
         Err(error) => Err(unavailable(error)),
@@ -143,7 +143,7 @@ pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u
 pub(super) fn all(engine: &Engine) -> Result<ShardTails, Refusal> {
     let mut all = ShardTails::default();
     for shard in engine.shards() {
-        let ShardTails { tails, readers, .. } = match shard.tails().or_elsewhere().wait() {
+        let ShardTails { tails, readers, .. } = match shard.admin().tails().or_elsewhere().wait() {
             Err(ShardError::Elsewhere(_)) => continue,
             told => told.map_err(unavailable)?,
         };

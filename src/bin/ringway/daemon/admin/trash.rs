@@ -1,7 +1,7 @@
 //! Requests about the trash at the admin endpoint.
 
-use ringway::engine::{ChangeError, Engine, TrashError, TrashRestored, TrashSelection, TrashSource};
-use ringway::ids::{Nanos, ShardId};
+use ringway::admin::trash::{TrashError, TrashRestored, TrashSelection, TrashSource};
+use ringway::{ChangeError, Engine, Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Answer, Refusal, declined, json, not_found, parse, unavailable};
@@ -71,7 +71,7 @@ pub(super) fn route(engine: &Engine, path: &str, body: String) -> Result<Answer,
         "/v1/trash/restore" => return restore_anywhere(engine, body),
         "/v1/trash/empty" => {
             let TrashEmptyBody { shard } = parse(&body)?;
-            engine.empty_trash(shard.map(known).transpose()?).wait().map(json)
+            engine.admin().empty_trash(shard.map(known).transpose()?).wait().map(json)
         }
         _ => return Err((404, format!("{path} does not exist"))),
     };
@@ -81,12 +81,14 @@ pub(super) fn route(engine: &Engine, path: &str, body: String) -> Result<Answer,
 /// Restores into a shard. One with buckets has no engine, so any node that may write it will do.
 fn restore_anywhere(engine: &Engine, body: String) -> Result<Answer, Refusal> {
     let TrashRestoreBody { shard, .. } = parse(&body)?;
-    let has_buckets = engine.cluster().wait().is_ok_and(|cluster| cluster.bucket_shards.contains(&shard));
+    let has_buckets =
+        engine.admin().cluster().wait().is_ok_and(|cluster| cluster.bucket_shards.contains(&shard));
     let writer = has_buckets.then(|| buckets::writer_of(engine, ShardId(shard)).ok()).flatten();
     let Some(node) = writer.filter(|node| *node != engine.config().node) else {
         return restore_here(engine, &body);
     };
-    let answer = engine.read_at(node, passed_on("/v1/trash/restore", body.clone()), RESTORE_TIME).wait();
+    let answer =
+        engine.admin().read_at(node, passed_on("/v1/trash/restore", body.clone()), RESTORE_TIME).wait();
     let answer = answer.map_err(|error| unavailable(format!("node {node} does not answer: {error}")))?;
     match answer_of("", answer) {
         // An older version takes no such request from a member.
@@ -113,7 +115,7 @@ pub(super) fn restore_here(engine: &Engine, body: &str) -> Result<Answer, Refusa
 fn restore(engine: &Engine, shard: ShardId, selection: &TrashSelection) -> Result<TrashRestored, Refusal> {
     let selects = |path: &str| selection.segment.is_none() && selection.has_path(path);
     let missing = watch::discard(engine, shard.0, &selects)?;
-    let mut done = engine.restore_trashed(shard, selection).map_err(refused)?;
+    let mut done = engine.admin().restore_trashed(shard, selection).map_err(refused)?;
     // The second step may have found the files of the first one.
     done.present = done.present.saturating_sub(missing.restored.len() as u64);
     done.restored += missing.restored.len() as u64;

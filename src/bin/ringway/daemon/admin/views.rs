@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, FindCursor, GrowingEnd, SegmentFilter, View, ViewError, new_cluster_id};
-use ringway::ids::ShardId;
+use ringway::admin::new_cluster_id;
+use ringway::internal::FindCursor;
+use ringway::status::GrowingEnd;
+use ringway::{Engine, SegmentFilter, ShardId, View, ViewError};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Refusal, not_found, unavailable};
@@ -181,7 +183,7 @@ impl Views {
 
 /// Returns whether the shard is on its way to this node. The nodes that have it answer instead.
 fn is_copying(engine: &Engine, shard: ShardId) -> bool {
-    let Ok(report) = engine.placement().wait() else { return false };
+    let Ok(report) = engine.admin().placement().wait() else { return false };
     let replicas = report.shard(shard).into_iter().flat_map(|placed| &placed.replicas);
     let states = replicas.map(|replica| (replica.node, replica.state.as_str()));
     copies_from_others(engine.config().node.0, &Vec::from_iter(states))

@@ -1,7 +1,6 @@
 //! Commits the changes of a restore in batches. Each change requires the version that the plan has seen.
 
-use ringway::internal::PutStream;
-use ringway::limits::INLINE_FILE_BYTES_MAX;
+use ringway::internal::{INLINE_FILE_BYTES_MAX, PutStream};
 use ringway::{Batch, ChangeError, Condition, SegmentId, Shard};
 
 use super::change::{commit, find, refusal_of};

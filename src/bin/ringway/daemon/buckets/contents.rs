@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ringway::engine::TrashSource;
+use ringway::admin::trash::TrashSource;
 use ringway::internal::buckets::{BucketVersion, RootHasher};
 use ringway::{Engine, NodeId, ShardId};
 

@@ -1,7 +1,7 @@
 //! Says which keys are due by a bucket's rules, and at which time. It is pure.
 
 use ringway::Nanos;
-use ringway::ids::UnixNanos;
+use ringway::status::UnixNanos;
 
 use crate::daemon::units::DAY;
 use crate::s3::ExpiryRule;

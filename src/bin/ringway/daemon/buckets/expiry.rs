@@ -7,10 +7,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use std::{io, mem, thread};
 
-use ringway::engine::{Capability, NoAnswer, Problem, ProblemKind};
+use ringway::admin::duties::Capability;
 use ringway::internal::buckets::{BUCKET_EXPIRY, old_uploads, old_versions, ruled_buckets};
 use ringway::internal::known_bucket_shards;
-use ringway::{Batch, ChangeError, Condition, Engine, LocateError, SegmentId, Shard, ShardId, block_on};
+use ringway::status::{Problem, ProblemKind};
+use ringway::{
+    Batch, ChangeError, Condition, Engine, LocateError, NoAnswer, SegmentId, Shard, ShardId, block_on,
+};
 
 use super::change::commit;
 use super::due::{Due, agreed_time};

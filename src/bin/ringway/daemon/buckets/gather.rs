@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{TrashCause, TrashSelection, TrashSource};
+use ringway::admin::trash::{TrashCause, TrashSelection, TrashSource};
 use ringway::internal::buckets::{LivePage, NotePage, NotedRange, bucket_of, reach};
 use ringway::{Engine, Nanos, NodeId, ShardId};
 
@@ -68,7 +68,8 @@ pub(crate) fn maybe_not_last(
     shard: ShardId,
     selection: &TrashSelection,
 ) -> Result<Vec<String>, Refusal> {
-    let has_buckets = engine.cluster().wait().is_ok_and(|cluster| cluster.bucket_shards.contains(&shard.0));
+    let has_buckets =
+        engine.admin().cluster().wait().is_ok_and(|cluster| cluster.bucket_shards.contains(&shard.0));
     if selection.segment.is_some() || !has_buckets {
         return Ok(Vec::new());
     }

@@ -1,8 +1,8 @@
 //! Questions about buckets between the programs of the members, and the choice of the node that is asked.
 
-use ringway::engine::{Capability, Route, Router, Strategy};
-use ringway::ids::UnixNanos;
+use ringway::admin::duties::{Capability, Route, Router, Strategy};
 use ringway::internal::buckets::{LocalBuckets, live_versions};
+use ringway::status::UnixNanos;
 use ringway::{Engine, LocateError, LogIndex, Nanos, NodeId, SegmentId, Shard, ShardId, block_on, repeat};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -106,14 +106,15 @@ pub(super) fn unread(shard: &Shard, error: &LocateError) -> Refusal {
 /// Returns all members, with this node first.
 pub(super) fn all(engine: &Engine) -> Result<Vec<NodeId>, Refusal> {
     let own = engine.config().node;
-    let members = engine.members().wait().map_err(unavailable)?.into_iter().map(|member| NodeId(member.node));
+    let members =
+        engine.admin().members().wait().map_err(unavailable)?.into_iter().map(|member| NodeId(member.node));
     Ok([own].into_iter().chain(members.filter(|node| *node != own)).collect())
 }
 
 /// Returns the holders of a shard, with this node first if it has the shard open.
 pub(super) fn holders(engine: &Engine, shard: ShardId) -> Result<Vec<NodeId>, Refusal> {
     let own = engine.config().node;
-    let mut holders = Vec::from_iter(engine.placement().wait().map_err(unavailable)?.nodes_of(shard));
+    let mut holders = Vec::from_iter(engine.admin().placement().wait().map_err(unavailable)?.nodes_of(shard));
     if holders.is_empty() {
         holders = all(engine)?;
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use ringway::config::{ConnectionTimeouts, TlsMode};
-use ringway::engine::{Problem, ProblemKind};
-use ringway::ids::Nanos;
+use ringway::Nanos;
+use ringway::admin::config::{ConnectionTimeouts, TlsMode};
+use ringway::status::{Problem, ProblemKind};
 
 use super::file::{FileError, NodeFile};
 

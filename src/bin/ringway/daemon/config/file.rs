@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ringway::config::ConfigError;
+use ringway::admin::config::ConfigError;
 use serde::{Deserialize, Serialize};
 
 use super::s3::S3Part;

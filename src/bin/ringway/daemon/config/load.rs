@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{env, fs};
 
-use ringway::config::{
-    CONGESTION_AUTO, CoreConfig, DIGEST_KERNELS, DigestConfig, NodeConfig, RaftConfig, Rates, Spread,
-    TransferConfig, WorkShares,
+use ringway::admin::config::{
+    CONGESTION_AUTO, CoreConfig, DIGEST_KERNELS, DigestConfig, HealthRules, NodeConfig, RaftConfig, Rates,
+    Spread, TransferConfig, WorkShares,
 };
-use ringway::engine::{self, HealthRules, TrashRules};
-use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
+use ringway::admin::trash::TrashRules;
+use ringway::internal::NODES_MAX;
 use ringway::internal::cuts::Section;
-use ringway::limits::NODES_MAX;
+use ringway::{ClusterId, Nanos, NodeId, ShardId};
 
 use super::changeable::Changeable;
 use super::file::{FileError, HealthPart, NodeFile, Transfer, TrashPart};
@@ -154,7 +154,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
 fn check_root(path: &Path, root: &Path, must_exist: bool) -> Result<(), FileError> {
     let wanted = if fs::metadata(root).is_ok_and(|facts| !facts.is_dir()) {
         "a directory, but it is a file"
-    } else if must_exist && !engine::is_root(root) {
+    } else if must_exist && !ringway::admin::offline::is_root(root) {
         "a data root that exists, as root_must_exist says; is its disk mounted?"
     } else {
         return Ok(());

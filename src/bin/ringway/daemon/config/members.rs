@@ -5,8 +5,8 @@ use std::env;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use ringway::config::UNKNOWN_HOST;
-use ringway::ids::NodeId;
+use ringway::NodeId;
+use ringway::admin::config::UNKNOWN_HOST;
 
 use super::file::{FileError, NodeFile};
 use crate::daemon::address::{Address, AddressError};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use ringway::ids::ShardId;
+use ringway::ShardId;
 
 use super::file::{FileError, NodeFile};
 

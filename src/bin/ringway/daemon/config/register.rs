@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 use ringway::internal::cuts::{Patterns, Rules, Section};
 
 use super::file::{FileError, Registering};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use ringway::engine::{Problem, ProblemKind};
+use ringway::status::{Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
 
 use super::file::{FileError, NodeFile};

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-use ringway::config::Spread;
-use ringway::ids::NodeId;
+use ringway::NodeId;
+use ringway::admin::config::Spread;
 
 use super::file::FileError;
 use super::load::{Loaded, load};
@@ -149,7 +149,7 @@ fn another_member_whose_name_does_not_resolve_is_looked_up_later() {
     let nowhere = format!("{}:7002", "x".repeat(64));
     let loaded = load_text(|text| text.replace("127.0.0.1:7002", &nowhere)).expect("the node can start");
     assert!(
-        loaded.node.members[&NodeId(2)].ip() == ringway::config::UNKNOWN_HOST
+        loaded.node.members[&NodeId(2)].ip() == ringway::admin::config::UNKNOWN_HOST
             && loaded.names.contains_key(&NodeId(2))
     );
 }

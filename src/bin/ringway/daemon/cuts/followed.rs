@@ -5,10 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{SegmentFilter, Shard};
-use ringway::ids::{NodeId, ShardId};
 use ringway::internal::cuts::tell_followed;
 use ringway::internal::{is_cut_file, walk_readable};
+use ringway::{NodeId, SegmentFilter, Shard, ShardId};
 
 use crate::daemon::presets;
 

@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, PathFilter};
-use ringway::ids::Nanos;
+use ringway::admin::copy::PathFilter;
 use ringway::internal::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, Source, keep};
+use ringway::{Engine, Nanos};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 
 use crate::daemon::clock::since_epoch;

@@ -8,11 +8,11 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, NodeStatus, Reply};
-use ringway::ids::ShardId;
 use ringway::internal::cuts::{
     About, CutAnswer, CutControl, CutRequest, CutStatus, CutSummary, KeptCut, Shown,
 };
+use ringway::status::NodeStatus;
+use ringway::{Engine, Reply, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::{Directory, all, run_keeper};

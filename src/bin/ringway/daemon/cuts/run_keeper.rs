@@ -10,9 +10,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use ringway::engine::{Engine, Problem, ProblemKind, Reply, RouteError};
-use ringway::ids::{Nanos, NodeId};
+use ringway::admin::duties::RouteError;
 use ringway::internal::replace_durably;
+use ringway::status::{Problem, ProblemKind};
+use ringway::{Engine, Nanos, NodeId, Reply};
 
 use super::all;
 use super::runs::{EngineFigures, Now, Run, RunState, Runs};
@@ -146,7 +147,7 @@ fn tell(
     within: Nanos,
 ) -> Option<BTreeMap<u64, Answer>> {
     let send = |node| (node, (exchange.send)(engine, NodeId(node), records, within));
-    let replies = Vec::from_iter(engine.heard().wait().ok()?.iter().map(|member| send(member.node)));
+    let replies = Vec::from_iter(engine.admin().heard().wait().ok()?.iter().map(|member| send(member.node)));
     let take = |theirs: Option<Vec<Run>>| match theirs {
         None => Answer::None,
         Some(theirs) if theirs.is_empty() => Answer::WithoutRuns,
@@ -167,7 +168,7 @@ fn without_unknown(
     let is_missing = |problem: &Problem| problem.kind == ProblemKind::EngineMissing;
     if problems.iter().any(is_missing)
         && answers.values().any(|answer| *answer == Answer::WithoutRuns)
-        && let Ok(cluster) = engine.cluster().wait()
+        && let Ok(cluster) = engine.admin().cluster().wait()
     {
         let is_mute = |node| answers.get(&node) == Some(&Answer::WithoutRuns);
         let leases = cluster

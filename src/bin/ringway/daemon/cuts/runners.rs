@@ -11,9 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
-use ringway::engine::{Engine, Shard};
-use ringway::ids::ShardId;
 use ringway::internal::cuts::CutRequest;
+use ringway::{Engine, Shard, ShardId};
 
 use super::Directory;
 use super::messages::{CutAnswer, Message, RunBody, RunReport, RunnerReport, answer};

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringway::engine::{Problem, ProblemKind};
-use ringway::ids::{NodeId, ShardId};
+use ringway::status::{Problem, ProblemKind};
+use ringway::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 /// Number of failures in a row from which on an engine fails again and again.

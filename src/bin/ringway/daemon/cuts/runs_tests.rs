@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringway::engine::ProblemKind::{self, EngineFailing, EngineMissing};
+use ringway::status::ProblemKind::{self, EngineFailing, EngineMissing};
 
 use super::runs::{Now, RunState, Runs};
 

@@ -4,9 +4,8 @@ use std::task::Poll;
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, block_on};
-use ringway::ids::Nanos;
 use ringway::internal::cuts::{CutControl, CutRequest};
+use ringway::{Engine, Nanos, block_on};
 
 use super::requests::poll_now;
 use super::runners::{has_engine, turn_away};

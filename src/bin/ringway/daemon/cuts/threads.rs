@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use ringway::engine::{Engine, Problem, ProblemKind, Shard};
-use ringway::ids::ShardId;
 use ringway::internal::cuts::{CUTS_FOLDER, CutControl, LocalDisk, Rules, Section};
+use ringway::status::{Problem, ProblemKind};
+use ringway::{Engine, Shard, ShardId};
 
 use super::excluded::Counter;
 use super::followed::Looks;
@@ -96,7 +96,7 @@ fn search(engine: &Engine, mut threads: BTreeMap<ShardId, KeeperThread>, stopped
 fn spawn(engine: &Engine, shard: &Shard, section: Option<Section>) -> io::Result<KeeperThread> {
     let id = shard.id().0;
     let signal = Signal::new()?;
-    let disk = LocalDisk::new(shard.directory(), engine.file_owner(shard.id()));
+    let disk = LocalDisk::new(shard.directory(), engine.admin().file_owner(shard.id()));
     let control = CutControl::new(shard.clone());
     let engine_lock = engine.config().root.join(format!("engine-{id:04}.lock"));
     let directory = Directory {

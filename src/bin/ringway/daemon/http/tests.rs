@@ -4,7 +4,7 @@
 
 use std::sync::Mutex;
 
-use ringway::engine::Certificates;
+use ringway::admin::access::Certificates;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use support::wait::until;
 

@@ -1,6 +1,6 @@
 //! Lists, adds and removes the access keys of the cluster (docs/reference/http.md).
 
-use ringway::engine::DutyError;
+use ringway::admin::duties::DutyError;
 use ringway::internal::keys::{AccessKey, AccessKeys, ClusterKeys, KeyChange};
 use ringway::{Engine, Nanos};
 use serde::{Deserialize, Serialize};

@@ -3,10 +3,9 @@
 use std::time::Duration;
 use std::{io, thread};
 
-use ringway::Engine;
-use ringway::engine::{NoAnswer, Problem, ProblemKind};
 use ringway::internal::keys::{AccessKeys, ClusterKeys};
-use ringway::status::Severity;
+use ringway::status::{Problem, ProblemKind, Severity};
+use ringway::{Engine, NoAnswer};
 
 use super::members::{Question, ask_all, names};
 use crate::s3::{Rules, figures};

@@ -59,7 +59,7 @@ pub(crate) fn answer_member(engine: &Engine, body: &str) -> Result<Answer, Refus
 pub(super) fn ask_all(engine: &Engine, question: &Question) -> Result<Answers, Refusal> {
     let own = engine.config().node.0;
     let others =
-        engine.members().wait().map_err(unavailable)?.into_iter().filter(|member| member.node != own);
+        engine.admin().members().wait().map_err(unavailable)?.into_iter().filter(|member| member.node != own);
     let request = passed_on(BETWEEN_MEMBERS, json(question));
     let ask = |node| (node, engine.admin().read_at(NodeId(node), request.clone(), ANSWER_TIME));
     let asked = Vec::from_iter(others.map(|member| ask(member.node)));

@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Write};
 use std::path::Path;
 
-use ringway::engine::{
+use ringway::status::{
     AccessStatus, ClusterLevel, CoreStatus, CountStatus, GroupStatus, HeardStatus, HistogramStatus,
     NodeStatus, PeerStatus, Problem, ShardHealth, ShardStatus, ShardTails, TrashStatus,
 };

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use ringway::engine::{ConnectionStatus, CoreStatus, NodeStatus, ProblemKind, RateStatus, WorkStatus};
+use ringway::status::{ConnectionStatus, CoreStatus, NodeStatus, ProblemKind, RateStatus, WorkStatus};
 
 use super::family::{Family, Label, Read, Samples, counter, gauge};
 

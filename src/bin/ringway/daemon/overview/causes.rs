@@ -5,8 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{Problem, ProblemKind as Kind};
-use ringway::status::Severity;
+use ringway::status::{Problem, ProblemKind as Kind, Severity};
 use serde::{Deserialize, Serialize};
 
 use super::findings::{Finding, Located, merged, numbers};

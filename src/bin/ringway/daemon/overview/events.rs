@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
-use ringway::engine::{ClusterEvent, Engine, NoAnswer, Problem, ProblemKind, ReplicaState};
+use ringway::status::{ClusterEvent, Problem, ProblemKind, ReplicaState};
+use ringway::{Engine, NoAnswer};
 use serde::{Deserialize, Serialize};
 
 use super::findings::{description, in_shards};

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ringway::ShardId;
-use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_on};
 use ringway::internal::{Fitness, fitness};
+use ringway::status::{LagStatus, Problem, ProblemKind};
+use ringway::{Engine, NoAnswer, ShardId, block_on};
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::address::local_address;
@@ -86,7 +86,7 @@ impl Figures {
             let Fitness::LacksVote(group) = fact else { return None };
             Some(group.0)
         });
-        let mut warnings = block_on(engine.warnings())?;
+        let mut warnings = block_on(engine.admin().warnings())?;
         let mut problems = engine.problems();
         warnings.retain(|line| !problems.iter().any(|problem| line.contains(&problem.message)));
         if problems.len() > LINES_MAX {

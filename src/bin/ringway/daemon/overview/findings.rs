@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{Problem, ProblemKind};
 use ringway::internal::{remedy_of_shards, remedy_pattern};
-use ringway::status::Severity;
+use ringway::status::{Problem, ProblemKind, Severity};
 use serde::{Deserialize, Serialize};
 
 use super::grid::Known;

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use ringway::engine::{ClusterMember, ClusterReport, Engine, NoAnswer, PlacementReport};
-use ringway::ids::{Nanos, NodeId};
+use ringway::status::{ClusterMember, ClusterReport, PlacementReport};
+use ringway::{Engine, Nanos, NoAnswer, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::engines::{EngineRow, engines};
@@ -110,12 +110,12 @@ impl Overview {
 
     fn gather(engine: &Engine, request: RequestFigures) -> Result<Self, NoAnswer> {
         let own = engine.config().node.0;
-        let cluster = engine.cluster().wait()?;
+        let cluster = engine.admin().cluster().wait()?;
         let is_down = |one: &ClusterMember| one.version.is_none() && is_judged_down(one);
         let others = cluster.members.iter().filter(|member| member.node != own && !is_down(member));
         let send = |node| (node, request(engine, NodeId(node), ANSWER_TIME));
         let pending: Vec<_> = others.map(|member| send(member.node)).collect();
-        let placement = engine.placement().wait()?;
+        let placement = engine.admin().placement().wait()?;
         let mut figures = BTreeMap::from([(own, Figures::of(engine)?)]);
         let mut failures = BTreeMap::new();
         for (node, wait) in pending {

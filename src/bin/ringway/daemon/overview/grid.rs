@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{
-    ClusterReport, LeaseKind, PlacedReplica, PlacedShard, PlacementReport, Problem, ProblemKind,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::duties::LeaseKind;
+use ringway::status::{ClusterReport, PlacedReplica, PlacedShard, PlacementReport, Problem, ProblemKind};
+use ringway::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::figures::Figures;

@@ -8,9 +8,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use indicatif::HumanBytes;
-use ringway::engine::{ClusterMember, Problem, ProblemKind};
-use ringway::ids::{GroupId, NodeId, ShardId};
-use ringway::status::Severity;
+use ringway::status::{ClusterMember, GroupId, Problem, ProblemKind, Severity};
+use ringway::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::causes::{Cause, causes};

@@ -5,7 +5,7 @@ use std::sync::{Condvar, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::Engine;
+use ringway::Engine;
 
 use super::balancers::Balancers;
 use super::judge::judge;

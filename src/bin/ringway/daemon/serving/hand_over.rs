@@ -1,8 +1,9 @@
 //! Gives the leads and the writer leases of a stopping node to others, so that no client waits for a failover.
 
-use ringway::engine::{Engine, LeaseKind, LeaseStatus, block_on};
-use ringway::ids::{Nanos, ShardId};
+use ringway::admin::duties::LeaseKind;
 use ringway::internal::{Fitness, fitness, hand_leads_over};
+use ringway::status::LeaseStatus;
+use ringway::{Engine, Nanos, ShardId, block_on};
 
 /// Time for another node to get a lease. It gets the lease of a silent node in any case.
 const LEASE_TIME: Nanos = Nanos::from_secs(3);
@@ -16,7 +17,7 @@ pub(crate) fn hand_over(engine: &Engine) {
 
 /// Hands over the automatic leases under which buckets are written. An engine's lease follows its last cut.
 fn hand_leases_over(engine: &Engine) {
-    let Ok(cluster) = engine.cluster().wait() else { return };
+    let Ok(cluster) = engine.admin().cluster().wait() else { return };
     let is_ours = |lease: &&LeaseStatus| lease.mode == "automatic" && lease.holder == Some(cluster.node);
     let leases =
         cluster.bucket_shards.iter().filter_map(|id| cluster.lease_of(LeaseKind::Writer, ShardId(*id)));
@@ -24,8 +25,10 @@ fn hand_leases_over(engine: &Engine) {
     shards.sort_unstable();
     shards.dedup();
     let asked = Vec::from_iter(shards.into_iter().map(|shard| match shard {
-        Some(shard) => engine.hand_shard_lease_over(ShardId(shard), LeaseKind::Writer, None, LEASE_TIME),
-        None => engine.hand_lease_over(LeaseKind::Writer, None, LEASE_TIME),
+        Some(shard) => {
+            engine.admin().hand_shard_lease_over(ShardId(shard), LeaseKind::Writer, None, LEASE_TIME)
+        }
+        None => engine.admin().hand_lease_over(LeaseKind::Writer, None, LEASE_TIME),
     }));
     for error in asked.into_iter().filter_map(|reply| reply.wait().err()) {
         tracing::info!("the next writer gets the lease when this node is silent: {error}");

@@ -1,10 +1,9 @@
 //! Tells what is wrong with this node from what all nodes share. A shared cause must take no node out of its balancer,
 //! because the requests that it does not concern would have no node left.
 
-use ringway::engine::{ClusterMember, ClusterReport, Engine, ProblemKind, block_on};
-use ringway::ids::{GroupId, NodeId};
 use ringway::internal::{Fitness, fitness};
-use ringway::status::Severity;
+use ringway::status::{ClusterMember, ClusterReport, GroupId, ProblemKind, Severity};
+use ringway::{Engine, NodeId, block_on};
 
 use crate::daemon::cuts::requests::lacking_last_cut;
 
@@ -28,7 +27,7 @@ pub(super) fn judge(engine: &Engine, is_starting: bool) -> Result<(), String> {
     if !facts.iter().any(|fact| matches!(fact, Fitness::Stalled { .. })) {
         return Ok(());
     }
-    let cluster = engine.cluster().wait().map_err(|error| error.to_string())?;
+    let cluster = engine.admin().cluster().wait().map_err(|error| error.to_string())?;
     // A silent member delays the report by seconds.
     facts = look()?;
     judge_alone(engine, &facts, is_starting)?;
@@ -109,8 +108,8 @@ fn do_all_others_stall(cluster: &ClusterReport) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ringway::engine::Problem;
-    use ringway::ids::ShardId;
+    use ringway::ShardId;
+    use ringway::status::Problem;
 
     use super::*;
 

@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
-use ringway::engine::{Change, ChangeError, ChangeOptions, Durability, Facts, NewSegment};
+use ringway::admin::directory::Facts;
 use ringway::internal::{Attributes, FolderModes, is_cut_file, removed_files};
+use ringway::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 
 use super::deletions::{each_segment, is_file};
 use super::plan::{Manifest, Planned, RETRY, Registered, in_order};
@@ -63,7 +64,7 @@ impl Watcher {
     /// Makes the files count as changed whose registration or update a recovery of the shard may have lost. Another
     /// file that the manifest lacks was deleted on purpose.
     fn follow_recovery(&mut self) -> Result<(), ChangeError> {
-        let generation = self.shard.generation().0;
+        let generation = self.shard.admin().generation().0;
         if generation != self.memory.generation {
             // Until then, the manifest may lack paths that the new generation has.
             self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait()?;

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use ringway::engine::{Facts, Problem, ProblemKind, Shard, tree_digest};
-use ringway::ids::Digest;
+use ringway::admin::directory::Facts;
+use ringway::admin::host::tree_digest;
+use ringway::status::{Problem, ProblemKind};
+use ringway::{Digest, Shard};
 
 use super::COMMIT_TIMEOUT;
 

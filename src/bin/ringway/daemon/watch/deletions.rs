@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use ringway::engine::{Engine, MissingFiles, SegmentStatus, Shard, ShardError};
-use ringway::ids::ShardId;
+use ringway::admin::ShardError;
 use ringway::internal::cuts::{Rules, Shown};
 use ringway::internal::{is_cut_file, replace_durably, restore_folders, returned_files};
+use ringway::status::{MissingFiles, SegmentStatus};
+use ringway::{Engine, Shard, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::leaving::Leaving;
@@ -269,7 +270,7 @@ fn discard_within(
     // Files that have come back by themselves stay, and their problems end.
     let returned = returned_files(&shard).wait().map_err(unavailable)?;
     paths.extend(returned.into_iter().filter(|path| selects(path) && is_file(&shard, path)));
-    let mut done = shard.restore_missing_files(paths, within).wait().map_err(unavailable)?;
+    let mut done = shard.admin().restore_missing_files(paths, within).wait().map_err(unavailable)?;
     if !outlines.own.0.is_empty() {
         done.failed.extend(outlines.bring_back(selects).map_err(unavailable)?);
     }

@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use ringway::engine::{FilePlacer, Shard, ShardError};
+use ringway::Shard;
+use ringway::admin::ShardError;
+use ringway::admin::host::FilePlacer;
 use ringway::internal::{FolderModes, Shape, folders};
 
 use super::BARRIER_TIMEOUT;
@@ -15,7 +17,7 @@ use super::outlines::Failure;
 
 /// Takes the rights away that the originals do not grant. Returns false if the shard does not answer yet.
 pub(super) fn close_folders(shard: &Shard) -> Result<bool, Failure> {
-    let is_away = matches!(shard.check_open().wait(), Err(ShardError::Elsewhere(to)) if to.is_away());
+    let is_away = matches!(shard.admin().check_open().wait(), Err(ShardError::Elsewhere(to)) if to.is_away());
     if is_away || !has_open_folder(shard) {
         return Ok(true);
     }

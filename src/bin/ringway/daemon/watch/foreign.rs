@@ -3,8 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{ChangeError, Facts, Problem, SegmentFilter, Shard, tree_digest};
-use ringway::ids::Digest;
+use ringway::admin::directory::Facts;
+use ringway::admin::host::tree_digest;
+use ringway::status::Problem;
+use ringway::{ChangeError, Digest, SegmentFilter, Shard};
 
 use super::problems::not_registered;
 use super::scan::{Known, Scan, facts};

@@ -42,7 +42,7 @@ mod watcher;
 
 use std::time::Duration;
 
-use ringway::ids::Nanos;
+use ringway::Nanos;
 
 pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, KeptReport, answer};
 pub(crate) use deletions::{discard, is_watched};

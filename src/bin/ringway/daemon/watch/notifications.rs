@@ -9,7 +9,7 @@ use std::mem::{self, MaybeUninit};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use ringway::engine::PathFilter;
+use ringway::admin::copy::PathFilter;
 use ringway::internal::cuts::Changes;
 use ringway::internal::is_log_file;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};

@@ -11,12 +11,11 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{
-    Engine, FilePlacer, NoAnswer, Problem, ProblemKind, ProblemReporter, SegmentFilter, SegmentInfo, Shard,
-    ShardError,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::ShardError;
+use ringway::admin::host::FilePlacer;
 use ringway::internal::{Outline, Shape, cuts, folders, replace_durably};
+use ringway::status::{Problem, ProblemKind, ProblemReporter};
+use ringway::{Engine, NoAnswer, NodeId, SegmentFilter, SegmentInfo, Shard, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::BARRIER_TIMEOUT;
@@ -74,7 +73,7 @@ pub(super) fn start(engine: &Engine, watched: &BTreeSet<u32>) -> io::Result<()> 
     let mut all: Vec<Outlines> = shards.map(|shard| Outlines::new(engine, shard, false)).collect();
     let engine = engine.clone();
     let run = move || {
-        while !all.is_empty() && !matches!(engine.heard().wait(), Err(NoAnswer::Stopped)) {
+        while !all.is_empty() && !matches!(engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
             all.iter_mut().for_each(|outlines| _ = outlines.follow());
             thread::sleep(pause_for(all.len()));
         }
@@ -224,7 +223,7 @@ impl Outlines {
 
     fn is_current(&self, listed: &[(String, NodeId)]) -> bool {
         let is_away =
-            matches!(self.shard.check_open().wait(), Err(ShardError::Elsewhere(to)) if to.is_away());
+            matches!(self.shard.admin().check_open().wait(), Err(ShardError::Elsewhere(to)) if to.is_away());
         (is_away || self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait().is_ok())
             && self.find().is_some_and(|now| names(&now) == listed)
     }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Durability, Engine, FilePlacer, NewSegment, new_cluster_id,
-};
+use ringway::admin::host::FilePlacer;
+use ringway::admin::new_cluster_id;
 use ringway::internal::cuts::CUTS_FOLDER;
 use ringway::internal::{Outline, Shape, entries_below, folders, with_folders};
+use ringway::{Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment};
 
 use super::outlines::{Failure, Outlines, at};
 use super::scan::{Known, Scan};
@@ -72,7 +72,7 @@ impl Outlines {
         let gone = self.last_shapes.iter().filter(is_gone).filter(was_replicated);
         let gone = Outline(gone.map(|(path, shape)| (path.clone(), shape.clone())).collect());
         self.last_shapes.clone_from(&scan.shapes);
-        if gone.0.is_empty() || engine.level().wait()?.level < Outline::GONE_LEVEL {
+        if gone.0.is_empty() || engine.admin().level().wait()?.level < Outline::GONE_LEVEL {
             return Ok(());
         }
         let path = format!("{}{}", Outline::GONE_PREFIX, new_cluster_id());

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use ringway::engine::Engine;
-use ringway::ids::ShardId;
 use ringway::internal::watchers;
+use ringway::{Engine, ShardId};
 
 /// Pause between two questions to the members.
 const PAUSE: Duration = Duration::from_secs(5);

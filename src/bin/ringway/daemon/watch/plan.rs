@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, Facts, PathFilter};
-use ringway::ids::Digest;
+use ringway::admin::copy::PathFilter;
+use ringway::admin::directory::Facts;
 use ringway::internal::cuts::{EarlierSizes, Observed, RecentDeletions, Weight};
 use ringway::internal::{Attributes, FolderModes, entries_below, folders};
+use ringway::{Change, Digest};
 
 use super::deletions::Hold;
 use super::scan::{Known, Modes, Scan, facts};

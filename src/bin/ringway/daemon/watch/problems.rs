@@ -1,8 +1,8 @@
 //! Texts of the problems of a watched directory.
 
-use ringway::engine::{ChangeError, Engine, Problem, ProblemKind};
-use ringway::ids::ShardId;
 use ringway::internal::has_own_writer;
+use ringway::status::{Problem, ProblemKind};
+use ringway::{ChangeError, Engine, ShardId};
 
 /// Remedy for a path that cannot be registered.
 pub(super) const EXCLUDE: &str = "correct that, or add the path to `exclude` in the section `[register.N]`";

@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use ringway::engine::{Problem, ProblemKind, ProblemReporter};
-use ringway::ids::ShardId;
+use ringway::ShardId;
 use ringway::internal::write_anew;
+use ringway::status::{Problem, ProblemKind, ProblemReporter};
 
 use super::deletions::Hold;
 use super::scan::Known;

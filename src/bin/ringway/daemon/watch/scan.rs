@@ -7,9 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, mem};
 
-use ringway::engine::{Facts, PathFilter, Problem, ProblemKind, Shard};
+use ringway::Shard;
+use ringway::admin::copy::PathFilter;
+use ringway::admin::directory::Facts;
 use ringway::internal::cuts::{At, Changes, Kind, Listing, LocalDisk, Source, Stat};
 use ringway::internal::{FolderModes, Shape, entries_below, folders, is_log_file, with_folders};
+use ringway::status::{Problem, ProblemKind};
 
 use super::BARRIER_TIMEOUT;
 use super::deletions::Directory;
@@ -150,7 +153,7 @@ impl Scanner {
         // The node opens a directory that was removed and made again.
         if root.is_some()
             && self.root != root
-            && self.shard.restore_missing_files(Vec::new(), BARRIER_TIMEOUT).wait().is_ok()
+            && self.shard.admin().restore_missing_files(Vec::new(), BARRIER_TIMEOUT).wait().is_ok()
         {
             self.root = root;
         }
@@ -245,7 +248,7 @@ impl Scanner {
     /// Takes the paths of growing files out of a scan, and returns their number. Only a seal registers such a path. A
     /// file under it is a writer's, a former writer's, or a stranger, and says nothing about deletions.
     fn leave_growing(&self, scan: &mut Scan, problems: &mut Vec<Problem>) -> Option<usize> {
-        let growing = self.shard.tails().wait();
+        let growing = self.shard.admin().tails().wait();
         let growing = growing.map_err(|why| problems.push(nothing_registered(&why.into()))).ok()?;
         let before = scan.files.len();
         for tail in growing.tails {

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, io, mem, thread};
 
-use ringway::config::NodeConfig;
-use ringway::engine::{ChangeError, Engine, Facts, NoAnswer, Problem, ProblemReporter, Shard, ShardError};
-use ringway::ids::ShardId;
+use ringway::admin::ShardError;
+use ringway::admin::config::NodeConfig;
+use ringway::admin::directory::Facts;
 use ringway::internal::cuts::{self, Rules};
 use ringway::internal::{
     Outline, doubt_files, entries_below, known_bucket_shards, leave_files_to_engine, sync_folder, watch_files,
 };
+use ringway::status::{Problem, ProblemReporter};
+use ringway::{ChangeError, Engine, NoAnswer, Shard, ShardId};
 
 use super::busy::Busy;
 use super::damage::Damage;
@@ -158,7 +160,7 @@ impl Watcher {
 
     fn run(mut self, reporter: &ProblemReporter) {
         // A shard that is not open may come back, so only the node's answer counts.
-        while !matches!(self.engine.heard().wait(), Err(NoAnswer::Stopped)) {
+        while !matches!(self.engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
             self.follow_level();
             if let Some(problems) = self.look() {
                 reporter.set(problems.into_iter().map(|problem| problem.in_shard(self.shard.id())));
@@ -168,7 +170,8 @@ impl Watcher {
     }
 
     pub(super) fn has_level_risen(&self) -> bool {
-        !self.scanner.has_outlines && self.engine.level().wait().is_ok_and(|now| now.level >= Outline::LEVEL)
+        !self.scanner.has_outlines
+            && self.engine.admin().level().wait().is_ok_and(|now| now.level >= Outline::LEVEL)
     }
 
     fn follow_level(&mut self) {
@@ -204,11 +207,11 @@ impl Watcher {
         self.follow_owners();
         self.is_settled &= !self.directory.outlines.try_lock().is_ok_and(|mut outlines| outlines.follow());
         let is_changed = self.scanner.is_due();
-        let open = self.shard.check_open().wait();
+        let open = self.shard.admin().check_open().wait();
         if self.is_settled
             && !is_changed
             && open.is_ok()
-            && self.shard.generation().0 == self.memory.generation
+            && self.shard.admin().generation().0 == self.memory.generation
         {
             return None;
         }

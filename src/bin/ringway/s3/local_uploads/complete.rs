@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Frame};
-use ringway::engine::Capability;
+use ringway::admin::duties::Capability;
 use ringway::{NodeId, Shard, Upload};
 
 use super::open::OpenUpload;

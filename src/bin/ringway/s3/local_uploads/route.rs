@@ -1,6 +1,6 @@
 //! Brings a request to the node of its upload.
 
-use ringway::engine::Capability;
+use ringway::admin::duties::Capability;
 
 use crate::s3::answer::{Answer, Body};
 use crate::s3::call::Call;

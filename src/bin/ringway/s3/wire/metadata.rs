@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{HeaderName, HeaderValue};
 use ringway::SegmentInfo;
-use ringway::limits::{LABEL_BYTES_MAX, LABELS_MAX};
+use ringway::internal::{LABEL_BYTES_MAX, LABELS_MAX};
 
 use super::checksum::{Algorithm, Checksum};
 use super::error::{Code, Result};

@@ -1,10 +1,10 @@
 //! Engines of the campaign. A node's engine has each file open at most once. After an error it goes on appending and
 //! waiting for a moment, as an engine with many threads does.
 
-use ringway::engine::{
-    ChangeError, ChangeOptions, Committed, NewSegment, Reply, Tail, TailError, TailOptions, TailPlace,
+use ringway::{
+    ChangeError, ChangeOptions, Committed, Nanos, NewSegment, NodeId, Reply, Tail, TailError, TailOptions,
+    TailPlace,
 };
-use ringway::ids::{Nanos, NodeId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::host::poll;

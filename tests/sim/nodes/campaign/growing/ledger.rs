@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::ids::{LogIndex, NodeId};
 use ringway::manifest::State;
+use ringway::{LogIndex, NodeId};
 
 use crate::nodes::checks::Found;
 use crate::nodes::tails::{found, record};

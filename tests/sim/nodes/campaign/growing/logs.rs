@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::pin::Pin;
 
-use ringway::engine::{Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, Reply};
-use ringway::ids::{Nanos, NodeId};
+use ringway::{Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, Nanos, NodeId, Reply};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::poll_call;

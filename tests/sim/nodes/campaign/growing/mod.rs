@@ -12,7 +12,7 @@ pub mod logs;
 pub mod readers;
 mod settle;
 
-use ringway::ids::ShardId;
+use ringway::ShardId;
 
 pub const SHARD: ShardId = ShardId(0);
 /// Paths of the files.

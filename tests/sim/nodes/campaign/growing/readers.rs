@@ -1,7 +1,6 @@
 //! Readers of the campaign. Each keeps its place over restarts, on other nodes, and when a name is used again.
 
-use ringway::engine::{FollowError, TailPlace};
-use ringway::ids::{Nanos, NodeId};
+use ringway::{FollowError, Nanos, NodeId, TailPlace};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::poll_call;

@@ -1,7 +1,7 @@
 //! Checkers of growing files for the time after the last fault.
 
-use ringway::engine::{Problem, ProblemKind, TailStatus};
-use ringway::ids::NodeId;
+use ringway::NodeId;
+use ringway::status::{Problem, ProblemKind, TailStatus};
 
 use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::{FOREVER, Run};

@@ -1,7 +1,7 @@
 //! Lets an event strike amid large puts. A put takes milliseconds, and would seldom meet a fault by chance.
 
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
+use ringway::{Nanos, NodeId, ShardId};
 
 use crate::nodes::campaign::events::Aim;
 use crate::nodes::campaign::plan::Item;

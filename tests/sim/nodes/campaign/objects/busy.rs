@@ -1,10 +1,8 @@
 //! Last act of a run with `Store`, on the cluster that the run has left. An object rots under a read. Puts fill all
 //! disks, and another program takes what is left. The holders start again, and a large deletion frees the space.
 
-use ringway::Batch;
-use ringway::engine::{ChangeError, LocateError};
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
+use ringway::{Batch, ChangeError, LocateError, NodeId, ShardId};
 
 use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::{FOREVER, Run};

@@ -3,9 +3,9 @@
 //! The checker reads the disks. A copy counts under any name, because a renamed file lands from its source. That
 //! of a large object counts only as far as it would outlast a power cut.
 
-use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::UPLOADS_PREFIX;
+use ringway::{Nanos, NodeId, ShardId};
 
 use crate::nodes::campaign::copies::{Best, Segment, is_copy};
 use crate::nodes::campaign::run::Run;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ringway::ids::{LogIndex, NodeId, ShardId};
 use ringway::manifest::{Change, State, UploadPath};
+use ringway::{LogIndex, NodeId, ShardId};
 
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};

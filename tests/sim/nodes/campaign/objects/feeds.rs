@@ -3,9 +3,8 @@
 use std::error::Error;
 use std::pin::Pin;
 
-use ringway::ids::{NodeId, ShardId};
 use ringway::internal::{Joined, PutStream, UploadRecord, Uploads};
-use ringway::{Batch, Shard, repeat};
+use ringway::{Batch, NodeId, Shard, ShardId, repeat};
 
 use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::Run;

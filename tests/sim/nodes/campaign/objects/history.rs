@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::Committed;
-use ringway::ids::LogIndex;
+use ringway::{Committed, LogIndex};
 
 use crate::nodes::checks::{Fact, OBJECTS};
 
@@ -155,7 +154,7 @@ fn a_change_needs_a_call_of_its_own_and_a_read_needs_a_state_of_its_time() {
     let steps = vec![Step::Put(path.clone(), Body { number: 1, bytes: 1, root })];
     let (put, mut history) = (Request { condition: None, steps }, History::default());
     for index in [1, 2].map(LogIndex) {
-        let id = ringway::ids::SegmentId { index, ordinal: 0 };
+        let id = ringway::SegmentId { index, ordinal: 0 };
         history.apply(index, &[Fact { path: path.clone(), content: Some((id, root, 1)) }]);
     }
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringway::ids::{Digest, SegmentId};
+use ringway::{Digest, SegmentId};
 
 /// Objects of a shard at one index: id and root digest, by path.
 pub type Names = BTreeMap<String, (SegmentId, Digest)>;

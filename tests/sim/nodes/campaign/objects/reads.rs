@@ -4,10 +4,8 @@ use std::ops::Range;
 use std::pin::Pin;
 
 use futures_util::TryStreamExt;
-use ringway::Object;
-use ringway::engine::{LocateError, Reply, SegmentInfo};
-use ringway::ids::{LogIndex, Nanos, NodeId, ShardId};
 use ringway::manifest::is_below_puts;
+use ringway::{LocateError, LogIndex, Nanos, NodeId, Object, Reply, SegmentInfo, ShardId};
 
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};

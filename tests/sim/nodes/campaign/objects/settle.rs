@@ -1,9 +1,8 @@
 //! Checks that a shard takes objects after the last fault, that all holders read them, and that no put leaves anything.
 
-use ringway::Batch;
-use ringway::ids::{NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::{PUTS_FOLDER, is_below_puts};
+use ringway::{Batch, NodeId, ShardId};
 
 use crate::nodes::campaign::run::Run;
 use crate::nodes::checks::{Found, OBJECTS};

@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use ringway::Batch;
-use ringway::engine::{ChangeError, Committed, Condition, Reply};
-use ringway::ids::{Digest, LogIndex, Nanos, NodeId, ShardId};
 use ringway::internal::Joined;
 use ringway::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX};
+use ringway::{Batch, ChangeError, Committed, Condition, Digest, LogIndex, Nanos, NodeId, Reply, ShardId};
 
 use crate::nodes::campaign::plan::Item;
 use crate::nodes::campaign::run::Run;
