@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crc32fast::Hasher;
@@ -55,7 +54,6 @@ struct Inner {
     /// Value of which each write in progress has a clone.
     writes: Arc<()>,
     damage: Damage,
-    reach: Reach,
 }
 
 #[derive(Debug, Default)]
@@ -71,18 +69,10 @@ struct State {
 #[derive(Debug, Default)]
 struct Ranges(BTreeMap<u64, u64>);
 
-/// Begins an upload for the parts of S3, to which no kept cut and no protected version gives way.
-pub fn upload_for_parts(shard: &Shard) -> Reply<Upload, ChangeError> {
-    Upload::open(shard.clone(), Reach::BeforeReserve)
-}
-
 impl Upload {
     /// Begins an upload on the disk of a shard.
     pub fn begin(shard: &Shard) -> Reply<Self, ChangeError> {
-        Self::open(shard.clone(), Reach::ToReserve)
-    }
-
-    fn open(shard: Shard, reach: Reach) -> Reply<Self, ChangeError> {
+        let shard = shard.clone();
         Reply::of(async move {
             let file = Some(with_room(&shard, || shard.create()).await?);
             Ok(Self(Arc::new(Inner {
@@ -91,7 +81,6 @@ impl Upload {
                 state: Mutex::default(),
                 writes: Arc::default(),
                 damage: Damage::default(),
-                reach,
             })))
         })
     }
@@ -122,14 +111,13 @@ impl Upload {
             offset..offset.saturating_add(pieces.iter().map(|piece| piece.as_ref().len() as u64).sum());
         Reply::of(async move {
             let writing = upload.begin_write(&range)?;
-            let reach = upload.0.reach;
             let write = || {
                 let pieces = Arc::clone(&pieces);
                 let writing = Arc::clone(&writing);
                 upload.ask(async move |shard, file| {
                     let _until_written = writing;
                     let pieces = Vec::from_iter(pieces.iter().map(B::as_ref));
-                    shard.objects.write_part(file, offset, pieces, reach).await
+                    shard.objects.write_part(file, offset, pieces, Reach::ToReserve).await
                 })
             };
             with_room(&upload.0.shard, write).await?;
@@ -152,11 +140,10 @@ impl Upload {
         Reply::of(async move {
             let is_whole = upload.close(&parts)?;
             let crc = upload.crc_of(&parts).await?;
-            let reach = upload.0.reach;
             let join = || {
                 let parts = Arc::clone(&parts);
                 upload.ask(async move |shard, file| {
-                    shard.objects.join_parts(file, (!is_whole).then_some(&parts), reach).await
+                    shard.objects.join_parts(file, (!is_whole).then_some(&parts), Reach::ToReserve).await
                 })
             };
             let mut file = with_room(&upload.0.shard, join).await?;
@@ -169,26 +156,6 @@ impl Upload {
     #[must_use]
     pub fn as_file(&self) -> &std::fs::File {
         self.file().as_file()
-    }
-
-    /// Returns the first bytes of a written range as they arrived, at most a MiB. The call blocks, and also works
-    /// after the shard has left this node.
-    ///
-    /// # Errors
-    /// `Refused` if the range is not written. `Disk`.
-    #[doc(hidden)]
-    pub fn read_some(&self, range: &Range<u64>) -> Result<Vec<u8>, ChangeError> {
-        let block = self.first_block(range)?;
-        let mut bytes = vec![0; block.bytes()];
-        let read = self.as_file().read_exact_at(&mut bytes, block.place.start);
-        read.ok().and_then(|()| block.cut(bytes, range)).ok_or_else(|| self.report_damage())
-    }
-
-    /// Returns whether a read or a put has found that the disk has lost or changed bytes of the upload.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_damaged(&self) -> bool {
-        self.0.damage.is_found()
     }
 
     /// Returns the CRC-32 that these parts had on arrival. Only a block that a part cuts through is read.

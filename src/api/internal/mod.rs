@@ -24,7 +24,6 @@ pub use crate::handles::put_stream::PutStream;
 pub(crate) use crate::handles::repeat::repeat;
 pub use crate::handles::restore::{RestoredFiles, RestoredObject};
 pub use crate::handles::serving::{fitness, hand_leads_over};
-pub use crate::handles::upload::upload_for_parts;
 pub use crate::handles::uploads::{Joined, Uploads};
 pub use crate::handles::view::{append_segments, cached_segments};
 pub use crate::net::auth::UnstatedLinks;

@@ -6,7 +6,6 @@ use std::thread::{scope, sleep};
 use std::time::Duration;
 
 use super::store::{Store, relayed, upload};
-use crate::cluster::fleet::Fleet;
 use support::binary::content;
 use support::s3::Request;
 
@@ -282,22 +281,6 @@ fn slow_relayed_and_direct_attempts_end_each_other() {
         assert_eq!(put(second, late).error(), "400 RequestTimeout", "call {id}");
         assert_unchanged(&store, door);
     }
-}
-
-/// Each attempt is given up before the other node has the bytes, so none of them could commit for its own client.
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_a_completion_goes_on_while_its_repetition_waits() {
-    let mut store = Store::prepare(Fleet::temporary(2).at_level(15), "1");
-    store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
-    store.fleet.found();
-    store.done(1, "PUT /data", b"");
-    let bytes = content(1, 4 << 20);
-    let (line, parts) = upload(&store, 1, "/data/a", &[&bytes]);
-    let answer = (0..200).find_map(|_| store.request(2, &line).try_send(&parts, UNDER_WAY).ok());
-    answer.expect("an attempt is answered").succeeded();
-    assert!(store.done(2, "GET /data/a", b"").body == bytes);
 }
 
 /// Forked processes send the same id. All of them were told that they had won, or got 400 for another content.

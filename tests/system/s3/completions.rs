@@ -5,6 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use super::store::{Store, send_parts, upload};
+use super::uploads::{lose_part, until_clean};
 use crate::cluster::fleet::Fleet;
 use crate::processes::add_config;
 use support::binary::content;
@@ -69,7 +70,7 @@ fn a_repeated_copy_between_buckets_happens_once() {
 #[test]
 fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
     let proxy = TcpListener::bind(support::ports::addresses(1)[0]).expect("the port is free");
-    let mut store = Store::prepare(Fleet::temporary(2).at_level(15), "1");
+    let mut store = Store::prepare(Fleet::temporary(2), "1");
     add_config(&store.fleet.root, 1, &format!("url = 'http://{}'\n", proxy.local_addr().expect("bound")));
     thread::spawn(move || {
         for mut stream in proxy.incoming().flatten() {
@@ -79,8 +80,8 @@ fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
     });
     store.fleet.found();
     store.done(1, "PUT /data", b"");
-    let id = store.done(1, "POST /data/a?uploads=", b"").all("UploadId").concat();
-    let reply = store.request(2, &format!("PUT /data/a?partNumber=1&uploadId={id}")).send(b"");
+    store.set_writer(1);
+    let reply = store.request(2, "PUT /data/a").send(b"");
     assert!(reply.status == 500 && reply.text().contains("has answered 200 OK"), "{}", reply.text());
 }
 
@@ -89,12 +90,16 @@ fn the_answer_of_a_proxy_between_two_nodes_is_no_success() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_repeated() {
-    let mut store = Store::prepare(Fleet::temporary(2).at_level(15), "2");
+    let mut store = Store::prepare(Fleet::temporary(2), "1");
     store.fleet.add_to_all("[transfer]\nserve_bytes_per_second = 1048576\n");
     store.fleet.found();
-    // These buckets are in different shards.
     store.done(1, "PUT /data", b"");
-    store.done(1, "PUT /other", b"");
+    let long_upload = |target: &str, bytes: &[u8]| {
+        until_clean(&store);
+        let completion = upload(&store, 1, target, &[bytes]);
+        lose_part(&store);
+        completion
+    };
     let check = |reply: Reply, root: &str| {
         let text = reply.succeeded().text();
         let (declaration, rest) = text.split_once('\n').expect("two lines");
@@ -102,33 +107,31 @@ fn slow_a_long_answer_has_spaces_and_a_late_refusal_gets_its_status_when_it_is_r
         assert!(rest.trim_start().starts_with(root), "{text}");
     };
     let bytes = content(1, 6 << 20);
-    let (line, parts) = upload(&store, 1, "/data/long", &[&bytes]);
-    let of_curl = store.request(2, &line).with("accept", "*/*").with("content-type", "application/xml");
+    let (line, parts) = long_upload("/data/long", &bytes);
+    let of_curl = store.request(1, &line).with("accept", "*/*").with("content-type", "application/xml");
     check(of_curl.send(&parts), "<CompleteMultipartUploadResult");
-    let (line, parts) = upload(&store, 1, "/data/silent", &[&content(3, 3 << 20)]);
-    let of_object_store = store.request(2, &line).with("accept", "*/*").with("user-agent", "polars");
+    let (line, parts) = long_upload("/data/silent", &content(3, 3 << 20));
+    let of_object_store = store.request(1, &line).with("accept", "*/*").with("user-agent", "polars");
     let silent = of_object_store.send(&parts).succeeded();
     assert!(silent.header("content-length").is_some(), "{}", silent.head);
-    let (line, parts) = upload(&store, 1, "/data/silent", &[&content(4, 3 << 20)]);
-    let head = store.request(2, &line).head(&parts).replace("HTTP/1.1", "HTTP/1.0");
-    let silent = exchange(store.addresses[1], &[head.as_bytes(), &parts].concat()).succeeded();
+    let (line, parts) = long_upload("/data/silent", &content(4, 3 << 20));
+    let head = store.request(1, &line).head(&parts).replace("HTTP/1.1", "HTTP/1.0");
+    let silent = exchange(store.addresses[0], &[head.as_bytes(), &parts].concat()).succeeded();
     assert!(silent.header("content-length").is_some(), "{}", silent.head);
-    let copy =
-        || store.request(1, "PUT /other/a").with("x-amz-copy-source", "data/long").with("if-none-match", "*");
-    copy().send(b"").succeeded();
-    assert!(copy().send(b"").head.contains(" 412 "));
-    assert!(store.done(2, "GET /other/a", b"").body == bytes);
+    assert!(store.done(2, "GET /data/long", b"").body == bytes);
 
+    until_clean(&store);
     let (line, parts) = upload_if(&store, "if-none-match", "*", &content(2, 8 << 20));
-    let mut stream = TcpStream::connect(store.addresses[1]).expect("it listens");
+    lose_part(&store);
+    let mut stream = TcpStream::connect(store.addresses[0]).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("set");
-    stream.write_all(&[store.request(2, &line).head(&parts).as_bytes(), &parts].concat()).expect("sent");
+    stream.write_all(&[store.request(1, &line).head(&parts).as_bytes(), &parts].concat()).expect("sent");
     let mut status = [0; 12];
     stream.read_exact(&mut status).expect("a head");
     assert_eq!(&status, b"HTTP/1.1 200");
     store.done(1, "PUT /data/a", b"winner");
     let rest = std::io::read_to_string(stream).expect("a body");
     assert!(rest.contains("<Code>SlowDown</Code><Message>PreconditionFailed"), "{rest}");
-    assert!(store.request(2, &line).send(&parts).head.contains(" 412 "));
+    assert!(store.request(1, &line).send(&parts).head.contains(" 412 "));
     assert_eq!(store.done(2, "GET /data/a", b"").text(), "winner");
 }

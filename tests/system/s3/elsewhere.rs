@@ -1,4 +1,4 @@
-//! Tests requests whose shard, writer or upload is on another node, and a restore into another cluster.
+//! Tests requests whose shard or writer is on another node, and a restore into another cluster.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -41,14 +41,12 @@ fn slow_any_node_answers_for_shards_that_are_on_one_node_each() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
-    let (mut store, bytes) = (Store::found_at(15, 3, "1"), content(3, (5 << 20) + 9));
+    let (mut store, bytes) = (Store::found(3, "1"), content(3, (5 << 20) + 9));
     store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.retry_line(2, "cluster hand-over writer --to 1");
     store.done(2, "PUT /data", b"");
     let (line, parts) = upload(&store, 2, "/data/a", &[&bytes[..5 << 20], &bytes[5 << 20..]]);
-    let (lost, lost_parts) = upload(&store, 2, "/data/b", &[b"b"]);
-    let drained = store.fleet.run(1, &["drain", "--within", "3"]);
-    assert!(errors(&drained).contains("clients of S3 still use"), "{}", errors(&drained));
+    let (later, later_parts) = upload(&store, 2, "/data/b", &[b"b"]);
     store.fleet.retry_line(2, "cluster hand-over writer --to 3");
     store.done(2, &line, &parts);
     assert!(store.done(1, "GET /data/a", b"").body == bytes);
@@ -56,7 +54,7 @@ fn slow_writes_follow_the_lease_and_an_upload_outlasts_its_hand_over() {
     store.done(2, &line, &parts);
     store.fleet.start(1);
     store.fleet.all_ready();
-    assert_eq!(store.request(3, &lost).send(&lost_parts).error(), "404 NoSuchUpload");
+    store.done(3, &later, &later_parts);
     store.fleet.kill(3);
     store.fleet.wait("node 2 writes", |_| store.request(1, "PUT /data/c").send(b"c").status == 200);
 }
@@ -95,13 +93,14 @@ fn slow_a_restore_brings_buckets_back_also_where_other_shards_are_fixed_for_them
     used.done(1, "HEAD /early", b"");
 }
 
-/// Regression test: a node that was busy for 300 ms had no address for the others, and its upload failed with 503.
+/// Regression test: a node that was busy for 300 ms had no address for the others, and a part for it failed with 503.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_part_waits_for_the_node_of_its_upload_that_pauses_briefly() {
-    let store = Store::found_at(15, 3, "1");
+fn slow_a_part_waits_for_a_writer_that_pauses_briefly() {
+    let store = Store::found(3, "1");
     store.done(1, "PUT /data", b"");
+    store.set_writer(3);
     let id = store.done(3, "POST /data/a?uploads=", b"").all("UploadId").concat();
     let line = format!("PUT /data/a?partNumber=1&uploadId={id}");
     // A node makes only one attempt with so many bytes.

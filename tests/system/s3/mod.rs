@@ -5,7 +5,6 @@ mod access;
 mod buckets;
 mod certificates;
 mod completions;
-mod damage;
 mod elsewhere;
 #[cfg(feature = "all-tests")]
 mod full_disks;

@@ -54,14 +54,6 @@ fn require_tls(store: &Store, issued: &Issued, more: &str) {
     }
 }
 
-/// Begins an upload at a node. Below level 16, only this node can answer the returned request.
-fn request_for(store: &Store, node: u64) -> String {
-    format!(
-        "GET /data/a?uploadId={}",
-        store.done(node, "POST /data/a?uploads=", b"").all("UploadId").concat()
-    )
-}
-
 fn wait_for_verdict(store: &Store, words: &[&str]) {
     let verdict = || printed(&store.fleet.run(1, &["cluster"]));
     let has_words = || {
@@ -79,30 +71,32 @@ fn wait_for_verdict(store: &Store, words: &[&str]) {
 #[ignore = "CI tier"]
 fn slow_nodes_are_reached_by_their_names_or_their_proxies_and_a_wrong_url_is_told() {
     let Some(issued) = Issued::new() else { return };
-    let mut store = Store::prepare(Fleet::temporary(3).at_level(15), "1");
+    let mut store = Store::prepare(Fleet::temporary(3), "1");
     issued.shell("sign proxy ca subjectAltName=IP:127.0.0.1");
     require_tls(&store, &issued, "");
     let by_proxy = format!("https://{}", proxy(&issued, store.addresses[2]));
     add_config(&store.fleet.root, 3, &format!("url = '{by_proxy}'\n"));
     store.fleet.found();
     store.done(1, "PUT /data", b"");
-    let [second, third] = [2, 3].map(|node| request_for(&store, node));
     let change = |node, from: &str, to: &str| {
         edit_config(&store.fleet.root, node, from, to);
         succeeded(&store.fleet.run(node, &["reload"]));
     };
     change(2, "[s3]", "[s3]\ntls = true");
-    store.done(1, &second, b"");
-    store.done(1, &third, b"");
+    for writer in [3, 2] {
+        store.set_writer(writer);
+        store.done(1, "PUT /data/a", b"");
+    }
     let [to_first, to_third] = [0, 2].map(|index| store.addresses[index]);
     change(2, "tls = true", &format!("url = 'http://{to_first}'"));
     change(1, "[s3]", &format!("[s3]\nurl = 'https://{to_third}'"));
     // On a busy machine, the last attempt may fail earlier, at the question for the URL.
     store.fleet.wait("the client gets the reason", |_| {
-        let misled = store.request(1, &second).send(b"");
-        assert_eq!(misled.status, 503, "{}", misled.text());
-        misled.text().contains("to itself")
+        let misled = store.request(1, "PUT /data/a").send(b"");
+        assert!(misled.status >= 500, "{}", misled.text());
+        misled.status == 503 && misled.text().contains("to itself")
     });
+    store.fleet.retry_line(1, "cluster lease writer --mode off");
     wait_for_verdict(&store, &["degraded: ", "to itself", "node 1 answers there", "TLS fails"]);
     (1..=2).for_each(|node| change(node, "url =", "#"));
     wait_for_verdict(&store, &["healthy: "]);

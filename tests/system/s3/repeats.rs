@@ -76,13 +76,13 @@ fn a_repeated_copy_that_was_replaced_has_the_tag_of_its_unchanged_source() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_upload_ends_with_its_bucket_also_at_a_node_that_misses_the_deletion() {
-    let store = Store::found_at(15, 3, "1");
+    let store = Store::found(3, "1");
     store.done(1, "PUT /data", b"");
     let uploads = [2, 3].map(|node| upload(&store, node, "/data/a", &[&content(node, 9)]));
     store.fleet.while_frozen(3, || {
         store.fleet.wait("the bucket goes", |_| store.request(1, "DELETE /data").send(b"").status < 500);
     });
-    assert_eq!(store.fleet.status(2).expect("it runs")["s3"]["uploads"], 0);
+    store.fleet.wait("the uploads end", |fleet| fleet.status(2).is_some_and(|one| one["s3"]["uploads"] == 0));
     store.fleet.all_ready();
     store.done(1, "PUT /data", b"");
     assert_eq!(store.done(1, "GET /data?uploads=", b"").all("Key"), [""; 0]);

@@ -29,16 +29,14 @@ fn download(store: &Store) -> (Sender<()>, JoinHandle<bool>) {
     (brake, reader)
 }
 
-/// `drain` said "can be stopped" during a download, and nothing of an upload that rested.
+/// `drain` said "can be stopped" during a download.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
-    let store = Store::found_at(15, 3, "1");
+fn slow_a_drain_waits_for_a_download_and_for_no_open_upload() {
+    let store = Store::found(3, "1");
     store.done(1, "PUT /data", b"");
-    for target in ["/data/one", "/data/two"] {
-        upload(&store, 1, target, &[b"part"]);
-    }
+    upload(&store, 1, "/data/a", &[b"part"]);
     let (brake, reader) = download(&store);
     store.fleet.wait("only the download holds the drain up", |fleet| {
         let drained = fleet.run(1, &["drain", "--within", "3"]);
@@ -47,11 +45,7 @@ fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
     });
     drop(brake);
     assert!(reader.join().expect("it ends"));
-    let drained = store.fleet.run(1, &["drain"]);
-    succeeded(&drained);
-    for key in ["one", "two"] {
-        assert!(printed(&drained).contains(&format!("a stop ends the upload of {key:?} to the bucket data")));
-    }
+    succeeded(&store.fleet.run(1, &["drain"]));
 }
 
 /// SIGTERM closed the port before a balancer knew, and cut downloads off after five seconds.
@@ -59,7 +53,7 @@ fn slow_a_drain_waits_for_a_download_and_names_each_open_upload() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_stop_turns_unready_hands_over_and_finishes_a_download_and_an_upload() {
-    let mut store = Store::found_at(15, 3, "1");
+    let mut store = Store::found(3, "1");
     store.done(1, "PUT /data", b"");
     store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.retry_line(2, "cluster hand-over writer --to 1");

@@ -47,6 +47,15 @@ impl Store {
         store
     }
 
+    /// Gives a node the writer lease, so that the others pass their writes on to it.
+    pub fn set_writer(&self, node: u64) {
+        self.fleet.retry_line(1, "cluster lease writer --mode manual");
+        self.fleet.retry_line(1, &format!("cluster hand-over writer --to {node}"));
+        self.fleet.wait("all nodes know the writer", |fleet| {
+            fleet.numbers().all(|asked| fleet.told(asked, &["cluster"])["leases"][0]["holder"] == node)
+        });
+    }
+
     /// Writes the file with the key `all`, and with further ones.
     pub fn set_keys(&self, more: &str) {
         write(&self.fleet.root, "keys", format!("{KEYS}{more}").as_bytes());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::store::{Store, send_parts, upload};
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::disk::Disk;
-use crate::processes::Place;
+use crate::processes::{Place, add_config};
 use support::binary::{content, files, printed, run, succeeded, utf8, write};
 
 const PART_BYTES: usize = 5 << 20;
@@ -34,8 +34,18 @@ fn listed(store: &Store, prefix: &str, delimiter: &str, most: usize) -> Vec<Stri
     }
 }
 
+/// Removes the only part from node 2, so that a completion takes as long as a transfer of that part.
+pub(super) fn lose_part(store: &Store) {
+    let part = store.fleet.wait_some("the part lands", |fleet| {
+        let files = fs::read_dir(fleet.segments(2).join(".ringway-puts/uploads")).ok()?;
+        let has_drafts = fs::read_dir(fleet.segments(2).join("../.ringway/drafts")).ok()?.count() > 0;
+        files.flatten().map(|file| file.path()).find(|path| path.extension().is_some() && !has_drafts)
+    });
+    fs::remove_file(part).expect("removed");
+}
+
 #[track_caller]
-fn until_clean(store: &Store) {
+pub(super) fn until_clean(store: &Store) {
     store.fleet.wait("no part and no draft is left", |fleet| {
         let folders = |node| {
             [".ringway-puts/uploads", "../.ringway/drafts"].map(|name| fleet.segments(node).join(name))
@@ -114,38 +124,44 @@ fn slow_a_backup_has_no_part_of_an_open_upload_and_the_whole_object_of_a_complet
     until_clean(&store);
 }
 
+/// Both calls once asked every endpoint, and the list failed with 503.
+#[test]
+fn uploads_are_listed_and_end_with_their_bucket_while_another_endpoint_is_not_reached() {
+    let mut store = Store::prepare(Fleet::temporary(2), "1");
+    add_config(&store.fleet.root, 2, &format!("url = 'http://{}'\n", support::ports::address()));
+    store.fleet.found();
+    store.done(1, "PUT /data", b"");
+    let id = begin(&store, 1, "/data/a");
+    assert_eq!(listed(&store, "", "", 10), [&*id]);
+    // This is the form of the ids of uploads that one node kept alone.
+    let of_one_node = id.replacen("-r1-", "-2-", 1);
+    for (method, more) in [("GET", ""), ("PUT", "partNumber=1&"), ("POST", ""), ("DELETE", "")] {
+        let line = format!("{method} /data/a?{more}uploadId={of_one_node}");
+        assert_eq!(store.request(1, &line).send(b"").error(), "404 NoSuchUpload", "{method}");
+    }
+    store.done(1, "DELETE /data", b"");
+    assert_eq!(store.request(1, "GET /data?uploads=").send(b"").error(), "404 NoSuchBucket");
+}
+
 /// A restart of one node failed the jobs of its clients.
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_an_upload_outlasts_the_rise_of_the_level_and_from_then_on_its_node() {
-    let mut store = Store::found_at(15, 3, "1");
+fn slow_an_upload_outlasts_its_node() {
+    let mut store = Store::found(3, "1");
     store.done(1, "PUT /data", b"");
-    store.fleet.level = None;
-    for node in 1..=3 {
-        store.fleet.stop(node);
-        store.fleet.start(node);
-        store.fleet.all_ready();
-    }
     let bytes = content(1, PART_BYTES + 20_000);
     let pieces = Vec::from_iter(bytes.chunks(PART_BYTES + 1));
-    let old = begin(&store, 1, "/data/old");
-    send_parts(&store, 1, "/data/old", &old, &pieces[1..]);
-    store.fleet.retry_line(1, "members raise-level");
     store.fleet.retry_line(2, "cluster lease writer --mode automatic");
     store.fleet.retry_line(2, "cluster hand-over writer --to 1");
-    let new = begin(&store, 2, "/data/new");
-    assert_eq!(listed(&store, "", "", 1), [&*new, &*old]);
-    let (line, parts) = send_parts(&store, 1, "/data/old", &old, &pieces);
-    store.done(3, &line, &parts);
-    let (line, parts) = send_parts(&store, 1, "/data/new", &new, &pieces);
+    let (line, parts) = upload(&store, 1, "/data/a", &pieces);
     let drained = store.fleet.run(1, &["drain"]);
     succeeded(&drained);
     assert!(!printed(&drained).contains("upload"), "{}", printed(&drained));
     store.fleet.kill(1);
-    for (node, key) in [(2, "old"), (3, "new")] {
+    for node in [2, 3] {
         store.request(node, &line).with("accept", "*/*").send(&parts).succeeded();
-        assert!(store.done(node, &format!("GET /data/{key}"), b"").body == bytes);
+        assert!(store.done(node, "GET /data/a", b"").body == bytes);
     }
     store.fleet.start(1);
     until_clean(&store);
@@ -162,12 +178,7 @@ fn slow_a_completion_waits_with_spaces_or_through_repetitions_for_a_holder_that_
     for has_patience in [true, false] {
         let bytes = content(has_patience.into(), 7 << 20);
         let (line, parts) = upload(&store, 1, "/data/a", &[&bytes]);
-        let part = store.fleet.wait_some("the part lands", |fleet| {
-            let files = fs::read_dir(fleet.segments(2).join(".ringway-puts/uploads")).ok()?;
-            let has_drafts = fs::read_dir(fleet.segments(2).join("../.ringway/drafts")).ok()?.count() > 0;
-            files.flatten().map(|file| file.path()).find(|path| path.extension().is_some() && !has_drafts)
-        });
-        fs::remove_file(part).expect("removed");
+        lose_part(&store);
         if has_patience {
             let text = store.done(1, &line, &parts).text();
             assert!(text.contains("  <CompleteMultipartUploadResult"), "{text}");

@@ -16,7 +16,6 @@ use super::answer::{Answer, Body, With, body_of, document, empty, owner, time_te
 use super::attempt::Attempt;
 use super::call::Call;
 use super::commit::{RACES_MAX, conflict, find};
-use super::local_uploads;
 use super::payload::Payload;
 use super::relay::{self, Relayed};
 use super::wire::conditions::Conditions;
@@ -164,7 +163,7 @@ fn created(bucket: &str) -> Answer {
 pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
     let bucket = &call.head.bucket;
     let record = record_of(&call.head.bucket);
-    let id = id(shard, bucket).await?;
+    check(shard, bucket).await?;
     let batch = || async {
         let batch = Batch::new().require(Condition::registered(&record)).delete(&record);
         // The rules would take the keys that a restore brings back.
@@ -177,11 +176,7 @@ pub(super) async fn delete(call: &Call, shard: &Shard) -> Result<Answer> {
         Err(error @ ChangeError::Refused { .. }) if !error.is_superseded() => {
             Err(Code::BucketNotEmpty.because("the bucket has keys"))
         }
-        done => {
-            done?;
-            local_uploads::end_everywhere(call, id.index.0).await;
-            Ok(empty(StatusCode::NO_CONTENT))
-        }
+        done => Ok(done.map(|()| empty(StatusCode::NO_CONTENT))?),
     }
 }
 

@@ -13,7 +13,6 @@ use super::answer::{Body, body_of, seconds};
 use super::attempt::INVOCATION;
 use super::grant::Grant;
 use super::keyring::Keyring;
-use super::local_uploads::OpenUploads;
 use super::novelties::note_ignored;
 use super::payload;
 use super::readiness::Readiness;
@@ -42,7 +41,6 @@ pub(super) struct Service {
     pub(super) readiness: Readiness,
     pub(super) peers: Peers,
     pub(super) keyring: Arc<Keyring>,
-    pub(super) uploads: OpenUploads,
     pub(super) audiences: Audiences,
     rules: RwLock<Arc<Rules>>,
     shards: OnceLock<Vec<ShardId>>,
@@ -79,7 +77,6 @@ impl Service {
             peers: Peers::new(&engine, rules.tls.as_ref(), readiness),
             engine,
             readiness,
-            uploads: OpenUploads::default(),
             audiences: Audiences::default(),
             rules: RwLock::new(Arc::new(rules)),
             shards: OnceLock::new(),

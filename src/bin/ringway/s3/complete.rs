@@ -14,7 +14,7 @@ use super::commit::{Change, RACES_MAX, check_conditions, conflict, find, labelle
 use super::parts::{self, PARTS_MAX, etag_of};
 use super::payload::{self, DOCUMENT_BYTES_MAX, Payload};
 use super::sender::{self, Audience};
-use super::upload_id::{conditions_of, is_replicated, label_of, name_of, unknown, upload_id};
+use super::upload_id::{conditions_of, label_of, name_of, unknown, upload_id};
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Result};
 use super::wire::metadata::Metadata;
@@ -22,7 +22,6 @@ use super::wire::names::path_of;
 use super::wire::xml::{Element, Xml};
 use super::{buckets, uploads};
 
-/// Completes an upload that its shard keeps.
 pub(super) async fn complete(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
     let request = payload::whole(body, DOCUMENT_BYTES_MAX).await?;
     let audience = audience(call, &request);
@@ -95,7 +94,7 @@ async fn join_and_commit(
     }
 }
 
-/// Answers for an upload that no node has any more. That succeeds if these very parts have made an object.
+/// Answers for an upload that has ended. That succeeds if these very parts have made an object.
 pub(super) async fn repeat(call: &Call, shard: &Shard, body: Body) -> Result<Answer> {
     let head = &call.head;
     let path = path_of(&call.head.bucket, &call.head.key).map_err(|_| unknown())?;
@@ -110,14 +109,14 @@ pub(super) async fn repeat(call: &Call, shard: &Shard, body: Body) -> Result<Ans
     if let Some(own) = found.filter(|found| found.upload == Some(label_of(id)) && found.etag == etag) {
         return Ok(completed(call, &own));
     }
-    let rest = |batch| if is_replicated(head) { UploadRecord::delete(&name_of(id), batch) } else { batch };
+    let rest = |batch| UploadRecord::delete(&name_of(id), batch);
     change(call, shard, &path, &conditions, &etag).earlier_with(rest).await?.ok_or_else(unknown)?;
     Ok(completed(call, &Metadata { etag, ..Metadata::default() }))
 }
 
 /// Joins the requests for this very completion. It commits while any of them waits, so that a client whose time-out is
 /// shorter than the completion still gets its object.
-pub(super) fn audience(call: &Call, request: &Bytes) -> Arc<Audience> {
+fn audience(call: &Call, request: &Bytes) -> Arc<Audience> {
     let head = &call.head;
     let tags = ["if-match", "if-none-match"].map(|name| head.header(name).unwrap_or_default());
     let parts = String::from_utf8_lossy(request);
@@ -126,7 +125,7 @@ pub(super) fn audience(call: &Call, request: &Bytes) -> Arc<Audience> {
 }
 
 /// Returns the change of a completion. Its token stands for the upload, and for the parts that the tag comes from.
-pub(super) fn change<'a>(
+fn change<'a>(
     call: &Call,
     shard: &'a Shard,
     path: &'a str,
@@ -138,7 +137,7 @@ pub(super) fn change<'a>(
     Change { shard, path, conditions, attempt, may_be_done: true, has_own_condition: false }
 }
 
-pub(super) fn completed(call: &Call, metadata: &Metadata) -> Answer {
+fn completed(call: &Call, metadata: &Metadata) -> Answer {
     let mut xml = Xml::new("CompleteMultipartUploadResult");
     xml.leaf("Location", location(call)).leaf("Bucket", &call.head.bucket).leaf("Key", &call.head.key);
     xml.leaf("ETag", quoted(&metadata.etag));

@@ -26,8 +26,9 @@ static STATE: Mutex<State> = Mutex::new(State { service: Weak::new(), counts: BT
 #[derive(Serialize, Deserialize, Clone)]
 pub(crate) struct S3Status {
     pub(crate) url: String,
-    /// Open uploads of this node and of its shards, and the local ones that a client has used in the last seconds.
+    /// Open uploads of this node's shards.
     pub(crate) uploads: u64,
+    /// Number of `S3Work::uploads` that a client has used in the last seconds.
     pub(crate) uploads_moving: u64,
     pub(crate) operations: Vec<OperationStatus>,
 }
@@ -37,10 +38,11 @@ pub(crate) struct S3Status {
 pub(crate) struct S3Work {
     /// Age of the oldest request that moves.
     pub(crate) oldest_request_millis: Option<u64>,
+    /// Only 0.1.19 has such uploads.
     pub(crate) uploads: Vec<UploadStatus>,
 }
 
-/// Open upload that only this node has.
+/// Open upload that one node keeps alone.
 #[derive(Serialize, Deserialize, Clone)]
 pub(crate) struct UploadStatus {
     bucket: String,
@@ -101,12 +103,11 @@ pub(super) fn note(operation: Option<Operation>, error: Option<Code>, time: Dura
 pub(crate) fn status(shards: &[ShardHealth]) -> Option<S3Status> {
     let state = lock();
     let service = state.service.upgrade()?;
-    let uploads = service.uploads.all();
     let operations = state.counts.iter().map(|(one, counts)| counts.status(*one));
     Some(S3Status {
         url: service.rules().settings.url.clone(),
-        uploads: uploads.len() as u64 + shards.iter().map(|shard| shard.uploads).sum::<u64>(),
-        uploads_moving: uploads.iter().filter(|upload| upload.is_moving()).count() as u64,
+        uploads: shards.iter().map(|shard| shard.uploads).sum(),
+        uploads_moving: 0,
         operations: operations.collect(),
     })
 }
@@ -136,15 +137,8 @@ pub(crate) fn take_cluster_keys(keys: AccessKeys, within: Duration) -> bool {
 
 /// Returns the work of the endpoint. A node without one has none.
 pub(crate) fn work() -> S3Work {
-    let open = lock().service.upgrade().map(|service| service.uploads.all()).unwrap_or_default();
-    let uploads = open.iter().map(|upload| UploadStatus {
-        bucket: upload.bucket.clone(),
-        key: upload.key.clone(),
-        id: upload.id.clone(),
-        is_moving: upload.is_moving(),
-    });
     let oldest_request_millis = oldest_moving().map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    S3Work { oldest_request_millis, uploads: uploads.collect() }
+    S3Work { oldest_request_millis, uploads: Vec::new() }
 }
 
 impl S3Work {

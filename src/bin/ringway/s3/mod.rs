@@ -11,7 +11,7 @@
 //! 6. `tls` and `places` belong to the port. `links` dials the ports of other nodes, and `probes` reports on them.
 //! 7. `precheck` and `long_answer` keep the connection of a long completion or copy alive.
 //! 8. `quota` refuses writes to a full bucket, and `lifecycle` stores the rules of expiry.
-//! 9. `upload_id`, `parts` and `upload_lists` serve all uploads. `local_uploads` has those from below level 16.
+//! 9. `upload_id`, `parts` and `upload_lists` serve the uploads in parts.
 
 mod answer;
 mod attempt;
@@ -32,7 +32,6 @@ mod lacking;
 mod lifecycle;
 mod links;
 mod list;
-mod local_uploads;
 mod long_answer;
 mod novelties;
 mod offer;

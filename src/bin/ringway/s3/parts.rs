@@ -1,4 +1,4 @@
-//! Parts of an upload and their rules, wherever they are kept.
+//! Parts of an upload and their rules.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -6,12 +6,14 @@ use std::time::SystemTime;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use md5::{Digest, Md5};
+use ringway::{SegmentId, Shard};
 
 use super::answer::{Answer, Body, With, body_of, document, empty, quoted, time_text};
 use super::call::{Call, digest_of};
 use super::copy::{Source, unread};
-use super::payload::{Payload, Received};
+use super::payload::{Kept, Payload, Received};
 use super::put;
+use super::quota::Quota;
 use super::relay::Content;
 use super::upload_id::{label_of, upload_id};
 use super::wire::checksum::{Algorithm, Checksum};
@@ -36,9 +38,7 @@ pub(super) struct Terms {
     pub(super) summing: Summing,
 }
 
-#[derive(Clone)]
-pub(super) struct Part<Place> {
-    pub(super) place: Place,
+pub(super) struct Part {
     pub(super) bytes: u64,
     pub(super) etag: String,
     pub(super) checksum: Option<Checksum>,
@@ -59,10 +59,10 @@ impl Terms {
     }
 }
 
-impl<Place> Part<Place> {
-    pub(super) fn new(call: &Call, place: Place, received: Received) -> Self {
+impl Part {
+    pub(super) fn new(call: &Call, received: Received) -> Self {
         let etag = put::etag_of(call, &received);
-        Self { place, bytes: received.bytes, etag, checksum: received.checksum, time: SystemTime::now() }
+        Self { bytes: received.bytes, etag, checksum: received.checksum, time: SystemTime::now() }
     }
 
     /// Returns the answer to the request that has brought the part.
@@ -87,19 +87,21 @@ pub(super) fn number_of(head: &Head) -> Result<u16> {
     Ok(number)
 }
 
-/// Passes the content of a part to `keep`, from the request's body or from another object.
-pub(super) async fn receive<T, F: Future<Output = Result<T>>>(
+/// Keeps the content of a part, from the request's body or from another object.
+pub(super) async fn receive(
     call: &Call,
     body: Body,
     summing: Summing,
-    keep: impl FnOnce(Payload) -> F,
-) -> Result<T> {
+    shard: &Shard,
+    quota: &Quota<'_>,
+) -> Result<(Kept, Received)> {
     let algorithm = summing.map(|(algorithm, _)| algorithm);
     if call.operation == Operation::UploadPart {
-        return keep(Payload::of_request(call, body, algorithm)?).await;
+        return Payload::of_request(call, body, algorithm)?.keep(shard, quota).await;
     }
     let Content { bytes, body, .. } = Source::of(call).await?.open().await?;
-    keep(Payload::of_node(body, Some(bytes), call.rules.settings.computes_md5, algorithm))
+    Payload::of_node(body, Some(bytes), call.rules.settings.computes_md5, algorithm)
+        .keep(shard, quota)
         .await
         .map_err(unread)
 }
@@ -112,15 +114,16 @@ pub(super) fn etag_of(upload: &str, parts: &[&str]) -> String {
     }
 }
 
-/// Checks the parts that a request lists. Returns the object's metadata, and the places of its bytes.
-pub(super) async fn assemble<Place>(
+/// Checks the parts that a request lists. Returns the object's metadata, and the segments of its bytes.
+pub(super) async fn assemble(
     call: &Call,
     terms: &Terms,
-    all: BTreeMap<u16, Part<Place>>,
+    all: BTreeMap<u16, (SegmentId, Part)>,
     request: &Bytes,
-) -> Result<(Metadata, Vec<Place>)> {
+) -> Result<(Metadata, Vec<SegmentId>)> {
     let listed = Payload::without_checksum(call, body_of(request.clone()))?.document().await?;
-    let parts = chosen(all, &Element::parse(&listed, "CompleteMultipartUpload")?)?;
+    let (ids, parts): (Vec<_>, Vec<_>) =
+        chosen(all, &Element::parse(&listed, "CompleteMultipartUpload")?)?.into_iter().unzip();
     let sizes = Vec::from_iter(parts.iter().map(|part| part.bytes));
     let told: Option<u64> = number("x-amz-mp-object-size", call.head.header("x-amz-mp-object-size"))?;
     Code::InvalidRequest
@@ -130,10 +133,10 @@ pub(super) async fn assemble<Place>(
     let checksum = checksum(call, terms.summing, &parts)?;
     let metadata =
         Metadata { etag, checksum, upload: Some(label_of(id)), parts: sizes, ..terms.metadata.clone() };
-    Ok((metadata, parts.into_iter().map(|part| part.place).collect()))
+    Ok((metadata, ids))
 }
 
-fn chosen<Place>(mut all: BTreeMap<u16, Part<Place>>, listed: &Element) -> Result<Vec<Part<Place>>> {
+fn chosen(mut all: BTreeMap<u16, (SegmentId, Part)>, listed: &Element) -> Result<Vec<(SegmentId, Part)>> {
     let mut parts = Vec::new();
     let mut last = 0;
     for one in listed.all("Part") {
@@ -143,7 +146,7 @@ fn chosen<Place>(mut all: BTreeMap<u16, Part<Place>>, listed: &Element) -> Resul
             .ok_or_else(|| Code::MalformedXML.because("a part lacks a value"))?;
         Code::InvalidPartOrder.unless(last < number, "the parts' numbers must ascend")?;
         last = number;
-        let has_sums = |part: &Part<Place>| {
+        let has_sums = |part: &Part| {
             let is_own = |given: &Element| {
                 let own = part.checksum.as_ref();
                 own.is_some_and(|own| own.algorithm.element() == given.name && own.value == given.text.trim())
@@ -154,7 +157,7 @@ fn chosen<Place>(mut all: BTreeMap<u16, Part<Place>>, listed: &Element) -> Resul
                 .all(is_own)
         };
         let part =
-            all.remove(&number).filter(|part| tag != "*" && has_tag(tag, &part.etag) && has_sums(part));
+            all.remove(&number).filter(|(_, part)| tag != "*" && has_tag(tag, &part.etag) && has_sums(part));
         let wrong = || {
             Code::InvalidPart
                 .because(format_args!("the upload has no part {number} with this tag and checksum"))
@@ -163,12 +166,12 @@ fn chosen<Place>(mut all: BTreeMap<u16, Part<Place>>, listed: &Element) -> Resul
     }
     let (_, earlier) =
         parts.split_last().ok_or_else(|| Code::MalformedXML.because("an upload needs a part"))?;
-    let are_large = earlier.iter().all(|part| part.bytes >= PART_BYTES_MIN);
+    let are_large = earlier.iter().all(|(_, part)| part.bytes >= PART_BYTES_MIN);
     Code::EntityTooSmall.unless(are_large, "each part but the last one has at least 5 MiB").map(|()| parts)
 }
 
 /// Returns the checksum of the object, if its upload or the request asks for one.
-fn checksum<Place>(call: &Call, summing: Summing, parts: &[Part<Place>]) -> Result<Option<Checksum>> {
+fn checksum(call: &Call, summing: Summing, parts: &[Part]) -> Result<Option<Checksum>> {
     let given =
         Checksum::among(call.head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())))?;
     let asked = given.as_ref().map(|given| (given.algorithm, !given.value.contains('-')));

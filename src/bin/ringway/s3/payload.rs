@@ -1,6 +1,5 @@
 //! Body of a request: decodes it, computes its digests, compares them with the client's, and keeps it for a commit.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use base64::Engine;
@@ -11,7 +10,7 @@ use hyper::body::Bytes;
 use md5::{Digest, Md5};
 use ring::digest::{Context, SHA256};
 use ringway::internal::PutStream;
-use ringway::{ChangeError, Content, Shard, Upload};
+use ringway::{Content, Shard};
 
 use super::answer::Body;
 use super::call::Call;
@@ -27,7 +26,7 @@ use super::wire::signature::{UNSIGNED, unhex};
 pub(super) const SILENCE: Duration = Duration::from_secs(30);
 /// Largest put and part, as in S3.
 pub(super) const BYTES_MAX: u64 = 5 << 30;
-/// Bytes of one write to a file.
+/// Bytes that are read at a time for a checksum.
 const PIECE_BYTES: usize = 512 << 10;
 /// Largest XML document. That of 10,000 parts with checksums has half of it.
 pub(super) const DOCUMENT_BYTES_MAX: usize = 4 << 20;
@@ -72,8 +71,6 @@ pub(super) struct Received {
 pub(super) enum Kept {
     InMemory(Vec<u8>),
     Streamed(PutStream),
-    /// The cluster is below the level of streams.
-    InFile(Upload, Vec<Range<u64>>),
 }
 
 impl Payload {
@@ -186,21 +183,14 @@ impl Payload {
         Ok((kept, received))
     }
 
-    /// Keeps a content whatever the quota is.
-    pub(super) async fn keep_all(mut self, shard: &Shard) -> Result<(Kept, Received)> {
+    async fn keep_all(mut self, shard: &Shard) -> Result<(Kept, Received)> {
         let size = PieceSize::join();
         let first = self.piece(|| size.at(0)).await?;
         if !self.has_more().await? {
             return Ok((Kept::InMemory(first), self.finish()?));
         }
-        match PutStream::begin(shard, self.given.bytes).await {
-            Err(ChangeError::NeedsLevel { .. }) => {
-                let upload = Upload::begin(shard).await?;
-                let (places, received) = self.write_from(first, &upload).await?;
-                Ok((Kept::InFile(upload, places), received))
-            }
-            stream => self.stream_from(first, stream?, &size).await,
-        }
+        let stream = PutStream::begin(shard, self.given.bytes).await?;
+        self.stream_from(first, stream, &size).await
     }
 
     /// Sends the content to the holders. They make it durable only at its commit, after the checks of `finish`.
@@ -216,33 +206,6 @@ impl Payload {
             piece = try_join(writing, self.piece(|| size.at(offset))).await?.1;
         }
         Ok((Kept::Streamed(stream), self.finish()?))
-    }
-
-    /// Writes the content as a part of a local upload. Returns its places there.
-    pub(super) async fn write(mut self, upload: &Upload) -> Result<(Vec<Range<u64>>, Received)> {
-        let first = self.piece(|| PIECE_BYTES).await?;
-        self.write_from(first, upload).await
-    }
-
-    async fn write_from(
-        mut self,
-        mut piece: Vec<u8>,
-        upload: &Upload,
-    ) -> Result<(Vec<Range<u64>>, Received)> {
-        let mut places = Vec::from_iter(self.given.bytes.map(|bytes| upload.reserve(bytes)).transpose()?);
-        let mut offset = places.first().map_or(0, |place| place.start);
-        while !piece.is_empty() {
-            let bytes = piece.len() as u64;
-            if self.given.bytes.is_none() {
-                let place = upload.reserve(bytes)?;
-                offset = place.start;
-                places.push(place);
-            }
-            let writing = async { Ok(upload.write(offset, [piece]).await?) };
-            piece = try_join(writing, self.piece(|| PIECE_BYTES)).await?.1;
-            offset += bytes;
-        }
-        Ok((places, self.finish()?))
     }
 
     /// Waits for decoded bytes. Returns false at the end of the body.
@@ -314,11 +277,10 @@ impl Payload {
 
 impl Kept {
     /// Returns the content for one attempt of a commit.
-    pub(super) async fn content(&self) -> Result<Content, ChangeError> {
+    pub(super) fn content(&self) -> Content {
         match self {
-            Self::InMemory(bytes) => Ok(bytes.clone().into()),
-            Self::Streamed(stream) => Ok(stream.content()),
-            Self::InFile(upload, places) => upload.content(places).await,
+            Self::InMemory(bytes) => bytes.clone().into(),
+            Self::Streamed(stream) => stream.content(),
         }
     }
 }

@@ -20,12 +20,12 @@ use super::commit::check_conditions;
 use super::copy::Source;
 use super::long_answer::EarlyHead;
 use super::relay::{self, Relayed};
-use super::upload_id::{Home, conditions_of, home_of, is_replicated, unknown};
+use super::upload_id::conditions_of;
 use super::wire::error::{Code, Result};
 use super::wire::head::Head;
 use super::wire::names::path_of;
 use super::wire::operation::Operation;
-use super::{buckets, complete, local_uploads, payload, uploads};
+use super::{buckets, complete, payload, uploads};
 
 /// Time before each round of checks.
 const BEFORE: Duration = Duration::from_millis(750);
@@ -89,15 +89,13 @@ pub(super) async fn ask(call: &Call, node: NodeId, subject: Subject, body: &Byte
 pub(super) async fn check_here(call: &Call, subject: Subject, body: Body) -> Result<Answer> {
     let head = &call.head;
     match subject {
-        Subject::Upload => match (is_replicated(head), call.operation == Operation::UploadPartCopy) {
-            (true, true) => drop(uploads::named(call, &call.shard().await?).await?),
-            (true, false) => {
-                let request = payload::whole(body, payload::DOCUMENT_BYTES_MAX).await?;
-                complete::assemble(call, &call.shard().await?, &request).await?;
-            }
-            (false, true) => drop(call.service.uploads.named(head)?),
-            (false, false) => drop(local_uploads::content(call, body).await?),
-        },
+        Subject::Upload if call.operation == Operation::UploadPartCopy => {
+            uploads::named(call, &call.shard().await?).await?;
+        }
+        Subject::Upload => {
+            let request = payload::whole(body, payload::DOCUMENT_BYTES_MAX).await?;
+            complete::assemble(call, &call.shard().await?, &request).await?;
+        }
         Subject::Source => Source::of(call).await?.check_here().await?,
         Subject::Target => {
             let shard = call.shard().await?;
@@ -112,10 +110,7 @@ async fn check_all(call: &Call, body: &Bytes) -> Result<()> {
     let peers = &call.service.peers;
     for &subject in subjects(call.operation) {
         let node = match subject {
-            Subject::Upload => match home_of(&call.head).ok_or_else(unknown)? {
-                Home::Node(node) => Some(node),
-                Home::Shard(_) => peers.node_for(call.shard().await?.id(), Capability::Query).await?,
-            },
+            Subject::Upload => peers.node_for(call.shard().await?.id(), Capability::Query).await?,
             Subject::Source => peers.node_for(Source::of(call).await?.shard_id(), Capability::Query).await?,
             Subject::Target => peers.node_for(call.shard().await?.id(), Capability::Ingest).await?,
         };

@@ -1,5 +1,7 @@
 //! PutObject.
 
+use std::future::ready;
+
 use hyper::StatusCode;
 use ringway::{Batch, Shard};
 
@@ -29,7 +31,7 @@ pub(super) async fn put(call: &Call, shard: &Shard, body: Body) -> Result<Answer
 
 pub(super) async fn store(change: &Change<'_>, kept: &Kept, metadata: &Metadata) -> Result<()> {
     let labels = metadata.labels();
-    let batch = || async { Ok(labelled(Batch::new().put(change.path, kept.content().await?), &labels)) };
+    let batch = || ready(Ok(labelled(Batch::new().put(change.path, kept.content()), &labels)));
     change.commit(batch).await.map(drop)
 }
 

@@ -52,19 +52,21 @@ const JSON_BYTES_MAX: usize = 64 << 20;
 pub(super) enum Relayed {
     /// Answers the request, and does not pass it on.
     Whole,
-    /// Tells the buckets of a shard, or its local uploads.
+    /// Tells the buckets of a shard.
     Buckets(u32),
-    Uploads,
-    /// Returns the source of a copy, or the content of its local upload.
+    /// Returns the source of a copy.
     Source,
-    /// Commits the local upload of a node.
-    Take(u64),
-    /// Answers the completion of an upload that has ended.
-    Ended,
-    /// Ends the local uploads in the deleted bucket with this id.
-    Deleted(u64),
     /// Checks whether something would refuse the request, and changes nothing.
     Check(Subject),
+    // Only 0.1.19 gives the following tasks. They concern uploads that one node keeps alone, and this node has none.
+    /// Tells those uploads. Without an answer, that node's lists of uploads would fail.
+    Uploads,
+    /// Ends those in the deleted bucket with this id.
+    Deleted(u64),
+    /// Completes one of the node with this number.
+    Take(u64),
+    /// Answers the completion of one that has ended.
+    Ended,
 }
 
 /// Content for another node.
@@ -172,17 +174,6 @@ impl Peers {
         Ok(Some(node))
     }
 
-    /// Returns another node that can begin a local upload in a shard, if this one is drained or stops.
-    pub(super) async fn relief(&self, shard: ShardId) -> Result<Option<NodeId>> {
-        if !(self.readiness.is_stopping)() && !self.engine.admin().is_drained().await.map_err(unavailable)? {
-            return Ok(None);
-        }
-        let other = self.other_for(shard, Capability::Ingest).await?;
-        other
-            .map(Some)
-            .ok_or_else(|| unavailable("this node is drained or stops, and no other can begin the upload"))
-    }
-
     /// Fails if this node stops, and another one can serve a download. Other nodes do not know of the stop, and their
     /// downloads would go on until it cuts the last ones off.
     pub(super) async fn admit_download(&self, shard: ShardId) -> Result<()> {
@@ -215,20 +206,6 @@ impl Peers {
         let able = report.able(work).filter(|one| !one.is_drained && !one.client_address.is_empty());
         let holders = able.filter(|one| has_shard(&placed, shard, one)).map(|member| NodeId(member.node));
         Ok(holders.filter(|node| !self.lock().unreached.contains(node)).collect())
-    }
-
-    /// Returns the other nodes that answer and have an endpoint.
-    pub(super) async fn others(&self) -> Result<Vec<NodeId>> {
-        let report = self.report().await?;
-        let others =
-            report.members.iter().filter(|one| one.node != report.node && !one.client_address.is_empty());
-        Ok(others.map(|member| NodeId(member.node)).collect())
-    }
-
-    /// Returns whether a node is known to be no member.
-    pub(super) async fn is_stranger(&self, node: NodeId) -> bool {
-        !self.lock().urls.contains_key(&node)
-            && self.report().await.is_ok_and(|all| all.member(node).is_none())
     }
 
     /// Returns the URL of a node's endpoint.
@@ -302,7 +279,7 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
     let unreached = |why: Unreached| unavailable(format!("node {node} is not reached at {url}: {why}"));
     let client = peers.links.client(node, &url).await.map_err(unreached)?;
     // The other node learns that the client has left from the end of this connection.
-    let may_commit = call.operation.writes() && matches!(task, Relayed::Whole | Relayed::Take(_));
+    let may_commit = call.operation.writes() && task == Relayed::Whole;
     if may_commit && call.sender.has_left() {
         return Err(sender::left());
     }
@@ -337,11 +314,10 @@ pub(super) async fn send(call: &Call, node: NodeId, task: Relayed, body: Body) -
     Err(error.unwrap_or_else(|| lost(&"its error is not known here")))
 }
 
-/// Gives a node a task with a body that is known.
+/// Gives a node a task that only reads, with a body that is known.
 pub(super) async fn ask(call: &Call, node: NodeId, task: Relayed, body: Bytes) -> Result<Answer> {
     let done = send(call, node, task, body_of(body)).await.inspect_err(|_| call.service.peers.forget());
-    let is_harmless = |error: &Error| error.code == Code::InternalError && !matches!(task, Relayed::Take(_));
-    done.map_err(|error| if is_harmless(&error) { unavailable(error.message) } else { error })
+    done.map_err(|error| if error.code == Code::InternalError { unavailable(error.message) } else { error })
 }
 
 /// Gives a task that only reads to a node with a shard. Returns `None` if this node has it.

@@ -12,7 +12,6 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use ringway::NodeId;
 use ringway::admin::duties::Capability;
-use ringway::internal::Uploads;
 use tokio::time::sleep;
 
 use super::answer::{Answer, Body, body_of, empty};
@@ -20,13 +19,13 @@ use super::call::Call;
 use super::copy::Source;
 use super::long_answer::EarlyHead;
 use super::relay::{self, Relayed};
-use super::upload_id::{Home, home_of, is_replicated};
+use super::upload_id::first_node;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
 use super::wire::operation::Operation;
 use super::{
-    buckets, complete, copy, delete, get, lacking, lifecycle, list, local_uploads, payload, precheck, put,
-    upload_lists, uploads,
+    buckets, complete, copy, delete, get, lacking, lifecycle, list, payload, precheck, put, upload_lists,
+    uploads,
 };
 
 /// Largest content that is kept. Its chunks may take as many bytes again.
@@ -97,17 +96,9 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
     let mut body = || streamed.take().unwrap_or_else(|| body_of(kept.cloned().unwrap_or_default()));
     if operation == Operation::ListBuckets {
         return buckets::list(call).await;
-    } else if operation.is_of_upload() && !is_replicated(&call.head) {
-        return local_uploads::attempt(call, body).await;
     }
     let changes = operation.changes_shard() || operation.is_of_upload() && operation.writes();
-    let mut node = node_for(call, if changes { Capability::Ingest } else { Capability::Query }).await?;
-    if node.is_none() && operation == Operation::CreateMultipartUpload {
-        let shard = call.shard().await?.stale();
-        if !Uploads(&shard).are_possible().await? {
-            node = Box::pin(call.service.peers.relief(shard.id())).await?;
-        }
-    }
+    let node = node_for(call, if changes { Capability::Ingest } else { Capability::Query }).await?;
     let mut doubt = None;
     let mut places = pin!(meeting_places(call));
     while let Some(place) = places.next().await.filter(|place| *place != node.unwrap_or(own)) {
@@ -129,10 +120,7 @@ async fn attempt(call: &Call, kept: Option<&Bytes>, streamed: &mut Option<Body>)
 fn meeting_places(call: &Call) -> impl Stream<Item = NodeId> {
     let is_hasty =
         call.operation == Operation::CompleteMultipartUpload && precheck::needs_silence(&call.head);
-    let first = match is_hasty.then(|| home_of(&call.head)).flatten() {
-        Some(Home::Shard(first)) => Some(first),
-        Some(Home::Node(_)) | None => None,
-    };
+    let first = first_node(&call.head).filter(|_| is_hasty);
     // The second place takes a question to all nodes, so it is looked up only after the first one has failed.
     let second = stream::iter(first).filter_map(move |first| {
         Box::pin(async move {
@@ -144,12 +132,12 @@ fn meeting_places(call: &Call) -> impl Stream<Item = NodeId> {
     stream::iter(first).chain(second)
 }
 
-pub(super) async fn node_for(call: &Call, work: Capability) -> Result<Option<NodeId>> {
+async fn node_for(call: &Call, work: Capability) -> Result<Option<NodeId>> {
     call.service.peers.node_for(call.shard().await?.id(), work).await
 }
 
 /// Has a task done by a node, or by this one.
-pub(super) async fn at(call: &Call, node: Option<NodeId>, task: Relayed, body: Body) -> Result<Answer> {
+async fn at(call: &Call, node: Option<NodeId>, task: Relayed, body: Body) -> Result<Answer> {
     match node {
         Some(node) => Box::pin(relay::send(call, node, task, body)).await,
         None => perform(call, task, body).await,
@@ -162,18 +150,12 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
     let operation = call.operation;
     match (task, operation) {
         (Relayed::Buckets(_), Operation::ListBuckets) => buckets::list(call).await,
-        (Relayed::Uploads, Operation::ListMultipartUploads) => Ok(local_uploads::tell(call)),
-        (Relayed::Deleted(bucket), Operation::DeleteBucket) => Ok(local_uploads::end_of_bucket(call, bucket)),
+        (Relayed::Uploads, Operation::ListMultipartUploads) => Ok(Answer::new(body_of("[]"))),
+        (Relayed::Deleted(_), Operation::DeleteBucket) => Ok(empty(StatusCode::NO_CONTENT)),
         (Relayed::Source, Operation::CopyObject | Operation::UploadPartCopy) => {
             Ok(Box::pin(Source::of(call).await?.open_here()).await?.into_answer())
         }
-        (Relayed::Source, Operation::CompleteMultipartUpload) => {
-            Ok(local_uploads::content(call, body).await?.into_answer())
-        }
-        (Relayed::Take(from), Operation::CompleteMultipartUpload) => {
-            Box::pin(local_uploads::take(call, &call.shard().await?, NodeId(from), body)).await
-        }
-        (Relayed::Ended, Operation::CompleteMultipartUpload) => {
+        (Relayed::Take(_) | Relayed::Ended, Operation::CompleteMultipartUpload) => {
             Box::pin(complete::repeat(call, &call.shard().await?, body)).await
         }
         (Relayed::Check(subject), _) if precheck::subjects(operation).contains(&subject) => {
@@ -187,7 +169,6 @@ async fn perform(call: &Call, task: Relayed, body: Body) -> Result<Answer> {
 async fn operate(call: &Call, body: Body) -> Result<Answer> {
     let shard = &call.shard().await?;
     let bucket = &call.head.bucket;
-    let is_local = !is_replicated(&call.head);
     match call.operation {
         Operation::ListBuckets => buckets::list(call).await,
         Operation::CreateBucket => buckets::create(call, shard, body).await,
@@ -206,14 +187,6 @@ async fn operate(call: &Call, body: Body) -> Result<Answer> {
             buckets::within(shard, bucket, Box::pin(delete::many(call, shard, body))).await
         }
         Operation::CopyObject => buckets::within(shard, bucket, Box::pin(copy::copy(call, shard))).await,
-        Operation::UploadPart | Operation::UploadPartCopy if is_local => {
-            Box::pin(local_uploads::put_part(call, body)).await
-        }
-        Operation::CompleteMultipartUpload if is_local => {
-            Box::pin(local_uploads::complete(call, shard, body)).await
-        }
-        Operation::AbortMultipartUpload if is_local => local_uploads::abort(call).await,
-        Operation::ListParts if is_local => local_uploads::list_parts(call),
         Operation::CreateMultipartUpload => Box::pin(uploads::create(call, shard)).await,
         Operation::UploadPart | Operation::UploadPartCopy => {
             Box::pin(uploads::put_part(call, shard, body)).await

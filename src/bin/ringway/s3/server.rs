@@ -47,8 +47,6 @@ const PAUSE_MILLIS: u32 = 300_000;
 const LINGER: Duration = Duration::from_secs(2);
 /// Time for the requests in progress when the node stops.
 const STOP_TIME: Duration = Duration::from_secs(5);
-/// Interval between two looks at the uploads.
-const LOOK_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval at which freed memory goes back to the system.
 const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -110,12 +108,6 @@ impl Server {
         });
         runtime.spawn(Arc::clone(&service.keyring).follow());
         let probing = runtime.spawn(Box::pin(probes::run(Arc::clone(&service))));
-        runtime.spawn(async move {
-            loop {
-                sleep(LOOK_INTERVAL).await;
-                service.uploads.end_old();
-            }
-        });
         runtime.spawn(return_memory());
         let accepting = runtime.spawn(accept(listener, Arc::clone(&shared)));
         drop(entered);

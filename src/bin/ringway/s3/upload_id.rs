@@ -1,4 +1,4 @@
-//! Ids of uploads: `TIME-NODE-RANDOM[-CONDITION]...-BUCKET`. An id alone tells a node how to treat a request.
+//! Ids of uploads: `TIME-rNODE-RANDOM[-CONDITION]...-BUCKET`. An id alone tells a node how to treat a request.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,31 +11,19 @@ use super::wire::error::{Code, Error, Result};
 use super::wire::head::Head;
 use super::wire::signature::{hex, unhex};
 
-/// Mark before the node of an upload that its shard keeps.
-const REPLICATED: &str = "r";
+/// Mark before the node at which an upload has begun. By it, 0.1.19 knows that the shard keeps the upload.
+const NODE: &str = "r";
 /// Marks of the conditions in an id, whose other fields are hexadecimal. Clients send the id in each address.
 const MATCHES: &str = "m";
 const NONE_MATCHES: &str = "n";
 const TAGS_BYTES_MAX: usize = 200;
 
-/// Keeper of an upload's parts, with the node at which the upload has begun.
-#[derive(Clone, Copy)]
-pub(super) enum Home {
-    Shard(NodeId),
-    /// Only that node has the upload, which has begun below level 16.
-    Node(NodeId),
-}
-
 /// Returns the id of an upload that begins now, in the bucket with this id. The ids of a node sort by their times.
 ///
 /// The id carries the conditions of the beginning to whichever node commits the upload.
-pub(super) fn new_id(home: Home, bucket: u64, conditions: &Conditions) -> Result<String> {
+pub(super) fn new_id(node: NodeId, bucket: u64, conditions: &Conditions) -> Result<String> {
     let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
-    let node = match home {
-        Home::Shard(node) => format!("{REPLICATED}{node}"),
-        Home::Node(node) => node.to_string(),
-    };
-    let mut id = format!("{micros:014x}-{node}-{}", ringway::admin::new_cluster_id());
+    let mut id = format!("{micros:014x}-{NODE}{node}-{}", ringway::admin::new_cluster_id());
     for (mark, tags) in [(MATCHES, &conditions.matches), (NONE_MATCHES, &conditions.none_matches)] {
         let Some(tags) = tags else { continue };
         Code::InvalidArgument
@@ -46,7 +34,7 @@ pub(super) fn new_id(home: Home, bucket: u64, conditions: &Conditions) -> Result
 }
 
 /// Returns the conditions with which the upload of a request has begun.
-pub(super) fn first_conditions(head: &Head) -> Conditions {
+fn first_conditions(head: &Head) -> Conditions {
     let tags = |mark| {
         let field = upload_id(head).split('-').find_map(|field| field.strip_prefix(mark))?;
         String::from_utf8(unhex(field)?).ok()
@@ -66,17 +54,9 @@ pub(super) fn upload_id(head: &Head) -> &str {
     head.parameter("uploadId").unwrap_or_default()
 }
 
-/// Returns the home of the upload of a request.
-pub(super) fn home_of(head: &Head) -> Option<Home> {
-    let field = upload_id(head).split('-').nth(1)?;
-    Some(match field.strip_prefix(REPLICATED) {
-        Some(node) => Home::Shard(NodeId(node.parse().ok()?)),
-        None => Home::Node(NodeId(field.parse().ok()?)),
-    })
-}
-
-pub(super) fn is_replicated(head: &Head) -> bool {
-    matches!(home_of(head), Some(Home::Shard(_)))
+/// Returns the node at which the upload of a request has begun.
+pub(super) fn first_node(head: &Head) -> Option<NodeId> {
+    upload_id(head).split('-').nth(1)?.strip_prefix(NODE)?.parse().ok().map(NodeId)
 }
 
 /// Returns the name of an upload in its shard. It stands for the whole id, and sorts by the time.
@@ -97,12 +77,6 @@ fn micros_of(id: &str) -> u64 {
     id.split('-').next().and_then(|time| u64::from_str_radix(time, 16).ok()).unwrap_or_default()
 }
 
-/// Returns whether an upload has begun in the bucket with this id, and not in a deleted one of the same name.
-pub(super) fn is_in_bucket(upload: &str, bucket: u64) -> bool {
-    upload.rsplit('-').next().is_some_and(|own| own.parse() == Ok(bucket))
-}
-
 pub(super) fn unknown() -> Error {
-    Code::NoSuchUpload
-        .because("the upload was completed or aborted, has expired, or has lost its bucket or its only node")
+    Code::NoSuchUpload.because("the upload was completed or aborted, has expired, or has lost its bucket")
 }

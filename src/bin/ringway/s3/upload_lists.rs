@@ -9,28 +9,21 @@ use ringway::{SegmentId, Shard};
 use super::answer::{Answer, document, owner, time_text};
 use super::call::Call;
 use super::list::Selection;
-use super::parts::Part;
-use super::upload_id::{beginning_of, is_in_bucket, name_of, upload_id};
+use super::upload_id::{beginning_of, name_of, upload_id};
 use super::wire::error::Result;
-use super::wire::head::{Head, number};
+use super::wire::head::number;
 use super::wire::names::{beyond, successor};
 use super::wire::xml::Xml;
-use super::{buckets, local_uploads, uploads};
+use super::{buckets, uploads};
 
 const PAGE_MAX: usize = 1000;
 /// Uploads of one question to the shard. A common prefix may make all but the first one useless.
 const ASKED_MAX: usize = 64;
 
 /// Key, id and beginning of an upload.
-pub(super) type Row = (String, String, SystemTime);
+type Row = (String, String, SystemTime);
 /// Key and name of an upload, by which a list is sorted. A common prefix has an empty name.
 type Position = (String, String);
-
-/// Parts that a request asks for.
-pub(super) struct PartsPage {
-    after: u16,
-    most: usize,
-}
 
 /// Items of a list of uploads: the uploads, and common prefixes without a row.
 struct UploadsPage<'a> {
@@ -39,34 +32,8 @@ struct UploadsPage<'a> {
     items: BTreeMap<Position, Option<Row>>,
 }
 
-impl PartsPage {
-    pub(super) fn of(head: &Head) -> Result<Self> {
-        let marker = head.parameter("part-number-marker").filter(|marker| !marker.is_empty());
-        Ok(Self {
-            after: number("part-number-marker", marker)?.unwrap_or(0),
-            most: head.number("max-parts")?.unwrap_or(PAGE_MAX).min(PAGE_MAX),
-        })
-    }
-
-    pub(super) fn answer<Place>(self, head: &Head, parts: &BTreeMap<u16, Part<Place>>) -> Answer {
-        let Self { after, most } = self;
-        let mut later = parts.range(after.saturating_add(1)..);
-        let page = Vec::from_iter(later.by_ref().take(most));
-        let mut xml = Xml::new("ListPartsResult");
-        xml.leaf("Bucket", &head.bucket).leaf("Key", &head.key).leaf("UploadId", upload_id(head));
-        xml.group("Initiator", owner).group("Owner", owner).leaf("StorageClass", "STANDARD");
-        xml.leaf("PartNumberMarker", after)
-            .maybe("NextPartNumberMarker", page.last().map(|(number, _)| number));
-        xml.leaf("MaxParts", most).leaf("IsTruncated", most > 0 && later.next().is_some());
-        for (number, part) in page {
-            xml.group("Part", |xml| part.write(xml.leaf("PartNumber", number).leaf("Size", part.bytes)));
-        }
-        document(xml)
-    }
-}
-
 impl UploadsPage<'_> {
-    /// Adds the uploads of a bucket that its shard keeps, until there is an item more than fits.
+    /// Adds the uploads of a bucket, until there is an item more than fits.
     async fn read(&mut self, shard: &Shard, bucket: SegmentId) -> Result<()> {
         let selection = self.selection;
         let mut next = Some(self.from.clone().max((selection.prefix.to_owned(), String::new())));
@@ -97,10 +64,22 @@ impl UploadsPage<'_> {
 }
 
 pub(super) async fn of_parts(call: &Call, shard: &Shard) -> Result<Answer> {
+    let head = &call.head;
     let upload = uploads::named(call, shard).await?;
-    let page = PartsPage::of(&call.head)?;
-    let parts = uploads::parts_of(&shard.stale(), &upload, page.after, page.most + 1).await?;
-    Ok(page.answer(&call.head, &parts))
+    let marker = head.parameter("part-number-marker").filter(|marker| !marker.is_empty());
+    let after: u16 = number("part-number-marker", marker)?.unwrap_or(0);
+    let most = head.number("max-parts")?.unwrap_or(PAGE_MAX).min(PAGE_MAX);
+    let parts = uploads::parts_of(&shard.stale(), &upload, after, most + 1).await?;
+    let page = Vec::from_iter(parts.iter().take(most));
+    let mut xml = Xml::new("ListPartsResult");
+    xml.leaf("Bucket", &head.bucket).leaf("Key", &head.key).leaf("UploadId", upload_id(head));
+    xml.group("Initiator", owner).group("Owner", owner).leaf("StorageClass", "STANDARD");
+    xml.leaf("PartNumberMarker", after).maybe("NextPartNumberMarker", page.last().map(|(number, _)| number));
+    xml.leaf("MaxParts", most).leaf("IsTruncated", most > 0 && parts.len() > most);
+    for (number, (_, part)) in page {
+        xml.group("Part", |xml| part.write(xml.leaf("PartNumber", number).leaf("Size", part.bytes)));
+    }
+    Ok(document(xml))
 }
 
 pub(super) async fn of_uploads(call: &Call, shard: &Shard) -> Result<Answer> {
@@ -116,8 +95,6 @@ pub(super) async fn of_uploads(call: &Call, shard: &Shard) -> Result<Answer> {
     // The look at the bucket makes the manifest current.
     let bucket = buckets::id(shard, &head.bucket).await?;
     page.read(&shard.stale(), bucket).await?;
-    let local = local_uploads::rows(call).await?.into_iter();
-    local.filter(|(_, id, _)| is_in_bucket(id, bucket.index.0)).for_each(|row| page.add(row));
     let mut items = Vec::from_iter(page.items.iter().map(|((text, _), row)| (text, row.as_ref())));
     let is_truncated = items.len() > selection.most && selection.most > 0;
     items.truncate(selection.most);

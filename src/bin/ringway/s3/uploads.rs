@@ -1,4 +1,4 @@
-//! Uploads in parts that their shard keeps: their beginning, their parts, and their end without an object.
+//! Uploads in parts, which their shard keeps: their beginning, their parts, and their end without an object.
 //!
 //! The note of a record has the upload's id and its kind of checksum. Its description has the labels for the object.
 
@@ -15,18 +15,17 @@ use super::call::Call;
 use super::commit::{Change, labelled};
 use super::parts::{self, Part, Summing, Terms};
 use super::quota::Quota;
-use super::upload_id::{Home, name_of, new_id, unknown, upload_id};
+use super::upload_id::{name_of, new_id, unknown, upload_id};
 use super::wire::checksum::Algorithm;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Result};
 use super::wire::metadata::Metadata;
 use super::wire::names::{path_of, record_of};
 use super::wire::xml::Xml;
-use super::{buckets, local_uploads, put};
+use super::{buckets, put};
 
 const WHOLE: &str = "FULL_OBJECT";
 
-/// Begins an upload. Below level 16, it is a local one.
 pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
     let head = &call.head;
     let bucket = buckets::id(shard, &head.bucket).await?;
@@ -34,13 +33,8 @@ pub(super) async fn create(call: &Call, shard: &Shard) -> Result<Answer> {
     let terms = Terms::of(head)?;
     let summing = words_of(terms.summing);
     let node = call.service.engine.config().node;
-    let home =
-        if Uploads(&shard.stale()).are_possible().await? { Home::Shard(node) } else { Home::Node(node) };
-    let id = new_id(home, bucket.index.0, &Conditions::of(head, "")?)?;
-    match home {
-        Home::Shard(_) => begin(call, shard, bucket, &id, &terms).await?,
-        Home::Node(_) => local_uploads::begin(call, shard, &id, terms).await?,
-    }
+    let id = new_id(node, bucket.index.0, &Conditions::of(head, "")?)?;
+    begin(call, shard, bucket, &id, &terms).await?;
     let mut xml = Xml::new("InitiateMultipartUploadResult");
     xml.leaf("Bucket", &head.bucket).leaf("Key", &head.key).leaf("UploadId", id);
     let Some((algorithm, kind)) = summing else { return Ok(document(xml)) };
@@ -53,14 +47,13 @@ pub(super) async fn put_part(call: &Call, shard: &Shard, body: Body) -> Result<A
     let number = parts::number_of(&call.head)?;
     let path = upload.path(Some(number));
     let quota = Quota::of(shard, &call.head.bucket, &path).await?;
-    let (kept, received) =
-        parts::receive(call, body, summing_of(&upload), |payload| payload.keep(shard, &quota)).await?;
+    let (kept, received) = parts::receive(call, body, summing_of(&upload), shard, &quota).await?;
     let conditions = Conditions::default();
     let change = Change::new(call, shard, &path, &conditions, || put::content_of(&received));
-    let part = Part::new(call, (), received);
+    let part = Part::new(call, received);
     let labels =
         Metadata { etag: part.etag.clone(), checksum: part.checksum.clone(), ..Metadata::default() }.labels();
-    let batch = || async { Ok(labelled(upload.put_part(number, kept.content().await?), &labels)) };
+    let batch = || ready(Ok(labelled(upload.put_part(number, kept.content()), &labels)));
     change.commit(batch).await?.then(|| part.answer(call)).ok_or_else(unknown)
 }
 
@@ -81,17 +74,17 @@ pub(super) async fn named(call: &Call, shard: &Shard) -> Result<UploadRecord> {
         .ok_or_else(unknown)
 }
 
-/// Returns the first parts after a number.
+/// Returns the first parts after a number, each with its segment.
 pub(super) async fn parts_of(
     shard: &Shard,
     upload: &UploadRecord,
     after: u16,
     count: usize,
-) -> Result<BTreeMap<u16, Part<SegmentId>>> {
+) -> Result<BTreeMap<u16, (SegmentId, Part)>> {
     let found = Uploads(shard).parts(&upload.name, after, count).await?.ok_or_else(unknown)?;
     let parts = found.into_iter().map(|(number, info)| {
         let Metadata { etag, checksum, .. } = Metadata::of_object(&info);
-        (number, Part { place: info.id, bytes: info.bytes, etag, checksum, time: time_of(&info) })
+        (number, (info.id, Part { bytes: info.bytes, etag, checksum, time: time_of(&info) }))
     });
     Ok(parts.collect())
 }

@@ -55,7 +55,7 @@ struct Drained {
     copies: Vec<CopyReport>,
     /// Losses of majorities and of closed files that `--accept-loss` has accepted.
     accepted: Vec<String>,
-    /// Local uploads of S3 that rest. A stop ends them.
+    /// Resting uploads of S3 that a node of 0.1.19 keeps alone. A stop ends them.
     uploads: Vec<UploadStatus>,
 }
 

@@ -76,7 +76,7 @@ pub(super) fn remaining_work(report: &StatusReport, cluster: &ClusterReport) -> 
     waits
 }
 
-/// Names the local uploads and requests of S3 that move, for a drain that has `waited` so long.
+/// Names the requests of S3 that move, and such uploads of 0.1.19, for a drain that has `waited` so long.
 pub(super) fn moving_clients(report: &StatusReport, waited: Duration) -> Vec<String> {
     let mut waits = Vec::new();
     if let uploads @ 1.. = report.s3.as_ref().map_or(0, |s3| s3.uploads_moving) {

@@ -12,18 +12,13 @@ use crate::s3::{Server, figures};
 const CLIENTS_TIME: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Hands the node's work over, and waits for balancers, answers and local uploads. The stop `began` at its signal.
+/// Hands the node's work over, and waits for balancers and answers. The stop `began` at its signal.
 pub(super) fn see_clients_off(engine: &Engine, s3: Option<&Server>, began: Instant) {
     if s3.is_none() && !serving::is_in_a_balancer() {
         return;
     }
     serving::hand_over(engine);
-    // The port stays open meanwhile, because other nodes pass the parts of this node's local uploads on.
-    let is_needed = || {
-        serving::is_in_a_balancer()
-            || figures::work().uploads.iter().any(|upload| upload.is_moving)
-            || figures::work().has_long_request(began.elapsed())
-    };
+    let is_needed = || serving::is_in_a_balancer() || figures::work().has_long_request(began.elapsed());
     if is_needed() {
         tracing::info!("the node stops when its clients have left; a second signal ends it at once");
         wait_while(began, is_needed);
@@ -32,9 +27,6 @@ pub(super) fn see_clients_off(engine: &Engine, s3: Option<&Server>, began: Insta
     }
     s3.into_iter().for_each(Server::close);
     wait_while(began, || figures::work().oldest_request_millis.is_some());
-    for upload in figures::work().uploads {
-        tracing::warn!("the stop ends {upload}");
-    }
 }
 
 fn wait_while(began: Instant, holds: impl Fn() -> bool) {
