@@ -14,7 +14,7 @@ const NO_DESCRIPTORS: &str = "(os error 24)";
 
 /// Something that waits, is skipped or was given up on a node. Kind, shard, node and path identify the problem.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(from = "Received"))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct Problem {
     /// Kind of the problem.
@@ -37,8 +37,7 @@ pub struct Problem {
     pub count: u64,
 }
 
-/// Problem from another process. Earlier releases send no severity.
-#[cfg_attr(feature = "serde", derive(serde::Deserialize))]
+/// Problem from another node. Without a severity, it gets that of its kind.
 pub(crate) struct Received {
     pub(crate) kind: ProblemKind,
     pub(crate) severity: Option<Severity>,
@@ -54,18 +53,9 @@ pub(crate) struct Received {
 impl From<Received> for Problem {
     fn from(received: Received) -> Self {
         let Received { kind, severity, shard, node, path, message, remedy, seconds, count } = received;
-        let severity = severity.unwrap_or_else(|| released_severity(kind, &message, &remedy));
+        let severity = severity.unwrap_or(kind.severity());
         Self { kind, severity, shard, node, path, message, remedy, seconds, count }
     }
-}
-
-/// Returns the severity of a problem from a release without severities. Those releases mark two notices only by their
-/// texts, which can no longer change.
-fn released_severity(kind: ProblemKind, message: &str, remedy: &str) -> Severity {
-    let is_accepted = message.ends_with(" days") || message.starts_with("the authority ");
-    let is_notice = (kind == ProblemKind::CertificateEnds && is_accepted)
-        || (kind == ProblemKind::ConfigNotInForce && remedy == "restart the node");
-    if is_notice { Severity::Notice } else { kind.severity() }
 }
 
 impl Problem {

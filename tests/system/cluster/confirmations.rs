@@ -4,17 +4,14 @@ use std::fs;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::json;
 
 use super::cuts::{SECTION, commit, pinned, steer, until_same, with_sections};
 use super::kept_cuts::{fill, kept, lose};
 use super::mass_deletion::{self, listed, old, watched};
-use super::stand_in::stand_in;
 use crate::processes::{Place, admin, segments};
-use support::binary::{content, flip_bit, program, secret, write};
+use support::binary::{content, flip_bit, program, write};
 use support::wait::{PATIENCE, until};
 
 const CHANGED: &str = "have changed since they were listed";
@@ -132,22 +129,4 @@ fn slow_an_answer_deletes_no_file_of_a_watched_directory_that_was_held_after_the
     assert!(said.contains(CHANGED) && listed(root).len() == 6, "{said}");
     answer_after(&admin(root, 1), &root.join("secret"), || ());
     assert_eq!(listed(root), [old(5)]);
-}
-
-#[test]
-fn the_command_compares_the_lists_of_an_older_node_itself_and_warns() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let secret = secret(dir.path(), "secret");
-    let files = Arc::new(AtomicU64::new(1));
-    let held = Arc::clone(&files);
-    let node =
-        stand_in(move |_, _| (200, json!({"files": held.load(Ordering::SeqCst), "paths": []}).to_string()));
-    let Some(said) = answer_after(&node, &secret, || files.store(2, Ordering::SeqCst)) else {
-        return support::skip("script, for a terminal");
-    };
-    assert!(said.contains(CHANGED), "{said}");
-    assert!(
-        answer_after(&node, &secret, || ())
-            .is_some_and(|said| said.contains("warning: the node is of an older version"))
-    );
 }

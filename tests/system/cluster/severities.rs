@@ -8,8 +8,6 @@ use serde_json::{Value, json};
 
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
-use crate::cluster::placed::placement;
-use crate::cluster::stand_in::stand_in;
 use crate::cluster::verdict::{Mixed, overview, placed};
 use crate::disk::Disk;
 use crate::processes::{Place, edit_config};
@@ -114,72 +112,6 @@ fn a_status_is_checked_by_severity_and_finds_its_node_by_the_configuration() {
         fs::write(&file, text).expect("written");
         let _may_fail = fleet.run(1, &["reload"]);
         assert_eq!(codes("status", &node), expected);
-    }
-}
-
-/// The reports are those of a release without severities: three members, of which node 3 is silent in some cases.
-#[test]
-fn problems_without_severities_are_judged_and_grouped_by_their_fields() {
-    let fleet = placed(1, 1, 1);
-    let (mut cluster, mut shards) =
-        (overview(&fleet, 1)["cluster"].take(), placement(&fleet, 1).expect("it answers"));
-    let member = cluster["members"][0].take();
-    let member = |node: u64| {
-        let mut member = member.clone();
-        (member["node"], member["started_at"]) = (node.into(), 1.into());
-        member["leads"] = if node == 1 { json!([0, 1]) } else { json!([]) };
-        member
-    };
-    (cluster["members"], cluster["leader"]) = ((1..=3).map(member).collect(), 1.into());
-    shards["shards"][0]["replicas"] = (1..=3).map(|node| json!({"node": node, "state": "present"})).collect();
-    shards["copies"] = 3.into();
-    let problem = |kind: &str, node: Option<u64>, message: &str| {
-        let mut problem = json!({"kind": kind, "shard": 0, "remedy": "", "seconds": 1, "count": 1});
-        (problem["node"], problem["message"]) = (node.into(), message.into());
-        problem
-    };
-    let (missing, failing) = (problem("engine_missing", Some(3), ""), problem("engine_failing", None, ""));
-    let (full, aside) = (problem("disk_full", None, ""), problem("files_set_aside", None, ""));
-    let cases = [
-        (json!([[aside], []]), false, &["notice files_set_aside:"][..]),
-        (json!([[problem("certificate_ends", None, "it ends in 9 days")], []]), false, &[]),
-        (json!([[full], []]), false, &["degraded disk_full: disk_full"]),
-        (json!([[full], [full]]), false, &["critical disk_full: shard_full disk_full"]),
-        (
-            json!([[full], []]),
-            true,
-            &["critical disk_full: shard_full disk_full", "degraded member_lost: other"],
-        ),
-        (json!([[failing], [aside]]), false, &["degraded engine_failing: files_set_aside"]),
-        (json!([[missing], [failing]]), false, &["critical engine_missing: engine_failing"]),
-        (json!([[missing], []]), true, &["critical member_lost: engine_missing other"]),
-        (
-            json!([[missing], [failing]]),
-            true,
-            &["critical engine_missing: engine_failing", "degraded member_lost: other"],
-        ),
-        (json!([[problem("file_damaged", None, "")], []]), false, &["degraded file_damaged: other"]),
-    ];
-    for (problems, is_silent, expected) in cases {
-        let (mut cluster, shards) = (cluster.clone(), shards.to_string());
-        (0..2).for_each(|place| cluster["members"][place]["problems"] = problems[place].clone());
-        if is_silent {
-            cluster["members"][2]["version"] = Value::Null;
-        }
-        let older = stand_in(move |path, _| match path {
-            "/v1/cluster" => (200, cluster.to_string()),
-            "/v1/placement" => (200, shards.clone()),
-            _ => (404, json!({"error": "unknown"}).to_string()),
-        });
-        let mut seen = json(&run(&["cluster", "--check", "-o", "json", "--endpoint", &older]));
-        assert_eq!(causes(&seen), expected, "{problems}");
-
-        // A release with an overview, and without severities in it.
-        let verdict = seen["verdict"].as_object_mut().expect("an object");
-        let (severity, _) = (verdict.remove("severity"), verdict.remove("causes"));
-        let older = stand_in(move |_, _| (200, seen.to_string()));
-        let code = run(&["cluster", "--check-at=degraded", "--endpoint", &older]).status.code();
-        assert_eq!(code, Some(if severity == Some("notice".into()) { 0 } else { 8 }), "{problems}");
     }
 }
 

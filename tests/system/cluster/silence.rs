@@ -84,7 +84,8 @@ fn without_a_limit_a_frozen_node_is_asked_once_and_a_busy_node_is_waited_for() {
     secret(dir.path(), "secret");
     let slow = stand_in(|path, _| {
         thread::sleep(Duration::from_secs(if path == "/readyz" { 0 } else { 9 }));
-        (200, r#"{"members": []}"#.to_owned())
+        let level = r#"{"level": 20, "supported": 20, "held_back_by": []}"#;
+        (200, format!(r#"{{"members": [], "heard": [], "level": {level}}}"#))
     });
     let patient = start(dir.path(), &slow, "members");
     let lines = [

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::Fleet;
 use crate::cluster::placed::{holders, placement};
-use crate::cluster::stand_in::stand_in;
 use ringway::Engine;
 use ringway::testing::TestCluster;
 
@@ -16,7 +15,7 @@ use crate::nodes::{CLUSTER, SECRET};
 use crate::processes::ROOMY_TRASH;
 use support::binary::{Running, content, errors, json, refused, ringway, run, secret, succeeded, write};
 use support::ports;
-use support::wait::{PATIENCE, until_or_tell, until_some};
+use support::wait::{PATIENCE, until_or_tell};
 
 /// Founds a cluster with placement, and waits until it is healthy and no shard moves.
 pub fn placed(nodes: u8, shards: u32, copies: usize) -> Fleet {
@@ -63,15 +62,21 @@ impl Mixed {
         command.arg(self.dir.path().join("secret")).output().expect("it runs")
     }
 
-    /// Lets node 2 tell the figures of a ready node of an earlier release, and these further fields.
+    /// Lets node 2 tell the figures of a ready node, and these further fields.
     pub fn answer_figures(&self, more: impl Fn() -> Value + Send + 'static) {
         let embedded = self.embedded.clone();
         thread::spawn(move || {
-            while let Ok(request) = embedded.next_read().wait() {
+            while let Ok(request) = embedded.admin().next_read().wait() {
                 let Ok(status) = embedded.status().wait() else { return };
                 let mut figures = more();
-                (figures["shards"], figures["groups"]) = (json!(status.shards), json!(status.groups));
-                ["not_ready", "warnings", "problems"].into_iter().for_each(|list| figures[list] = json!([]));
+                let groups = status
+                    .groups
+                    .iter()
+                    .map(|one| json!({"group": one.group, "leader": one.leader, "is_deserted": false}));
+                (figures["shards"], figures["groups"]) = (json!(status.shards), groups.collect());
+                for list in ["not_ready", "warnings", "problems", "awaited_votes", "engines"] {
+                    figures[list] = json!([]);
+                }
                 request.answer([&200_u16.to_be_bytes()[..], figures.to_string().as_bytes()].concat());
             }
         });
@@ -133,81 +138,20 @@ fn slow_any_node_judges_shards_that_it_does_not_hold() {
     assert_eq!(fleet.run(nodes[1], &["cluster", "--check"]).status.code(), Some(6));
 }
 
-#[cfg(feature = "all-tests")]
+/// Regression test: a member that was too busy to tell its figures passed for an embedded one, whose copies count.
 #[test]
-#[ignore = "CI tier"]
-fn slow_the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() {
-    let fleet = placed(1, 1, 1);
-    let mut cluster = until_some("the cluster has a leader", || {
-        Some(json(&fleet.run(1, &["cluster", "-o", "json"]))).filter(|report| report["leader"] == 1)
-    });
-    let mut shards = placement(&fleet, 1).expect("it answers");
-    let replicas = json!([{"node": 1, "state": "present"}]);
-    shards["shards"] = (0..1024).map(|shard| json!({"shard": shard, "replicas": replicas})).collect();
-    shards["shards"][7]["waits_for"] = "moves are held".into();
-    let member = &mut cluster["members"][0];
-    (member["leads"], member["started_at"], member["problems"]) = ((0..=1024).collect(), 1.into(), json!([]));
-    let problem = |kind: &str, shard: u32| {
-        let (message, remedy) = ("a\nb", "\x1b");
-        json!({"kind": kind, "shard": shard, "message": message, "remedy": remedy, "seconds": 1, "count": 1})
-    };
-    let full = |step| (0..1024).step_by(step).map(|shard| problem("file_blocked", shard)).collect();
-    let cases = [
-        ("problems", json!([problem("placement_waits", 7)]), "healthy", "note: shard 7: moves are held"),
-        ("problems", json!([problem("placement_waits", 8)]), "degraded", "problem on node 1: shard 8: "),
-        ("problems", full(1), "degraded", r"problem on node 1: shards 0-1023: a\nb; \u{1b}"),
-        ("problems", full(2), "degraded", "shards 0, 2, 4, 6, 8, 10, 12, 14 and 504 more: "),
-        ("problems", json!([problem("file_lost", 3)]), "critical", "problem on node 1: shard 3: "),
-        ("leads", (0..=1022).collect(), "critical", "problem: shards 1022, 1023: no leader"),
-        ("problems", json!([problem("certificate_ends", 0)]), "degraded", "problem on node 1: "),
-        ("tells_problems", false.into(), "degraded", "the problems are unknown"),
-        ("started_at", u32::MAX.into(), "degraded", "problem on node 1: readiness is unknown"),
-    ];
-    for (field, value, state, line) in cases {
-        let (mut cluster, shards) = (cluster.clone(), shards.to_string());
-        cluster["members"][0][field] = value;
-        let older = stand_in(move |path, _| match path {
-            "/v1/cluster" => (200, cluster.to_string()),
-            "/v1/placement" => (200, shards.clone()),
-            _ => (404, json!({"error": "unknown"}).to_string()),
-        });
-        let (code, text) = said(run(&["cluster", "--check", "--endpoint", &older]));
-        assert!(
-            text.starts_with(state) && text.contains(line) && text.lines().count() <= 4,
-            "{line}: {text}"
-        );
-        assert_eq!(code, Some(if state == "healthy" { 0 } else { 8 }), "{text}");
-    }
-}
-
-#[test]
-fn a_version_without_placement_has_every_shard_on_every_member() {
-    let fleet = placed(1, 2, 1);
-    let (mut cluster, status) = (overview(&fleet, 1)["cluster"].take(), fleet.status(1).expect("it answers"));
-    cluster["members"][0]["leads"] = json!([0, 1]);
-    cluster["warnings"] = json!(["a\u{202e}b"]);
-    let older = stand_in(move |path, _| match path {
-        "/v1/cluster" => (200, cluster.to_string()),
-        "/v1/status" => (200, status.to_string()),
-        _ => (404, json!({"error": "unknown"}).to_string()),
-    });
-    let (_, text) = said(run(&["cluster", "--endpoint", &older]));
-    assert!(text.contains("1 of 2 shards have a leader, 2 of 2 have all copies"), "{text}");
-    assert!(text.contains(r"warning: a\u{202e}b"), "{text}");
-}
-
-/// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
-#[test]
-fn only_older_and_embedded_members_need_not_report_their_readiness() {
+fn only_embedded_members_need_not_report_their_readiness() {
     let mixed = Mixed::start();
     let embedded = &mixed.embedded;
     let check = || said(mixed.run(&["cluster", "--check"])).1;
-    let (excused, failed) = (["or is embedded", "1 of 1 have all"], ["is unknown: busy", "0 of 1 have all"]);
-    for (code, words) in [(None, excused), (Some(503_u16), failed), (Some(404), excused)] {
+    let (excused, failed) = (["is embedded", "1 of 1 have all"], ["is unknown: busy", "0 of 1 have all"]);
+    for (code, words) in [(None, excused), (Some(503_u16), failed)] {
         let is_told = || {
             if let Some(code) = code {
-                let (next, answer) =
-                    (embedded.next_read(), [&code.to_be_bytes()[..], br#"{"error":"busy"}"#].concat());
+                let (next, answer) = (
+                    embedded.admin().next_read(),
+                    [&code.to_be_bytes()[..], br#"{"error":"busy"}"#].concat(),
+                );
                 thread::spawn(move || next.wait().map(|request| request.answer(answer)));
             }
             let text = check();

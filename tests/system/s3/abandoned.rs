@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::thread::{scope, sleep};
 use std::time::Duration;
 
-use super::store::{Store, relayed, upload};
+use super::store::{Store, upload};
 use support::binary::content;
 use support::s3::Request;
 
@@ -318,16 +318,4 @@ fn of_forked_clients_one_wins_a_condition() {
             assert_eq!(write(loser, 2), 412, "{kind}");
         }
     }
-}
-
-/// Each repetition by an older node looked like a fork, and was applied again once its condition held again.
-#[test]
-fn a_first_attempt_that_an_older_node_passes_on_twice_is_applied_once() {
-    let store = Store::found(1, "1");
-    store.done(1, "PUT /data", b"");
-    let lock = || relayed(attempt(store.request(1, "PUT /data/lock"), 1, 1).with("if-none-match", "*"));
-    lock().send(b"taken").succeeded();
-    store.done(1, "DELETE /data/lock", b"");
-    lock().send(b"taken").succeeded();
-    assert_eq!(store.request(1, "GET /data/lock").send(b"").status, 404);
 }

@@ -21,7 +21,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 }
 
 /// Asks for `/-/ready` as a client with one authority and one version.
-pub fn ask(
+fn ask(
     at: SocketAddr,
     authority: &str,
     name: &'static str,

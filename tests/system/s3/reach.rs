@@ -1,15 +1,14 @@
 //! Tests that nodes reach each other's endpoints, or that the verdict says why not.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::{fs, thread};
 
 use rustls::sign::SingleCertAndKey;
-use rustls::version::TLS12;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
-use super::certificates::{ask, provider};
+use super::certificates::provider;
 use super::store::Store;
 use crate::access::fleet::make_token;
 use crate::access::issued::Issued;
@@ -40,13 +39,11 @@ fn proxy(issued: &Issued, to: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Gives each node a certificate with its own name, and with further ones.
-fn require_tls(store: &Store, issued: &Issued, more: &str) {
+/// Gives each node a certificate with its own name.
+fn require_tls(store: &Store, issued: &Issued) {
     let dir = issued.dir.path().display();
     for node in store.fleet.numbers() {
-        issued.shell(&format!(
-            "sign n{node} ca $(echo $NAMES | tr 1 {node}){more}; cat n{node}.key >>n{node}.crt"
-        ));
+        issued.shell(&format!("sign n{node} ca $(echo $NAMES | tr 1 {node}); cat n{node}.key >>n{node}.crt"));
         let tls = format!(
             "tls = 'require'\nauthority_file = '{dir}/ca.crt'\ncertificate_file = '{dir}/n{node}.crt'\n"
         );
@@ -73,7 +70,7 @@ fn slow_nodes_are_reached_by_their_names_or_their_proxies_and_a_wrong_url_is_tol
     let Some(issued) = Issued::new() else { return };
     let mut store = Store::prepare(Fleet::temporary(3), "1");
     issued.shell("sign proxy ca subjectAltName=IP:127.0.0.1");
-    require_tls(&store, &issued, "");
+    require_tls(&store, &issued);
     let by_proxy = format!("https://{}", proxy(&issued, store.addresses[2]));
     add_config(&store.fleet.root, 3, &format!("url = '{by_proxy}'\n"));
     store.fleet.found();
@@ -101,40 +98,6 @@ fn slow_nodes_are_reached_by_their_names_or_their_proxies_and_a_wrong_url_is_tol
     (1..=2).for_each(|node| change(node, "url =", "#"));
     wait_for_verdict(&store, &["healthy: "]);
     assert!(!store.fleet.log(1).contains(&by_proxy), "{}", store.fleet.log(1));
-}
-
-/// During an upgrade, a node of 5f2e76a0 got the public certificate if both had the host of `s3.url`.
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_an_older_node_gets_the_certificate_of_its_own_authority_until_it_is_upgraded() {
-    let Some(issued) = Issued::new() else { return };
-    let mut store = Store::prepare(Fleet::temporary(2), "1");
-    require_tls(&store, &issued, ",DNS:s3.test");
-    issued.shell("root public; sign s3 public subjectAltName=DNS:s3.test; cat s3.key >>s3.crt");
-    add_config(
-        &store.fleet.root,
-        1,
-        &format!("certificate_file = '{}/s3.crt'\n", issued.dir.path().display()),
-    );
-    let older = TcpListener::bind(ports::address()).expect("free");
-    add_config(&store.fleet.root, 2, &format!("url = 'http://{}'\n", older.local_addr().expect("bound")));
-    thread::spawn(move || {
-        let refusal = format!("HTTP/1.1 403 Forbidden\r\nx-amz-request-id: {:032}\r\n\r\n", 1);
-        for mut socket in older.incoming().flatten() {
-            let _may_have_left =
-                socket.read(&mut [0; 8192]).and_then(|_| socket.write_all(refusal.as_bytes()));
-        }
-    });
-    store.fleet.found();
-    // This client has the suites of such a node.
-    let trusts = |authority| ask(store.addresses[0], &issued.text(authority), "s3.test", &TLS12).is_ok();
-    store.fleet.wait("the older node is known", |_| trusts("ca.crt"));
-    let to_port = format!("-connect {} -servername s3.test", store.addresses[0]);
-    issued.shell(&format!("openssl s_client {to_port} -CAfile public.crt -verify_return_error </dev/null"));
-    edit_config(&store.fleet.root, 2, "url =", "#");
-    succeeded(&store.fleet.run(2, &["reload"]));
-    store.fleet.wait("no node is older", |_| trusts("public.crt"));
 }
 
 /// Buckets failed on nodes without an endpoint, and the verdict was `healthy`.

@@ -95,7 +95,7 @@ pub fn send_parts(store: &Store, node: u64, target: &str, id: &str, parts: &[&[u
     )
 }
 
-/// Returns a request without parameters as a node of 5f2e76a0 passes it on.
+/// Returns a request without parameters as another node passes it on.
 pub fn relayed(request: Request<'_>) -> Request<'_> {
     let task = r#"["whole","0123"]"#;
     let key = hmac::Key::new(hmac::HMAC_SHA256, format!("ringway-task{SECRET}").as_bytes());

@@ -166,8 +166,7 @@ impl Call {
         let may_be_repeated = given.is_some();
         let name = given.unwrap_or_else(|| id.to_owned());
         let relayed = relayed.map(|(task, _)| task);
-        // An older node does not name the request, and its repetitions must not look like forks.
-        let request = if relayed.is_some() { head.header(REQUEST).unwrap_or(&name) } else { id }.to_owned();
+        let request = head.header(REQUEST).filter(|_| relayed.is_some()).unwrap_or(id).to_owned();
         let grant = Grant::new(&service.keyring.in_force, key.clone());
         let call = Self {
             service,

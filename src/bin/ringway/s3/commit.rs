@@ -2,7 +2,7 @@
 
 use ringway::{Batch, ChangeError, Condition, LocateError, LogIndex, SegmentInfo, Shard, repeat};
 
-use super::attempt::{Attempt, Token};
+use super::attempt::Attempt;
 use super::call::Call;
 use super::wire::conditions::Conditions;
 use super::wire::error::{Code, Error, Result};
@@ -43,47 +43,13 @@ impl<'a> Change<'a> {
         &self,
         make: impl Fn() -> F,
     ) -> Result<bool> {
-        if let Some(former) = self.under_former_token() {
-            match Box::pin(former.is_recorded(&make)).await {
-                Ok(false) | Err(ChangeError::Refused { .. }) => {}
-                recorded => return Ok(recorded?),
-            }
-        }
-        self.decide(&make).await
-    }
-
-    /// Fails before any work on a content, if a condition does not hold and no earlier attempt explains that.
-    pub(super) async fn check_early(&self) -> Result<()> {
-        let Err(refusal) = check_conditions(self.shard, self.path, self.conditions).await else {
-            return Ok(());
-        };
-        let former = self.under_former_token();
-        for change in [Some(self), former.as_ref()].into_iter().flatten() {
-            if change.earlier().await?.is_some() {
-                return Ok(());
-            }
-        }
-        Err(refusal)
-    }
-
-    /// Returns a conditional change as an older node names it, which may have committed the first attempt.
-    fn under_former_token(&self) -> Option<Self> {
-        let Some(Token::Later { former, .. }) = &self.attempt.token else { return None };
-        let attempt = Attempt { token: Some(Token::Unique(former.clone())), ..self.attempt.clone() };
-        (!self.conditions.are_none()).then_some(Self { attempt, ..*self })
-    }
-
-    async fn decide<F: Future<Output = Result<Batch, ChangeError>>>(
-        &self,
-        make: &impl Fn() -> F,
-    ) -> Result<bool> {
         let path = self.path;
         let conditions = self.conditions;
         let absent = Condition::not_registered(path);
         if conditions.are_none() {
-            return Ok(self.commit_if(make, &[]).await?);
+            return Ok(self.commit_if(&make, &[]).await?);
         } else if conditions.matches.is_none() && conditions.none_matches.as_deref() == Some("*") {
-            if self.commit_if(make, std::slice::from_ref(&absent)).await? {
+            if self.commit_if(&make, std::slice::from_ref(&absent)).await? {
                 return Ok(true);
             }
             let is_there = !self.has_own_condition || find(self.shard, path).await?.is_some();
@@ -93,16 +59,24 @@ impl<'a> Change<'a> {
             let found = find(self.shard, path).await?;
             if let Err(refusal) = conditions.check_write(found.as_ref().map(etag_of).as_deref()) {
                 // The key may have the result of an earlier attempt.
-                let is_done = self.may_be_done && self.is_recorded(make).await?;
+                let is_done = self.may_be_done && self.is_recorded(&make).await?;
                 return if is_done { Ok(true) } else { Err(refusal) };
             }
             let unchanged = found.map_or(absent.clone(), |found| Condition::segment(path, found.id));
-            let is_done = self.commit_if(make, &[unchanged]).await?;
+            let is_done = self.commit_if(&make, &[unchanged]).await?;
             if is_done || self.has_own_condition {
                 return Ok(is_done);
             }
         }
         Err(conflict())
+    }
+
+    /// Fails before any work on a content, if a condition does not hold and no earlier attempt explains that.
+    pub(super) async fn check_early(&self) -> Result<()> {
+        match check_conditions(self.shard, self.path, self.conditions).await {
+            Err(refusal) if self.earlier().await?.is_none() => Err(refusal),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Returns the index at which an earlier attempt has given the path a content, if one has.

@@ -20,17 +20,17 @@ use tokio::time::timeout;
 
 use super::answer::{Answer, Body, With, body_of, empty};
 use super::rules::Tls;
-use super::tls::{OlderNodes, provider};
+use super::tls::provider;
 
 /// Header of a request with the cluster and the node that it is for.
 const ADDRESSEE: &str = "x-ringway-addressee";
 /// Header with the node that answers a probe, or refuses another node's request.
 const ANSWERER: &str = "x-ringway-answerer";
-/// Path of a probe. At `/-/ready`, an older node would take the prober for a load balancer, and delay its stop.
+/// Path of a probe. At `/-/ready`, a node would take the prober for a load balancer, and delay its stop.
 const PROBE: &str = "/-/node";
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const PROBE_TIME: Duration = Duration::from_secs(4);
-/// Time for which an unused connection is kept. An older node keeps it for 30 s.
+/// Time for which an unused connection is kept.
 const IDLE_TIME: Duration = Duration::from_secs(15);
 
 type Client = hyper_util::client::legacy::Client<HttpsConnector<HttpConnector>, Body>;
@@ -39,7 +39,6 @@ pub(super) struct Links {
     cluster: ClusterId,
     own: NodeId,
     state: Mutex<State>,
-    pub(super) older: OlderNodes,
 }
 
 struct State {
@@ -82,12 +81,7 @@ pub(super) enum Unreached {
 impl Links {
     pub(super) fn new(engine: &Engine, tls: Option<&Tls>) -> Self {
         let config = engine.config();
-        Self {
-            cluster: config.cluster,
-            own: config.node,
-            state: Mutex::new(State::new(tls)),
-            older: OlderNodes::default(),
-        }
+        Self { cluster: config.cluster, own: config.node, state: Mutex::new(State::new(tls)) }
     }
 
     pub(super) fn set_tls(&self, tls: Option<&Tls>) {
@@ -110,12 +104,7 @@ impl Links {
         let (name, answer) = self.greet(node, url).await?;
         self.keep(node, url, name);
         self.check(&answer)?;
-        if answer.headers().contains_key(ANSWERER) {
-            self.older.lock().remove(&node);
-        } else if is_from_node(&answer) {
-            // An older node refuses the probe as an unsigned request, and does not tell its number.
-            self.older.lock().insert(node);
-        } else {
+        if !answer.headers().contains_key(ANSWERER) {
             return Err(Unreached::OtherProgram(answer.status()));
         }
         Ok(())

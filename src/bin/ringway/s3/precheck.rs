@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::body::Bytes;
-use ringway::NodeId;
 use ringway::admin::duties::Capability;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -21,7 +20,7 @@ use super::copy::Source;
 use super::long_answer::EarlyHead;
 use super::relay::{self, Relayed};
 use super::upload_id::conditions_of;
-use super::wire::error::{Code, Result};
+use super::wire::error::Result;
 use super::wire::head::Head;
 use super::wire::names::path_of;
 use super::wire::operation::Operation;
@@ -77,14 +76,6 @@ pub(super) fn needs_silence(head: &Head) -> bool {
         && head.header("amz-sdk-invocation-id").is_none()
 }
 
-/// Has a node check a subject. Returns false if that node is too old to do so.
-pub(super) async fn ask(call: &Call, node: NodeId, subject: Subject, body: &Bytes) -> Result<bool> {
-    match relay::ask(call, node, Relayed::Check(subject), body.clone()).await {
-        Err(error) if error.code == Code::AccessDenied => Ok(false),
-        asked => asked.map(|_| true),
-    }
-}
-
 /// Checks a subject that this node has.
 pub(super) async fn check_here(call: &Call, subject: Subject, body: Body) -> Result<Answer> {
     let head = &call.head;
@@ -116,9 +107,7 @@ async fn check_all(call: &Call, body: &Bytes) -> Result<()> {
         };
         match node.filter(|node| *node != call.service.engine.config().node) {
             None => drop(check_here(call, subject, body_of(body.clone())).await?),
-            // Without the check, the answer stays silent until the work has ended.
-            Some(node) if !ask(call, node, subject, body).await? => pending().await,
-            Some(_) => {}
+            Some(node) => drop(relay::ask(call, node, Relayed::Check(subject), body.clone()).await?),
         }
     }
     Ok(())

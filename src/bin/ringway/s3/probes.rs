@@ -18,8 +18,7 @@ use crate::embedded::is_embedded;
 /// Pause between two rounds, and the shorter one while something is in doubt or wrong.
 const INTERVAL: Duration = Duration::from_secs(10);
 const SHORT_INTERVAL: Duration = Duration::from_secs(3);
-/// Failed probes in a row that make a problem. They outlast the stop of an older node, whose port closes first. A time
-/// instead would also pass while this node is frozen.
+/// Failed probes in a row that make a problem. A time instead would also pass while this node is frozen.
 const FAILURES_MIN: u32 = 4;
 
 /// Results of the probes, by node.
@@ -50,7 +49,6 @@ pub(super) async fn run(service: Arc<Service>) {
         let results = join_all(probes).await;
         asked.into_iter().zip(results).for_each(|(member, result)| findings.note(member, result));
         findings.forget_absent(&report);
-        service.peers.links.older.lock().retain(|node| report.member(*node).is_some());
         let unreached = findings.0.keys().copied().filter(|node| findings.failure(*node).is_some());
         service.peers.avoid(unreached.map(NodeId).collect());
         let Ok(placed) = service.engine.admin().placement().await else { continue };

@@ -37,7 +37,7 @@ use super::{payload, sender};
 const TASK: &str = "x-ringway-task";
 const ERROR: &str = "x-ringway-error";
 const LABELS: &str = "x-ringway-labels";
-/// Header with the name of the client's request. It is apart from the task, which older nodes have to understand.
+/// Header with the name of the client's request.
 pub(super) const REQUEST: &str = "x-ringway-request";
 /// Interval between two questions whether a node lives, and the time for its answer.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

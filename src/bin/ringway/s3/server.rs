@@ -103,7 +103,7 @@ impl Server {
         let shared = Arc::new(Shared {
             service: Arc::clone(&service),
             places,
-            tls: watch::Sender::new(tls::acceptor(&service.rules(), &service.peers.links.older)),
+            tls: watch::Sender::new(tls::acceptor(&service.rules())),
             is_stopping: watch::Sender::new(false),
         });
         runtime.spawn(Arc::clone(&service.keyring).follow());
@@ -124,7 +124,7 @@ impl Server {
         if !*self.shared.is_stopping.borrow() {
             self.shared.service.engine.tell_client_address(&rules.settings.url);
         }
-        self.shared.tls.send_replace(tls::acceptor(&rules, &self.shared.service.peers.links.older));
+        self.shared.tls.send_replace(tls::acceptor(&rules));
         ClusterKeys(&self.shared.service.engine).allow_plain_links(rules.settings.allows_plain);
         self.shared.service.set_rules(rules);
     }

@@ -1,19 +1,17 @@
 //! TLS of the port: the certificate that each client gets, and the log of failed handshakes.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use ringway::NodeId;
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::{TLS12, TLS13};
-use rustls::{CipherSuite, InvalidMessage, ServerConfig};
+use rustls::{InvalidMessage, ServerConfig};
 use tokio_rustls::TlsAcceptor;
 
 use super::rules::Rules;
@@ -31,52 +29,20 @@ static FAILURES: Mutex<Option<(Instant, u64)>> = Mutex::new(None);
 struct Choice {
     /// The public one, and then the node's.
     certificates: Vec<Arc<CertifiedKey>>,
-    /// Host of the endpoint's URL, if that is an address. Clients and older nodes that dial an address ask for no name.
+    /// Host of the endpoint's URL, if that is an address. Clients that dial an address ask for no name.
     address: Option<ServerName<'static>>,
-    older: OlderNodes,
 }
 
 impl ResolvesServerCert for Choice {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let asked = hello.server_name().map_or(self.address.clone(), |name| name.try_into().ok());
         let fits = |one: &&Arc<CertifiedKey>| asked.as_ref().is_some_and(|name| has_name(one, name));
-        let mut fitting = self.certificates.iter().filter(fits);
-        let fitting = if self.older.may_have_sent(&hello) { fitting.next_back() } else { fitting.next() };
-        fitting.or(self.certificates.first()).cloned()
-    }
-}
-
-/// Members whose endpoints have answered a probe as 5f2e76a0 does. Such a node asks for the host of `s3.url`, as a
-/// client may, but trusts only the cluster's authority.
-#[derive(Clone, Default, Debug)]
-pub(super) struct OlderNodes(Arc<Mutex<BTreeSet<NodeId>>>);
-
-impl OlderNodes {
-    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Returns whether a greeting may come from one of them. Other libraries offer other suites, and
-    /// most programs with rustls name a protocol.
-    fn may_have_sent(&self, hello: &ClientHello<'_>) -> bool {
-        let of_rustls = [
-            CipherSuite::TLS13_AES_256_GCM_SHA384,
-            CipherSuite::TLS13_AES_128_GCM_SHA256,
-            CipherSuite::TLS13_CHACHA20_POLY1305_SHA256,
-            CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
-            CipherSuite::TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
-            CipherSuite::TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
-            CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
-            CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
-            CipherSuite::TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256,
-            CipherSuite::TLS_EMPTY_RENEGOTIATION_INFO_SCSV,
-        ];
-        hello.cipher_suites() == of_rustls && hello.alpn().is_none() && !self.lock().is_empty()
+        self.certificates.iter().find(fits).or(self.certificates.first()).cloned()
     }
 }
 
 /// Returns the port's side of TLS, or `None` for a plain port.
-pub(super) fn acceptor(rules: &Rules, older: &OlderNodes) -> Option<TlsAcceptor> {
+pub(super) fn acceptor(rules: &Rules) -> Option<TlsAcceptor> {
     if !rules.settings.has_tls {
         return None;
     }
@@ -84,7 +50,6 @@ pub(super) fn acceptor(rules: &Rules, older: &OlderNodes) -> Option<TlsAcceptor>
     let choice = Choice {
         certificates: rules.certificate.iter().chain(of_node).cloned().collect(),
         address: rules.settings.url_address().map(|address| address.ip().into()),
-        older: older.clone(),
     };
     let config = ServerConfig::builder_with_provider(provider()).with_protocol_versions(&[&TLS13, &TLS12]);
     let config = config.expect("the provider has both versions").with_no_client_auth();

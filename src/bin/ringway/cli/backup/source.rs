@@ -8,10 +8,8 @@ use crate::cli::client::args::WriteArgs;
 use crate::cli::client::endpoint::{Endpoint, RequestError, cluster_client, repeated};
 use crate::cli::files::follow::read;
 use crate::cli::process::exit::Failure;
-use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
+use crate::daemon::{ContentBody, StatusReport, TailBody, ViewBody, ViewPage, ViewRow};
 
-/// Time in which a node of an older version has to catch up with its leader.
-const SYNC_MILLIS: u64 = 5000;
 /// Time in which bytes become readable that the node has. A sealed file has to land first.
 const FOLLOW_MILLIS: u64 = 2000;
 
@@ -37,55 +35,18 @@ impl Source {
     fn page(&self, body: &ViewBody) -> Result<ViewPage, RequestError> {
         repeated(|| self.endpoint.post("/v1/view", body))
     }
-
-    /// Opens a view, and returns its first page.
-    fn open(&self, shard: u32, stale: bool) -> Result<ViewPage, NodeError> {
-        let body = ViewBody { shard, view: None, after: None, stale, last: false };
-        let mut page = self.page(&body)?;
-        if page.growing.is_some() {
-            return Ok(page);
-        }
-        // A node of an older version gives a stale view without a word.
-        if !stale {
-            let sync = SyncBody { shard, to: None, timeout_millis: SYNC_MILLIS };
-            let unconfirmed = |why: &dyn std::fmt::Display| {
-                NodeError::Unavailable(format!(
-                    "a node of an older version does not confirm that it is up to date: {why}"
-                ))
-            };
-            let synced = self.endpoint.post::<SyncReport>("/v1/sync", &sync);
-            let due = synced.map_err(|error| unconfirmed(&NodeError::from(error)))?.due;
-            if page.index < due {
-                page = self.page(&body)?;
-            }
-            if page.index < due {
-                return Err(unconfirmed(&"its view lacks changes"));
-            }
-        }
-        let tails = self.endpoint.get::<StatusReport>("/v1/status")?.growing.tails;
-        page.growing =
-            Some(tails.into_iter().filter(|tail| tail.shard == shard).map(|tail| tail.path).collect());
-        Ok(page)
-    }
 }
 
 impl BackupSource for Source {
     fn describe(&self) -> Result<SourceCluster, NodeError> {
         let StatusReport { status, founding, .. } = self.endpoint.get("/v1/status")?;
-        let placed = match self.endpoint.get::<PlacementReport>("/v1/placement") {
-            // A node of an older version holds every shard.
-            Err(error) if error.is_unknown() => PlacementReport::default(),
-            placed => placed?,
-        };
+        let placed: PlacementReport = self.endpoint.get("/v1/placement")?;
         let shards = match placed.shards.is_empty() {
             true => self.endpoint.shards()?.into_iter().map(ShardId).collect(),
             false => placed.shards.iter().map(|shard| ShardId(shard.shard)).collect(),
         };
-        let source = SourceCluster::new(status, founding, shards);
-        match self.endpoint.get("/v1/cluster") {
-            Err(error) if error.is_unknown() => Ok(source),
-            cluster => Ok(source.with_settings(&cluster?, &placed)),
-        }
+        Ok(SourceCluster::new(status, founding, shards)
+            .with_settings(&self.endpoint.get("/v1/cluster")?, &placed))
     }
 
     fn hold(
@@ -94,7 +55,7 @@ impl BackupSource for Source {
         stale: bool,
     ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError> {
         let ViewPage { view, index, mut segments, mut next, growing, growing_ends } =
-            self.open(shard.0, stale)?;
+            self.page(&ViewBody { shard: shard.0, view: None, after: None, stale, last: false })?;
         while next.is_some() {
             let page = self.page(&ViewBody {
                 shard: shard.0,

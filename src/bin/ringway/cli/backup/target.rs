@@ -46,10 +46,7 @@ impl RestoreTarget for Target {
     }
 
     fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
-        match repeated(|| self.endpoint.get("/v1/cluster")) {
-            Err(error) if error.is_unknown() => Ok(None),
-            report => Ok(Some(report?)),
-        }
+        Ok(Some(repeated(|| self.endpoint.get("/v1/cluster"))?))
     }
 
     fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
@@ -87,10 +84,8 @@ impl RestoreTarget for Target {
     }
 
     fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
-        match repeated(|| self.endpoint.post_patiently::<IgnoredAny>("/v1/restored", files)) {
-            Err(error) if error.is_unknown() => Ok(false),
-            finished => Ok(finished.map(|IgnoredAny| true)?),
-        }
+        repeated(|| self.endpoint.post_patiently::<IgnoredAny>("/v1/restored", files))?;
+        Ok(true)
     }
 
     fn watchers(&self, shard: ShardId) -> Vec<u64> {
@@ -109,11 +104,6 @@ impl RestoreTarget for Target {
         root: Digest,
     ) -> Result<bool, NodeError> {
         let body = TailRestoreBody { shard: shard.0, path: path.to_owned(), bytes, root: root.to_string() };
-        match repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &body)) {
-            Err(error) if error.is_unknown() => {
-                Err(NodeError::Refused("a node of an older version restores no growing files".to_owned()))
-            }
-            report => Ok(report?.restored),
-        }
+        Ok(repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &body))?.restored)
     }
 }

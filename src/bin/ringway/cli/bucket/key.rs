@@ -130,7 +130,7 @@ fn list(args: &ListKeys, output: Output) -> Result<(), Failure> {
     print(output, &listed, |out| {
         write_table(out, &listed.keys)?;
         listed.unconfirmed.iter().try_for_each(|node| {
-            writeln!(out, "node {node} has not confirmed these keys: it does not answer, or is older")
+            writeln!(out, "node {node} has not confirmed these keys: it does not answer")
         })
     })
 }

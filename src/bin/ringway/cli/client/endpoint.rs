@@ -101,11 +101,6 @@ impl RequestError {
         self.status == Some(409)
     }
 
-    /// Whether the node does not know the path of the request, because it has an older version.
-    pub(crate) fn is_unknown(&self) -> bool {
-        self.status == Some(404)
-    }
-
     /// Whether the node asks for a token.
     pub(crate) fn is_unauthorized(&self) -> bool {
         self.status == Some(401)

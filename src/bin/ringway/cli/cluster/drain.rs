@@ -116,13 +116,11 @@ impl Draining<'_> {
             self.wait(&why, true)?;
         }
         // A registration may need the node's lease.
-        let tells_of_files = self.register_closed_files()?;
+        self.register_closed_files()?;
         self.warn_of_engines()?;
         self.plan(true)?;
         self.hand_over()?;
-        if tells_of_files {
-            self.register_closed_files()?;
-        }
+        self.register_closed_files()?;
         self.wait_for_copies()?;
         if limit::end().is_none() {
             self.until = Instant::now() + self.args.within;
@@ -202,27 +200,19 @@ impl Draining<'_> {
         }
     }
 
-    /// Waits until the watchers have registered every closed file. Returns false if the node cannot tell that.
-    fn register_closed_files(&mut self) -> Result<bool, Failure> {
+    /// Waits until the watchers have registered every closed file.
+    fn register_closed_files(&mut self) -> Result<(), Failure> {
         let endpoint = self.endpoint.within(COPIES_ANSWER_TIME);
         let body = CopiesBody { timeout_millis: 0, closed_files: true };
         loop {
-            match endpoint.post::<RemovalReport>("/v1/copies", &body) {
-                Ok(RemovalReport { copies: None }) => return Ok(true),
-                Err(error) if error.is_hindered() => {
-                    match self.unaccepted(Some(Failure::from(error).message)) {
-                        Some(why) => self.wait(&why, true)?,
-                        None => return Ok(true),
-                    }
-                }
-                Err(error) if !error.is_unknown() => return Err(error.into()),
-                Ok(_) | Err(_) => break,
-            }
+            let hindrance = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
+                Ok(_) => None,
+                Err(error) if error.is_hindered() => Some(Failure::from(error).message),
+                Err(error) => return Err(error.into()),
+            };
+            let Some(why) = self.unaccepted(hindrance) else { return Ok(()) };
+            self.wait(&why, true)?;
         }
-        log::say(
-            "warning: the node's version cannot tell whether a watched directory has files that are not registered",
-        );
-        Ok(false)
     }
 
     /// Waits until every file of the node has a good copy elsewhere.
@@ -231,18 +221,12 @@ impl Draining<'_> {
         let accepts = self.args.accept_loss;
         let body = CopiesBody { timeout_millis: if accepts { 0 } else { 1000 }, closed_files: false };
         loop {
-            let why = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
-                Err(error) if error.is_unknown() => {
-                    log::say("warning: the node's version cannot tell whether other nodes have its files");
+            let why = match endpoint.post::<RemovalReport>("/v1/copies", &body)?.copies {
+                Some(report) if !report.is_safe() && !accepts => report.to_string(),
+                report => {
+                    self.done.copies.extend(report);
                     return Ok(());
                 }
-                done => match done?.copies {
-                    Some(report) if !report.is_safe() && !accepts => report.to_string(),
-                    report => {
-                        self.done.copies.extend(report);
-                        return Ok(());
-                    }
-                },
             };
             self.wait(&why, limit::end().is_some())?;
         }

@@ -253,10 +253,10 @@ fn list(args: &ReadArgs, output: Output) -> Result<(), Failure> {
     let all: MembersReport = read_client(args)?.get("/v1/members")?;
     print(output, &all, |out| {
         all.members.iter().try_for_each(|member| write_member(out, member, &all.heard))?;
-        all.level
-            .as_ref()
-            .filter(|level| level.level < level.supported)
-            .map_or(Ok(()), |low| write_level(out, low))
+        if all.level.level < all.level.supported {
+            write_level(out, &all.level)?;
+        }
+        Ok(())
     })
 }
 

@@ -55,7 +55,7 @@ pub(super) fn loss_by_removal(nodes: &[u64], accept_loss: bool) -> Option<String
         .then(|| format!("this removes node {} and its copies from the cluster{files}", list(nodes)))
 }
 
-/// Removes a node as soon as its copies may go. Returns no report if an older node answers.
+/// Removes a node as soon as its copies may go.
 pub(super) fn remove_member(
     endpoint: &Endpoint,
     node: u64,

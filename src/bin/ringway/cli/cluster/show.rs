@@ -5,14 +5,11 @@ use std::thread;
 use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use ringway::status::{
-    ClusterMember, ClusterReport, LeaseStatus, NodeStatus, PlacedReplica, PlacedShard, PlacementReport,
-    Severity,
-};
+use ringway::status::{ClusterMember, ClusterReport, LeaseStatus, Severity};
 use serde::Serialize;
 
 use crate::cli::client::args::ReadArgs;
-use crate::cli::client::endpoint::{Endpoint, RequestError, read_client};
+use crate::cli::client::endpoint::read_client;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, print};
@@ -61,7 +58,7 @@ pub(crate) fn label(severity: Severity) -> &'static str {
 /// Prints the verdict. Fails if it has at least this severity, and without one unless the cluster is healthy.
 pub(super) fn check(node: &ReadArgs, output: Output, least: Option<Severity>) -> Result<(), Failure> {
     let endpoint = read_client(node)?;
-    let VerdictWord { state, severity } = match overview(&endpoint) {
+    let VerdictWord { state, severity } = match endpoint.get::<Overview>("/v1/overview") {
         Err(error) if error.is_unauthorized() && !endpoint.has_token() => {
             let verdict: VerdictWord = endpoint.get("/v1/verdict")?;
             print(output, &WithoutToken { verdict }, |out| {
@@ -81,40 +78,6 @@ pub(super) fn check(node: &ReadArgs, output: Output, least: Option<Severity>) ->
         Some(Severity::Degraded | Severity::Critical) | None => format!("the cluster is {state}"),
     };
     Err(Failure::new(Exit::NotReady, why))
-}
-
-/// Returns a node's overview. If the node has an older version, this program judges its reports.
-fn overview(endpoint: &Endpoint) -> Result<Overview, RequestError> {
-    match endpoint.get::<Overview>("/v1/overview") {
-        Err(error) if error.is_unknown() => {}
-        answer => {
-            let mut overview = answer?;
-            overview.verdict.complete();
-            return Ok(overview);
-        }
-    }
-    let cluster = endpoint.get("/v1/cluster")?;
-    let placement = match endpoint.get("/v1/placement") {
-        Err(error) if error.is_unknown() => on_all_members(&endpoint.status()?, &cluster),
-        answer => answer?,
-    };
-    Ok(Overview::without_figures(cluster, &placement))
-}
-
-/// Returns the placement of a version in which every member holds every shard.
-fn on_all_members(status: &NodeStatus, cluster: &ClusterReport) -> PlacementReport {
-    let mut placement = PlacementReport::default();
-    let mut placed = PlacedShard::default();
-    for member in &cluster.members {
-        let mut replica = PlacedReplica::default();
-        (replica.node, replica.state) = (member.node, "present".to_owned());
-        placed.replicas.push(replica);
-    }
-    for shard in &status.shards {
-        placed.shard = shard.shard;
-        placement.shards.push(placed.clone());
-    }
-    placement
 }
 
 /// Returns the word with which a verdict begins for people.
@@ -157,7 +120,7 @@ pub(super) fn table(node: &ReadArgs, output: Output, watch: bool) -> Result<(), 
             Output::Json => {
                 endpoint.get("/v1/cluster").map(|report: ClusterReport| print(output, &report, |_| Ok(())))
             }
-            Output::Text => overview(&endpoint).map(|overview| {
+            Output::Text => endpoint.get::<Overview>("/v1/overview").map(|overview| {
                 print(output, &overview, |out| {
                     if clears {
                         out.write_all(CLEAR.as_bytes())?;
@@ -257,7 +220,7 @@ fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 
     ]
 }
 
-/// Returns the highest level that a version supports. Builds of twelve levels call themselves 0.1.0.
+/// Returns the highest level that a version supports.
 fn level_of(version: &str) -> Option<u32> {
     version.strip_prefix("0.1.")?.parse().ok()
 }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::client::args::WatchedShard;
 use crate::cli::client::endpoint::{ANSWER_TIME, write_client_within};
-use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::cuts::requests::{ShardCuts, WaitBody, WaitReport};
 
@@ -32,9 +32,6 @@ pub(crate) struct Wait {
 pub(crate) fn run(Wait { of, paths }: &Wait, output: Output) -> Result<(), Failure> {
     let shard = of.shard.id;
     let report = wait(of, paths)?;
-    if report.paths.len() != paths.len() {
-        return Err(Failure::new(Exit::Failed, "the node's version cannot confirm a path; upgrade it"));
-    }
     print(output, &report, |out| match report.cut {
         Some(cut) => writeln!(out, "shard {shard}: a majority has every commit, in cut {cut}"),
         None => writeln!(out, "shard {shard}: the engine has committed nothing"),

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use ringway::internal::cuts::Shown;
 
 use super::kept_cut;
 use crate::cli::client::args::WatchedShard;
@@ -66,7 +65,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
         let body = DeletionsBody { shard, action, timeout_millis: of.within.millis(), cut: *cut, list_id };
         Ok(endpoint.post("/v1/deletions", &body)?)
     };
-    // An older node would take a request about one cut for one about all deletions.
+    // A watched directory has no cuts, and would take a request about one for one about all deletions.
     let listed = || match post(DeletionsAction::List, None)? {
         listed if listed.cuts.is_empty() && cut.is_some() => Err(no_cut(shard)),
         listed => Ok(listed),
@@ -88,13 +87,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
             _ = cut.map(|_| listed()).transpose()?
         }
     }
-    let is_bound = list_id.is_some();
     let report = post(action, list_id)?;
-    if is_bound && report.list_id.is_none() {
-        eprintln!(
-            "warning: the node is of an older version, and also deletes files that went after the last list"
-        );
-    }
     print(output, &report, |out| write_report(out, shard, &report, action))
 }
 
@@ -126,19 +119,7 @@ fn ask(
         write_report(&mut io::stderr(), shard, shown, DeletionsAction::List)?;
         Ok(Some(format!("this deletes {} of shard {shard} on every node", count(shown.files, "file"))))
     })?;
-    let Some(shown) = shown.filter(|_| is_asked) else { return Ok(is_asked.then(String::new)) };
-    if shown.list_id.is_some() {
-        return Ok(shown.list_id);
-    }
-    // An older node ignores the id, so only a second list shows a change.
-    let files_of = |report: DeletionsReport| {
-        let cuts = Vec::from_iter(report.cuts.into_iter().map(|kept| (kept.cut, kept.files, kept.paths)));
-        (report.files, report.paths, report.gives_no_cut, cuts)
-    };
-    if files_of(listed()?) != files_of(shown) {
-        return Err(Failure::new(Exit::Failed, Shown::CHANGED));
-    }
-    Ok(Some(String::new()))
+    Ok(is_asked.then(|| shown.and_then(|shown| shown.list_id).unwrap_or_default()))
 }
 
 fn write_report(

@@ -194,9 +194,7 @@ fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
         Newcomer { root: &args.root, listen: args.listen, admin: args.admin, has_tls: args.certs.is_some() };
     let section = match s3 {
         Some(offer) => newcomer.take(&offer)?,
-        None if seeds.iter().any(serves_s3) => {
-            join_s3::without("has sent no access keys, as older versions do")
-        }
+        None if seeds.iter().any(serves_s3) => join_s3::without("has sent no access keys"),
         None => String::new(),
     };
     write_private(config, &(text + &section))

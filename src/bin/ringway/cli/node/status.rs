@@ -95,7 +95,7 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
     let StatusReport { status, level, heard, health, warnings, problems, access, .. } = report;
     writeln!(out, "node {} at {} of cluster {}", status.node, status.address, status.cluster)?;
     if all {
-        level.as_ref().map_or(Ok(()), |level| write_level(out, level))?;
+        write_level(out, level)?;
     }
     writeln!(out, "{}", if status.ready { "ready" } else { "not ready" })?;
     status.not_ready.iter().try_for_each(|line| writeln!(out, "  {line}"))?;

@@ -64,14 +64,12 @@ impl Link {
 
     /// Tells the node of an event. A node that misses the end of an engine sees the end of the connection.
     pub(super) fn tell(&self, report: RunnerReport) {
-        if self.told.takes_reports {
-            let _seen_at_the_next_question = Message::Report(report).send(&self.node);
-        }
+        let _seen_at_the_next_question = Message::Report(report).send(&self.node);
     }
 
     /// Checks now and then that the node still accepts the token in the file. Returns a new reason why it does not.
     pub(super) fn check_token(&mut self) -> Option<String> {
-        if self.told.takes_reports && self.check.is_none() && self.checked_at.elapsed() >= TOKEN_INTERVAL {
+        if self.check.is_none() && self.checked_at.elapsed() >= TOKEN_INTERVAL {
             let of = Arc::clone(&self.of);
             let check = move || {
                 let endpoint = write_client_within(&of.node, SILENCE)?;
@@ -94,7 +92,7 @@ impl Link {
     /// Waits until a majority has every commit. This connection serves if the token no longer does.
     pub(super) fn wait_for_cut(&self) -> Result<(), Failure> {
         match cuts::wait(&self.of, &[]) {
-            Err(failure) if is_about_token(&failure) && self.told.takes_reports => {}
+            Err(failure) if is_about_token(&failure) => {}
             done => return done.map(drop),
         }
         let millis = self.of.within.millis();

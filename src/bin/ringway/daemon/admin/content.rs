@@ -38,7 +38,7 @@ pub(crate) struct ChunksReport {
     pub(crate) root: String,
     /// Digest of each chunk. All chunks but the last one have 1 MiB.
     pub(crate) chunks: Vec<String>,
-    /// Whether a leader has confirmed that no acknowledged change is lacking. An older node asks none.
+    /// Whether a leader has confirmed that no acknowledged change is lacking. A node of 0.1.19 asks none.
     #[serde(default)]
     pub(crate) current: bool,
 }
@@ -53,8 +53,7 @@ pub(crate) struct ContentBody {
     /// View that has the segment. The present manifest without it.
     #[serde(default)]
     pub(crate) view: Option<String>,
-    /// Segments of the view whose whole contents follow the chunk. The answer may end before any of them, so the answer
-    /// of an older node is a valid one.
+    /// Segments of the view whose whole contents follow the chunk. The answer may end before any of them.
     #[serde(default)]
     pub(crate) further: Vec<String>,
 }

@@ -105,20 +105,19 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
     }
 }
 
-/// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
+/// Asks a member for its figures. Returns the function that waits for them. An embedded node tells none.
 /// Any other lack of figures is an error.
 pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFigures {
     let reply = engine.admin().read_at(node, passed_on("/v1/status", String::new()), within);
     Box::new(move || match reply.wait().map(|bytes| answer_of("/v1/status", bytes)) {
         Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
-        Ok(Err((404, _))) => Ok(None),
         Err(RouteError::Failed { why }) if why.contains(NOT_SERVED) => Ok(None),
         Ok(Err((_, why))) | Err(RouteError::Failed { why }) => Err(why),
         Err(error) => Err(error.to_string()),
     })
 }
 
-/// Way in which the members exchange the runs of their engines. An older or embedded node answers with none.
+/// Way in which the members exchange the runs of their engines. An embedded node answers with none.
 pub(crate) const RUNS: Exchange = Exchange {
     send: |engine, node, runs, within| {
         let body = serde_json::to_string(runs).expect("runs serialise");

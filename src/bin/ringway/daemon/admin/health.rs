@@ -37,9 +37,7 @@ pub(crate) struct RestoreReport {
 pub(crate) struct SegmentRow {
     #[serde(flatten)]
     pub(crate) segment: SegmentStatus,
-    /// Time at which the node last verified the file, in seconds since 1970. `None` if the file is not there, or if an
-    /// older node answers.
-    #[serde(default)]
+    /// Time at which the node last verified the file, in seconds since 1970. `None` if the file is not there.
     pub(crate) verified: Option<u64>,
 }
 
@@ -48,10 +46,9 @@ pub(crate) struct SegmentRow {
 pub(crate) struct SegmentRows {
     pub(crate) segments: Vec<SegmentRow>,
     pub(crate) next: Option<String>,
-    /// Growing files of the shard, on the first page. Empty if an older node answers.
-    #[serde(default)]
+    /// Growing files of the shard, on the first page.
     pub(crate) growing: Vec<TailStatus>,
-    /// Whether a leader has confirmed that no acknowledged change is lacking. An older node asks none.
+    /// Whether a leader has confirmed that no acknowledged change is lacking. A node of 0.1.19 asks none.
     #[serde(default)]
     pub(crate) current: bool,
 }

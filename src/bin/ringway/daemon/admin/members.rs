@@ -23,8 +23,7 @@ pub(crate) struct CopiesBody {
 /// Answer to the removal of a node, and to `CopiesBody`.
 #[derive(Serialize, Deserialize, Debug)]
 pub(crate) struct RemovalReport {
-    /// Files that depend on the node. `None` if an older node answers.
-    #[serde(default)]
+    /// Files that depend on the node. `None` in answer to `closed_files`.
     pub(crate) copies: Option<CopyReport>,
 }
 

@@ -20,47 +20,33 @@ use crate::s3::figures::{self, S3Status, S3Work};
 pub(crate) struct StatusReport {
     #[serde(flatten)]
     pub(crate) status: NodeStatus,
-    /// Id of the cluster's founding. `None` below level 9.
-    #[serde(default)]
+    /// Id of the cluster's founding. `None` until the node knows it.
     pub(crate) founding: Option<String>,
-    /// Level of the cluster. `None` if an older node answers.
-    #[serde(default)]
-    pub(crate) level: Option<ClusterLevel>,
-    /// Whether each other member is heard. Empty if an older node answers.
-    #[serde(default)]
+    /// Level of the cluster.
+    pub(crate) level: ClusterLevel,
+    /// Whether each other member is heard.
     pub(crate) heard: Vec<HeardStatus>,
-    /// Health of the shards' segments on the node. Empty if an older node answers.
-    #[serde(default)]
+    /// Health of the shards' segments on the node.
     pub(crate) health: Vec<ShardHealth>,
-    /// Warnings for the operator. A node with warnings can still be ready. Empty if an older node answers.
-    #[serde(default)]
+    /// Warnings for the operator. A node with warnings can still be ready.
     pub(crate) warnings: Vec<String>,
-    /// Problems of the node. Empty if an older node answers.
-    #[serde(default)]
+    /// Problems of the node.
     pub(crate) problems: Vec<Problem>,
-    /// Encryption of the connections. Empty if an older node answers.
-    #[serde(default)]
+    /// Encryption of the connections.
     pub(crate) access: AccessStatus,
-    /// Growing files on the node, and their readers. Empty if an older node answers.
-    #[serde(default)]
+    /// Growing files on the node, and their readers.
     pub(crate) growing: ShardTails,
-    /// Shards that are replicated as cuts. Empty if an older node answers.
-    #[serde(default)]
+    /// Shards that are replicated as cuts.
     pub(crate) cuts: Vec<ShardCuts>,
-    /// Size of the trash. Empty if an older node answers.
-    #[serde(default)]
+    /// Size of the trash.
     pub(crate) trash: TrashStatus,
-    /// Version of the program. Empty if an older node answers.
-    #[serde(default)]
+    /// Version of the program.
     pub(crate) build: String,
     /// Disk of the data root. `None` if the system does not report it.
-    #[serde(default)]
     pub(crate) disk: Option<Disk>,
     /// Endpoint for S3. `None` without one.
-    #[serde(default)]
     pub(crate) s3: Option<S3Status>,
-    /// Work of that endpoint which a stop would end. Empty if an older node answers.
-    #[serde(default)]
+    /// Work of that endpoint which a stop would end.
     pub(crate) s3_work: S3Work,
 }
 
@@ -68,11 +54,9 @@ pub(crate) struct StatusReport {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MembersReport {
     pub(crate) members: Vec<MemberStatus>,
-    /// Level of the cluster. `None` if an older node answers.
-    #[serde(default)]
-    pub(crate) level: Option<ClusterLevel>,
-    /// Whether each other member is heard. Empty if an older node answers.
-    #[serde(default)]
+    /// Level of the cluster.
+    pub(crate) level: ClusterLevel,
+    /// Whether each other member is heard.
     pub(crate) heard: Vec<HeardStatus>,
 }
 
@@ -87,7 +71,6 @@ pub(super) fn report(engine: &Engine) -> Result<String, Refusal> {
     let build = env!("CARGO_PKG_VERSION").to_owned();
     let disk = Disk::of(&engine.config().root);
     let health = health::all(engine)?;
-    let level = Some(level);
     let access = block_on(engine.admin().access_status()).map_err(unavailable)?;
     let growing = tails::all(engine)?;
     let problems = engine.problems();
@@ -148,7 +131,7 @@ pub(super) fn members(engine: &Engine) -> Result<String, Refusal> {
         .members()
         .wait()
         .map_err(unavailable)
-        .map(|members| json(MembersReport { members, level: Some(level), heard }))
+        .map(|members| json(MembersReport { members, level, heard }))
 }
 
 /// Returns the level of the cluster, and which members are heard.

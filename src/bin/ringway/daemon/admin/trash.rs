@@ -90,11 +90,7 @@ fn restore_anywhere(engine: &Engine, body: String) -> Result<Answer, Refusal> {
     let answer =
         engine.admin().read_at(node, passed_on("/v1/trash/restore", body.clone()), RESTORE_TIME).wait();
     let answer = answer.map_err(|error| unavailable(format!("node {node} does not answer: {error}")))?;
-    match answer_of("", answer) {
-        // An older version takes no such request from a member.
-        Err((404, _)) => restore_here(engine, &body),
-        answer => answer,
-    }
+    answer_of("", answer)
 }
 
 /// Restores into a shard that this node holds.

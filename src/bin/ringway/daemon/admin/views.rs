@@ -47,11 +47,9 @@ pub(crate) struct ViewPage {
     pub(crate) segments: Vec<ViewRow>,
     /// Path after which the next page begins. `None` at the end.
     pub(crate) next: Option<String>,
-    /// Paths of the shard's growing files, if the request has opened the view. `None` if an older node answers.
-    #[serde(default)]
+    /// Paths of the shard's growing files, if the request has opened the view.
     pub(crate) growing: Option<Vec<String>>,
-    /// Ends up to which these files belong to the view. Empty if an older node answers.
-    #[serde(default)]
+    /// Ends up to which these files belong to the view.
     pub(crate) growing_ends: Vec<GrowingEnd>,
 }
 

@@ -37,12 +37,10 @@ pub(crate) struct BucketRow {
     pub(crate) bytes: u64,
     pub(crate) uploads: u64,
     /// Size of the parts of those uploads. It counts for the quota too.
-    #[serde(default)]
     pub(crate) upload_bytes: u64,
     #[serde(default)]
     pub(crate) quota_bytes: Option<u64>,
     /// Number of the rules of expiry that are enabled.
-    #[serde(default)]
     pub(crate) expiry_rules: u64,
     /// Files and space in the trash of the node that has most.
     pub(crate) trash_files: u64,

@@ -171,11 +171,7 @@ fn send<'a>(engine: &'a Engine, node: NodeId, question: &'a Question) -> Pending
     Box::new(move || {
         let bytes =
             reply.wait().map_err(|error| unavailable(format!("node {node} does not answer: {error}")))?;
-        match answer_of(BETWEEN_MEMBERS, bytes) {
-            Ok(answer) => Ok(answer.bytes),
-            Err((404, _)) => Err((409, format!("node {node} has an older version; upgrade it"))),
-            Err(refusal) => Err(refusal),
-        }
+        Ok(answer_of(BETWEEN_MEMBERS, bytes)?.bytes)
     })
 }
 

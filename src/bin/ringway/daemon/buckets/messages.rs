@@ -36,7 +36,7 @@ pub(crate) struct Order {
     /// Bucket that gets the keys, if that is another one.
     pub(crate) target: Option<String>,
     pub(crate) prefix: String,
-    /// Time in seconds since 1970, its fraction, and the words that a person gave for it. An older node refuses a
+    /// Time in seconds since 1970, its fraction, and the words that a person gave for it. 0.1.19 refuses a
     /// fraction.
     pub(crate) at: u64,
     #[serde(skip_serializing_if = "is_zero")]

@@ -41,9 +41,9 @@ pub(crate) struct RunBody {
     pub(super) stop_millis: u64,
     #[serde(default)]
     pub(super) follows_preset: bool,
-    /// Whether the runner tells how each engine has ended.
+    /// Whether the runner tells how each engine has ended. Each one does, but a node of 0.1.19 has to be told so.
     #[serde(default)]
-    pub(super) sends_reports: bool,
+    sends_reports: bool,
     /// Whether the runner is connected already, and only checks its token.
     #[serde(default)]
     pub(super) only_checks: bool,
@@ -58,9 +58,8 @@ pub(crate) struct RunReport {
     pub(crate) stop_signal: Option<i32>,
     #[serde(default)]
     pub(crate) stop_millis: Option<u64>,
-    /// Whether the node knows `RunnerReport`. An older one would take each of its bytes for a question.
-    #[serde(default)]
-    pub(crate) takes_reports: bool,
+    /// Whether the node knows `RunnerReport`. Each one does, but a runner of 0.1.19 has to be told so.
+    pub(super) takes_reports: bool,
 }
 
 /// Message of a runner.

@@ -50,9 +50,7 @@ pub(crate) struct ShardCuts {
     #[serde(default)]
     pub(crate) largest_excluded: Option<String>,
     /// Whether `ringway run` has an engine on this node, and whether one such command waits.
-    #[serde(default)]
     pub(crate) engine_runs: bool,
-    #[serde(default)]
     pub(crate) runner_waits: bool,
 }
 
@@ -71,8 +69,7 @@ pub(crate) struct WaitBody {
 pub(crate) struct WaitReport {
     /// Number of the cut that has the commits. `None` if the engine has never committed.
     pub(crate) cut: Option<u64>,
-    /// Confirmed paths, from the directory. An older node confirms none.
-    #[serde(default)]
+    /// Confirmed paths, from the directory.
     pub(crate) paths: Vec<String>,
 }
 

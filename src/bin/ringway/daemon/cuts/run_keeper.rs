@@ -41,7 +41,7 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     None,
-    /// The member is an earlier build, or is embedded.
+    /// The member is embedded.
     WithoutRuns,
     Runs,
 }

@@ -94,8 +94,7 @@ pub(crate) fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refu
     let stop_millis = stop_millis.filter(|_| args.follows_preset).unwrap_or(args.stop_millis);
     connections.push((Arc::downgrade(&stream), Duration::from_millis(stop_millis)));
     let connection = Connection { stream, directory, shard, has_engine: false, refused_file: None };
-    let sends_reports = args.sends_reports;
-    let work = move || connection.serve(sends_reports);
+    let work = move || connection.serve();
     thread::Builder::new().name("ringway-runner".to_owned()).spawn(work).map_err(unavailable)?;
     Ok(report)
 }
@@ -122,7 +121,7 @@ impl Drop for Runners {
 }
 
 impl Connection {
-    fn serve(mut self, sends_reports: bool) {
+    fn serve(mut self) {
         let _attached = self.directory.control.attach();
         let shard = self.shard.id().0;
         change(|runs, _| runs.on(shard).runners += 1);
@@ -133,10 +132,10 @@ impl Connection {
                 Message::Report(report) => self.note(report),
             }
         }
-        match sends_reports {
-            _ if runners().is_none() => self.end(RunState::Interrupted, "the node is stopping"),
-            true => self.end(RunState::Failed, "`ringway run` was killed"),
-            false => self.end(RunState::Finished, "an older `ringway run` does not tell how"),
+        if runners().is_none() {
+            self.end(RunState::Interrupted, "the node is stopping");
+        } else {
+            self.end(RunState::Failed, "`ringway run` was killed");
         }
         self.note(RunnerReport::Token { refused_file: None });
         change(|runs, _| runs.on(shard).runners -= 1);

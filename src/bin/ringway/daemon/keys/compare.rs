@@ -39,7 +39,7 @@ pub(crate) fn compare_files(engine: Engine) -> io::Result<()> {
     thread::Builder::new().name("ringway-keys".to_owned()).spawn(compare).map(drop)
 }
 
-/// Returns the nodes that have an endpoint with other keys. Those that are silent or older are not known to.
+/// Returns the nodes that have an endpoint with other keys. Those that are silent are not known to.
 fn nodes_with_other_keys(engine: &Engine, rules: &Rules) -> Vec<u64> {
     let Ok(answers) = ask_all(engine, &Question::default()) else { return Vec::new() };
     answers.nodes_where(|told| {

@@ -32,15 +32,13 @@ pub(in crate::daemon) struct Figures {
     /// Most severe problems. The cluster's report has more, but leaves out a member that is slow or far away.
     pub(super) problems: Vec<Problem>,
     groups: Vec<GroupFigures>,
-    /// Groups in which the node should vote, and does not yet. Earlier releases tell none.
-    #[serde(default)]
+    /// Groups in which the node should vote, and does not yet.
     pub(super) awaited_votes: Vec<u32>,
     pub(super) shards: Vec<ShardFigures>,
-    /// Time in seconds since 1970. Earlier releases tell none.
+    /// Time in seconds since 1970.
     pub(super) clock: Option<u64>,
-    /// Admin address for commands on the node's host. Earlier releases tell none.
+    /// Admin address for commands on the node's host.
     pub(super) endpoint: Option<String>,
-    #[serde(default)]
     pub(super) engines: Vec<EngineFigures>,
     pub(super) s3: Option<S3Status>,
 }
@@ -48,7 +46,6 @@ pub(in crate::daemon) struct Figures {
 #[derive(Serialize, Deserialize)]
 struct GroupFigures {
     /// Whether the node leads, and has no connections to a majority. Raft notices that only after seconds.
-    #[serde(default)]
     is_deserted: bool,
     group: u32,
     leader: Option<u64>,

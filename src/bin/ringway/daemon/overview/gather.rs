@@ -34,9 +34,7 @@ pub(crate) struct Overview {
     /// Rows of the members, in the same order.
     pub(crate) nodes: Vec<NodeRow>,
     pub(crate) shards: Vec<ShardRow>,
-    #[serde(default)]
     pub(crate) engines: Vec<EngineRow>,
-    #[serde(default)]
     buckets: Vec<BucketRow>,
     events: Vec<Event>,
 }
@@ -48,7 +46,6 @@ pub(crate) struct NodeRow {
     /// State for people: that of the member, or `drained`, or `silent` until the leader has judged a silence.
     pub(crate) state: String,
     /// Whether the member has a full disk.
-    #[serde(default)]
     pub(crate) is_full: bool,
     bytes_fetched: Option<u64>,
     bytes_served: Option<u64>,
@@ -103,11 +100,6 @@ impl Gatherer {
 }
 
 impl Overview {
-    /// Returns the overview from the documents that a node of an older version has.
-    pub(crate) fn without_figures(cluster: ClusterReport, placement: &PlacementReport) -> Self {
-        Self::new(cluster, placement, &BTreeMap::new(), &BTreeMap::new(), Vec::new())
-    }
-
     fn gather(engine: &Engine, request: RequestFigures) -> Result<Self, NoAnswer> {
         let own = engine.config().node.0;
         let cluster = engine.admin().cluster().wait()?;
@@ -130,7 +122,7 @@ impl Overview {
         Ok(Self::new(cluster, &placement, &figures, &failures, buckets))
     }
 
-    fn new(
+    pub(super) fn new(
         cluster: ClusterReport,
         placement: &PlacementReport,
         figures: &BTreeMap<u64, Figures>,

@@ -35,7 +35,6 @@ pub(crate) struct ShardRow {
     /// Number of copies that the shard should have.
     pub(super) wanted: usize,
     /// Whether the shard takes no writes for lack of space.
-    #[serde(default)]
     pub(super) is_full: bool,
     pub(super) waits_for: Option<String>,
     pub(super) copies: Vec<CopyCell>,
@@ -47,7 +46,6 @@ pub(super) struct CopyCell {
     pub(super) node: u64,
     pub(super) state: CopyState,
     /// Whether the disk of the copy or of its log is full.
-    #[serde(default)]
     is_full: bool,
     /// Lag behind the furthest copy. `None` if the node has not told it.
     lag: Option<CopyLag>,
@@ -79,7 +77,7 @@ pub(super) enum CopyState {
     Damaged,
     /// The node does not answer.
     Down,
-    /// The node answers, and is an older or embedded one, which has no figures.
+    /// The node answers, and is an embedded one, which has no figures.
     Held,
     /// The node answers, and has failed to tell its figures.
     #[serde(other)]
@@ -204,8 +202,7 @@ impl Known<'_> {
         }
     }
 
-    /// Returns whether the writer is full, or so many voters that those with space are no majority. Earlier releases do
-    /// not report that themselves.
+    /// Returns whether the writer is full, or so many voters that those with space are no majority.
     fn lacks_space(&self, copies: &[CopyCell], writer: Option<u64>) -> bool {
         let votes = |copy: &&CopyCell| {
             !matches!(copy.state, CopyState::Copying | CopyState::Leaving)

@@ -13,6 +13,8 @@ mod figures;
 mod findings;
 mod gather;
 mod grid;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 pub(crate) use causes::Cause;

@@ -45,7 +45,6 @@ pub(crate) struct Verdict {
     /// Reasons why the cluster is not healthy. Silent members come first, as the likely cause, and then outages.
     problems: Vec<Finding>,
     /// Causes of those problems, each with its consequences.
-    #[serde(default)]
     pub(crate) causes: Vec<Cause>,
     /// Facts and warnings that do not count against the cluster, such as a move or a drained node.
     pub(crate) notes: Vec<Finding>,
@@ -114,21 +113,6 @@ impl Verdict {
 
     pub(crate) fn word(&self) -> VerdictWord {
         VerdictWord { state: self.state, severity: self.severity }
-    }
-
-    /// Adds the severities and causes that the verdict of an earlier release lacks. Each problem is its own cause.
-    pub(crate) fn complete(&mut self) {
-        let limit = match self.state {
-            _ if self.severity.is_some() => return,
-            Grade::Healthy => return,
-            Grade::Degraded => Severity::Degraded,
-            Grade::Critical => Severity::Critical,
-        };
-        for problem in &mut self.problems {
-            problem.severity = Some(problem.kind.severity().min(limit));
-            self.causes.push(Cause { cause: problem.clone(), consequences: Vec::new() });
-        }
-        self.severity = self.problems.iter().filter_map(|problem| problem.severity).max();
     }
 }
 
@@ -204,7 +188,7 @@ impl Judge<'_> {
             self.add_unreported(&lost("the leader does not hear a member", "check the network between them"));
         }
         if known.problems_of(node).is_none() {
-            let remedy = "`ringway status` there shows them; members tell them from level 9 on";
+            let remedy = "`ringway status` there shows them";
             self.problems.push((Some(node), other("the problems are unknown", remedy)));
         }
         if let Some(why) = known.failures.get(&node) {
@@ -214,7 +198,7 @@ impl Judge<'_> {
                 .push((Some(node), other(&what, "check again, or run `ringway status` there")));
         }
         let Some(figures) = known.figures.get(&node) else {
-            let what = "readiness is unknown: the node has an older version, or is embedded";
+            let what = "readiness is unknown: the node is embedded";
             return match member.started_at.is_some_and(|at| known.now.saturating_sub(at) < STARTING_SECONDS) {
                 true => {
                     self.problems.push((Some(node), other(what, "it has just started, so wait a minute")))

@@ -81,13 +81,10 @@ pub(crate) struct DeletionsReport {
     /// First 1000 paths.
     pub(crate) paths: Vec<String>,
     /// Kept cuts, the oldest first.
-    #[serde(default)]
     pub(crate) cuts: Vec<KeptReport>,
     /// Whether the directory gives no cut. The files are those that it has lost then, and not those of the kept cuts.
-    #[serde(default)]
     pub(crate) gives_no_cut: bool,
-    /// Id of the listed or confirmed list, which changes with its files. An older node gives none.
-    #[serde(default)]
+    /// Id of the listed or confirmed list, which changes with its files. `None` after a discard.
     pub(crate) list_id: Option<String>,
 }
 

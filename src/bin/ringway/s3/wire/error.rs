@@ -49,8 +49,6 @@ pub(crate) enum Code {
     SignatureDoesNotMatch,
     SlowDown,
     XAmzContentSHA256Mismatch,
-    // Older nodes take a code that they do not know for a lost answer. So the following ones answer only operations
-    // that those nodes never pass on.
     NoSuchAnnotation,
     NoSuchBucketPolicy,
     NoSuchCORSConfiguration,
@@ -63,7 +61,6 @@ pub(crate) enum Code {
     OwnershipControlsNotFoundError,
     ReplicationConfigurationNotFoundError,
     ServerSideEncryptionConfigurationNotFoundError,
-    /// Quotas exist from level 19 on, so every node knows this code.
     QuotaExceeded,
 }
 
@@ -72,8 +69,7 @@ pub(crate) enum Code {
 pub(crate) struct Error {
     pub(crate) code: Code,
     pub(crate) message: String,
-    /// Further elements of the document, with their texts. Older nodes neither send nor read them.
-    #[serde(default)]
+    /// Further elements of the document, with their texts.
     pub(crate) details: Vec<(String, String)>,
 }
 
