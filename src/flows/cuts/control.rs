@@ -57,7 +57,7 @@ pub struct KeptCut {
     pub cut: CutSummary,
     /// Path that its head had.
     pub head: String,
-    /// Whether only an operator ends it, because it has deletions that an earlier level has held.
+    /// Whether only an operator ends it, because it has deletions that an early release has held.
     pub is_held: bool,
     /// Files that the last cut lacks, with their sizes.
     pub files: Arc<BTreeMap<String, u64>>,

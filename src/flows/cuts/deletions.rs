@@ -86,7 +86,7 @@ impl<H: Host> Keeper<H> {
             }
         }
         // An operator who only wants the space of kept cuts accepts nothing else.
-        tenure.is_confirmed = confirms && !is_outdated && (!gives_cuts || !self.has_level);
+        tenure.is_confirmed = confirms && !is_outdated && !gives_cuts;
         match self.tree.head.filter(|_| discards) {
             Some(_) if !gives_cuts && self.named_cut(CutRequest::Discard).is_some() => {
                 let why = "the directory gives no cut; correct that first, or use `--to DIR`";

@@ -52,7 +52,7 @@ pub(super) struct Entry {
     pub(super) mode: u32,
     /// Nanoseconds since 1970.
     pub(super) modified: i128,
-    /// Whether the writer has lost the entry in a mass deletion. No cut has such an entry from level 14 on.
+    /// Whether the writer has lost the entry in a mass deletion. Only early releases wrote that (`migrate`).
     pub(super) is_held: bool,
 }
 
@@ -88,7 +88,7 @@ pub(super) enum Keeping {
     Former,
     /// The cut has lost half.
     Kept,
-    /// The cut has the deletions that an earlier level has held.
+    /// The cut has the deletions that an early release has held.
     Held,
 }
 

@@ -222,7 +222,7 @@ impl<H: Host> Keeper<H> {
     /// Registers the deleted folders and links as a segment, which goes to the trash with their files.
     async fn note_gone(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         let gone = mem::take(&mut tenure.gone);
-        if gone.0.is_empty() || !self.has_level || self.shard.lacks_space().await {
+        if gone.0.is_empty() || self.shard.lacks_space().await {
             return Ok(());
         }
         let path = format!("{}{}", Outline::GONE_PREFIX, tenure.next_id());

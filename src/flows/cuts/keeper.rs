@@ -33,7 +33,7 @@ use crate::shard::types::event::{Event, EventKind};
 use crate::shard::types::lookup::SegmentFilter;
 use crate::shard::types::presence::ShardError;
 use crate::shard::types::reply::Reply;
-use crate::state::cluster::{LeaseId, Level, OfferedDirectory, WriterOffer};
+use crate::state::cluster::{LeaseId, OfferedDirectory, WriterOffer};
 use crate::store::segment::is_cut_file;
 
 /// Longest time between two checks of the lease and of the engine.
@@ -63,7 +63,7 @@ pub struct Section {
     pub rules: Rules,
     /// Patterns of `exclude` that do not hold for the last cut, after the engine's end.
     pub in_last_cut: Vec<String>,
-    /// Whether the last cut before a large loss is kept. Below that level, a mass deletion waits for an operator.
+    /// Whether the last cut before a large loss is kept.
     pub holds_deletions: bool,
     /// Time for which such a cut is kept.
     pub keeps_for: Nanos,
@@ -100,8 +100,7 @@ pub(super) struct Keeper<H: Host> {
     pub(super) differing: BTreeSet<String>,
     /// Paths of earlier cuts, with the times of their removal.
     pub(super) leaving: BTreeMap<String, Nanos>,
-    /// Whether the level of the cluster has kept cuts, and the time for which this node keeps one.
-    pub(super) has_level: bool,
+    /// Time for which this node keeps a cut.
     pub(super) keeps_for: Nanos,
     pub(super) kept: KeptCuts,
     pub(super) garbage: Garbage,
@@ -222,7 +221,6 @@ impl<H: Host> Keeper<H> {
             options: Options::default(),
             differing: BTreeSet::new(),
             leaving: BTreeMap::new(),
-            has_level: false,
             kept: KeptCuts::default(),
             garbage: Garbage::default(),
             appended: BTreeMap::new(),
@@ -328,7 +326,7 @@ impl<H: Host> Keeper<H> {
 
     /// Begins to follow the shard. Returns false if other nodes hold it.
     async fn open(&mut self) -> Result<bool, Trouble> {
-        match self.shard.check_open().await {
+        match self.shard.admin().check_open().await {
             Err(ShardError::Elsewhere(holders)) if holders.is_away() => {
                 (self.status.has_caught_up, self.starting) = (true, None);
                 self.remove_staged()?;
@@ -348,13 +346,6 @@ impl<H: Host> Keeper<H> {
         }
         // After a start, the manifest goes through earlier cuts again.
         self.barrier().await?;
-        if self.section.is_some()
-            && self.engine.level().await.map_err(Trouble::of_shard)?.level < Level::CUTS.0
-        {
-            self.status.has_caught_up = true;
-            let why = format!("cuts need level {} of the cluster, so nothing is replicated", Level::CUTS);
-            return Err(Trouble::new(why, "upgrade all members, and raise the level"));
-        }
         let cursor = self.shard.events_now().await.map_err(Trouble::of_shard)?;
         self.memory = Memory::load(self.host.disk()).map_err(on_memory)?;
         self.watched = Watched::load(self.host.disk()).map_err(on_memory)?;
@@ -378,6 +369,7 @@ impl<H: Host> Keeper<H> {
         if root.is_none() || root != self.root {
             // The store opens a directory that was made again. With any path, it also makes a missing one.
             self.shard
+                .admin()
                 .restore_missing_files(vec![Head::prefix()], PROPOSE_TIMEOUT)
                 .await
                 .map_err(Trouble::of_shard)?;
@@ -391,9 +383,6 @@ impl<H: Host> Keeper<H> {
             if self.status.is_writer {
                 self.host.disk().fill_ballast();
             }
-        }
-        if self.section.is_some() && !self.has_level {
-            self.has_level = self.engine.level().await.is_ok_and(|now| now.level >= Level::KEPT_CUTS.0);
         }
         Ok(())
     }
@@ -456,13 +445,12 @@ impl<H: Host> Keeper<H> {
         self.memory.move_to(self.host.disk(), position).map_err(on_memory)
     }
 
-    /// Returns the patterns of the section, as far as the level of the cluster allows them.
+    /// Returns the patterns of the section.
     pub(super) fn section_patterns(&self) -> Option<Patterns> {
-        let (patterns, _) = self.section.as_ref()?;
-        Some(if self.has_level { patterns.clone() } else { patterns.without_rewritten() })
+        self.section.as_ref().map(|(patterns, _)| patterns.clone())
     }
 
-    /// Returns whether this node's section holds deletions back.
+    /// Returns whether a large loss leaves a kept cut, by this node's section.
     pub(super) fn holds_deletions(&self) -> bool {
         self.section.as_ref().is_some_and(|(_, holds)| *holds)
     }

@@ -160,15 +160,12 @@ impl KeptCuts {
 }
 
 impl<H: Host> Keeper<H> {
-    /// Returns whether a large loss leaves a kept cut.
-    fn keeps_cuts(&self) -> bool {
-        self.has_level && self.holds_deletions()
-    }
-
     /// Chooses the cuts to keep if the next one loses these files.
     pub(super) fn losses(&self, tenure: &mut Tenure, lost: &[(&str, u64)]) -> Losses {
-        let is_judged =
-            self.keeps_cuts() && !lost.is_empty() && !tenure.is_confirmed && self.abandoned != self.tree.head;
+        let is_judged = self.holds_deletions()
+            && !lost.is_empty()
+            && !tenure.is_confirmed
+            && self.abandoned != self.tree.head;
         let Some(head) = self.tree.head.filter(|_| is_judged) else { return Losses::default() };
         if lost.iter().any(|(path, _)| self.tree.held.contains_key(*path)) {
             return Losses {

@@ -47,12 +47,6 @@ pub(super) type Rank = (Class, String, String);
 impl Patterns {
     /// Beginning of a pattern in `exclude` for files that readers rewrite. A replica gets a copy, which may differ.
     pub const REWRITTEN: &str = "//";
-
-    /// Returns the patterns for a cluster whose members may not know such files. They are excluded there.
-    pub(super) fn without_rewritten(&self) -> Self {
-        let plain = |one: &String| one.strip_prefix(Self::REWRITTEN).unwrap_or(one).to_owned();
-        Self { exclude: self.exclude.iter().map(plain).collect(), ..self.clone() }
-    }
 }
 
 impl Rules {

@@ -54,8 +54,6 @@ pub(super) struct Tenure {
     /// Times of the last change in the directory, and of the last cut that has left no data out.
     pub(super) changed_at: Nanos,
     whole_at: Nanos,
-    /// Bytes that cuts have deleted since the engine's last commit.
-    pub(super) vanished: u128,
     /// Whether the directory has been without markers since the last cut.
     pub(super) was_bare: bool,
     /// Whether an operator accepts the directory as it is.
@@ -151,7 +149,6 @@ impl<H: Host> Keeper<H> {
             abandoned: Vec::new(),
             changed_at: now,
             whole_at: now,
-            vanished: 0,
             was_bare: false,
             is_confirmed: false,
             has_rest: false,
@@ -298,15 +295,13 @@ impl<H: Host> Keeper<H> {
             Box::pin(self.judge_doubtful()).await?;
         }
         let mut changing = None;
-        let mut has_any = self.tree.is_broken;
+        let has_any = self.tree.is_broken || !self.differing.is_empty() || !self.tree.held.is_empty();
         let mut has_commit = false;
         let mut has_log = false;
         let now = self.host.now();
         for path in self.differing.iter().chain(self.tree.held.keys()) {
             let stat = self.listing.entries.get(path);
             let class = self.rules.class(path);
-            has_any |=
-                stat.is_some() || !self.tree.held.contains_key(path) || tenure.is_confirmed || self.has_level;
             let has_grown =
                 |inode| class == Class::Log && self.appended.get(path).is_some_and(|was| was.0 == inode);
             match stat.filter(|_| class != Class::Data) {
@@ -328,9 +323,9 @@ impl<H: Host> Keeper<H> {
             tenure.captured.clear();
             self.remove_captures()?;
         } else if is_asked {
-            changing = Box::pin(self.make_whole_cut(tenure, has_commit)).await?;
+            changing = Box::pin(self.make_whole_cut(tenure)).await?;
         } else if takes_data || has_log {
-            self.make_cut(tenure, takes_data, has_commit).await?;
+            self.make_cut(tenure, takes_data).await?;
         }
         let changing =
             changing.map(|path| format!("the cut lacks {path:?}: it changes faster than the node reads it"));
@@ -338,25 +333,15 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Makes a cut. One that deletes files may use the ballast, because it frees their space.
-    pub(super) async fn make_cut(
-        &mut self,
-        tenure: &mut Tenure,
-        takes_data: bool,
-        has_commit: bool,
-    ) -> Result<(), Trouble> {
+    pub(super) async fn make_cut(&mut self, tenure: &mut Tenure, takes_data: bool) -> Result<(), Trouble> {
         let deletes = self.differing.iter().any(|path| !self.listing.entries.contains_key(path));
         self.host.disk().use_ballast(deletes && takes_data);
-        let made = self.capture_and_commit(tenure, takes_data, has_commit).await;
+        let made = self.capture_and_commit(tenure, takes_data).await;
         self.host.disk().use_ballast(false);
         made
     }
 
-    async fn capture_and_commit(
-        &mut self,
-        tenure: &mut Tenure,
-        takes_data: bool,
-        has_commit: bool,
-    ) -> Result<(), Trouble> {
+    async fn capture_and_commit(&mut self, tenure: &mut Tenure, takes_data: bool) -> Result<(), Trouble> {
         if tenure.captured.is_empty() {
             empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
         }
@@ -371,7 +356,7 @@ impl<H: Host> Keeper<H> {
             return Ok(());
         }
         self.refuse_unshown(tenure)?;
-        let (deletions, bytes) = if has_data { self.deletions(tenure)? } else { Default::default() };
+        let deletions = if has_data { self.deletions(tenure)? } else { BTreeMap::new() };
         self.leave_unfinished(tenure)?;
         if !tenure.is_confirmed {
             self.refuse_torn(&tenure.captured)?;
@@ -384,8 +369,7 @@ impl<H: Host> Keeper<H> {
             self.store_position(Some(tenure.last_id.writer))?;
         }
         if has_data {
-            let vanished = if has_commit || tenure.is_confirmed { 0 } else { tenure.vanished + bytes };
-            (tenure.whole_at, tenure.was_bare, tenure.vanished) = (self.host.now(), false, vanished);
+            (tenure.whole_at, tenure.was_bare) = (self.host.now(), false);
         }
         self.status.uncut_since = None;
         if has_steps && self.requests.is_empty() {

@@ -31,11 +31,7 @@ impl<H: Host> Keeper<H> {
 
     /// Makes a cut with every file that differs now. A file that the engine writes to meanwhile leaves the first cut,
     /// and the second one has a copy of it. Returns a file that neither has.
-    pub(super) async fn make_whole_cut(
-        &mut self,
-        tenure: &mut Tenure,
-        has_commit: bool,
-    ) -> Result<Option<String>, Trouble> {
+    pub(super) async fn make_whole_cut(&mut self, tenure: &mut Tenure) -> Result<Option<String>, Trouble> {
         let version = |keeper: &Self, path: &str| {
             keeper.tree.entries.get(path).map(|entry| (entry.lineage(), entry.bytes()))
         };
@@ -43,7 +39,7 @@ impl<H: Host> Keeper<H> {
         for attempt in 0..2 {
             tenure.copied =
                 BTreeSet::from_iter(owed.iter().filter(|_| attempt > 0).map(|(path, _)| path.clone()));
-            let made = self.make_cut(tenure, true, has_commit).await;
+            let made = self.make_cut(tenure, true).await;
             tenure.copied.clear();
             made?;
             owed.retain(|(path, before)| {
