@@ -6,9 +6,11 @@
 //! | `cuts` | replicates the directory of an engine that knows nothing of Ringway (D41) |
 //! | `backup` | makes backups as plain files, and restores them (D35) |
 //! | `undelete` | lists the trashes of the members, and restores from them (D34) |
+//! | `migrate` | has what these jobs need only for the stored data of early releases |
 
 #[cfg(feature = "backup")]
 pub(crate) mod backup;
 pub(crate) mod cuts;
+mod migrate;
 pub(crate) mod pull;
 pub(crate) mod undelete;

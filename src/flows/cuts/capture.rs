@@ -71,7 +71,7 @@ impl<H: Host> Keeper<H> {
             let is_wanted = |path: &&String| {
                 self.listing.entries.contains_key(*path) && !tenure.captured.contains_key(*path)
             };
-            let wanted = self.differing.iter().chain(self.tree.held.keys()).filter(is_wanted);
+            let wanted = self.differing.iter().chain(self.tree.held.sizes().keys()).filter(is_wanted);
             let mut wanted: Vec<_> = wanted.map(|path| self.rules.order(path)).collect();
             wanted.sort_unstable();
             wanted.dedup();

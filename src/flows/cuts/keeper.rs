@@ -549,7 +549,7 @@ impl<H: Host> Keeper<H> {
         let is_change = |path: &&String| {
             !self.leaving.contains_key(*path)
                 && !self.listing.is_folder(path)
-                && !self.tree.held.contains_key(*path)
+                && !self.tree.held.sizes().contains_key(*path)
                 && !self.rules.is_rewritten(path)
         };
         let first = self.differing.iter().find(is_change).cloned();
@@ -632,7 +632,7 @@ impl<H: Host> Keeper<H> {
         self.status.gives_no_cut &= self.status.is_writer;
         if !self.status.gives_no_cut {
             self.status.held =
-                if self.status.is_writer { Arc::clone(&self.tree.held) } else { Arc::default() };
+                if self.status.is_writer { Arc::clone(self.tree.held.sizes()) } else { Arc::default() };
         }
         if self.status.is_writer {
             self.status.kept = self.kept.status();

@@ -167,7 +167,7 @@ impl<H: Host> Keeper<H> {
             && !tenure.is_confirmed
             && self.abandoned != self.tree.head;
         let Some(head) = self.tree.head.filter(|_| is_judged) else { return Losses::default() };
-        if lost.iter().any(|(path, _)| self.tree.held.contains_key(*path)) {
+        if self.tree.held.need_kept_cut(lost) {
             return Losses {
                 formers: Some(Vec::new()),
                 segments: vec![Keeping::Held.path(head, tenure.next_id())],

@@ -8,7 +8,7 @@
 //!   `commit` replicate it. `wait` confirms it, `damage` keeps rot out of it, and `torn` what a power cut has left.
 //!   `writes` tells a write from rot, and `unreported` finds those without a notification, as of `unclosed` files.
 //!   `rocksdb` finds the options that keep commits out of the cuts.
-//! - `kept` keeps the last cut before a large `loss`, and `deletions` brings it back. `hold` finds the deletions
+//! - `kept` keeps the last cut before a large `loss`, and `deletions` brings it back. `gone` finds the deletions
 //!   of each cut. `garbage` deletes the segments of the other former cuts.
 //! - Without the lease, `stage` prepares the files of the last cut, `land` gives them their names in the right `order`,
 //!   and `evict` removes the others. `plan` outlasts a crash meanwhile, and `recovery` the loss of a majority.
@@ -30,7 +30,7 @@ mod files;
 mod folders;
 mod format;
 mod garbage;
-mod hold;
+mod gone;
 mod host;
 mod keeper;
 mod kept;

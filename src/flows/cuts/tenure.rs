@@ -295,11 +295,11 @@ impl<H: Host> Keeper<H> {
             Box::pin(self.judge_doubtful()).await?;
         }
         let mut changing = None;
-        let has_any = self.tree.is_broken || !self.differing.is_empty() || !self.tree.held.is_empty();
+        let has_any = self.tree.is_broken || !self.differing.is_empty() || !self.tree.held.sizes().is_empty();
         let mut has_commit = false;
         let mut has_log = false;
         let now = self.host.now();
-        for path in self.differing.iter().chain(self.tree.held.keys()) {
+        for path in self.differing.iter().chain(self.tree.held.sizes().keys()) {
             let stat = self.listing.entries.get(path);
             let class = self.rules.class(path);
             let has_grown =
@@ -400,13 +400,7 @@ impl<H: Host> Keeper<H> {
                 Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE)
                     .at_path(shown(path))
             });
-        let held = self.tree.held.keys().next().map(|first| {
-            let count = self.tree.held.len();
-            let message = format!(
-                "files have vanished from the directory, and stay in the cuts: {count}, such as {first:?}"
-            );
-            Problem::new(ProblemKind::DeletionsHeld, message, RESTORE)
-        });
+        let held = self.tree.held.problem(RESTORE);
         self.left_out.set(skipped.chain(held).map(|problem| problem.in_shard(self.shard.id())));
     }
 }

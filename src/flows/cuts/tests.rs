@@ -205,7 +205,11 @@ fn a_tree_that_skips_cuts_equals_that_of_the_writer_and_chains_stay_short() {
                 .iter()
                 .for_each(|(of, entry)| segments.extend(entry.pieces().iter().map(|one| one.path(of))));
             for tree in [&writer, &replica] {
-                assert_eq!((&tree.entries, &*tree.held, tree.bytes), (&entries, &held, bytes), "seed {seed}");
+                assert_eq!(
+                    (&tree.entries, &**tree.held.sizes(), tree.bytes),
+                    (&entries, &held, bytes),
+                    "seed {seed}"
+                );
                 assert_eq!((&tree.patterns, &tree.segments()), (&patterns, &segments), "seed {seed}");
             }
         }

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
-use std::sync::Arc;
 
 use super::format::{Basis, Entry, Head, Id, Record, Step};
 use super::rules::Patterns;
+use crate::flows::migrate::HeldEntries;
 
 /// Cost of one record in a chain, in steps. A record is a segment, and a start reads it by itself.
 const RECORD_STEPS: usize = 16;
@@ -17,8 +17,7 @@ pub(super) struct Tree {
     pub(super) head: Option<Head>,
     pub(super) patterns: Patterns,
     pub(super) entries: BTreeMap<String, Entry>,
-    /// Entries whose deletion is held, with their sizes.
-    pub(super) held: Arc<BTreeMap<String, u64>>,
+    pub(super) held: HeldEntries,
     pub(super) bytes: u128,
     /// Paths that the records have deleted since this was last cleared. A log has its last entry, if that is whole.
     pub(super) ended: BTreeMap<String, Option<Entry>>,
@@ -64,17 +63,17 @@ impl Tree {
         if let Some(before) = self.entries.remove(&path) {
             self.bytes -= u128::from(before.bytes());
             if before.is_held {
-                Arc::make_mut(&mut self.held).remove(&path);
+                self.held.remove(&path);
             }
         }
         if let Some(entry) = entry {
             self.bytes += u128::from(entry.bytes());
             if entry.is_held {
-                Arc::make_mut(&mut self.held).insert(path.clone(), entry.bytes());
+                self.held.insert(&path, entry.bytes());
             }
             self.entries.insert(path, entry);
         }
-        debug_assert!(self.held.len() <= self.entries.len(), "only entries are held");
+        debug_assert!(self.held.sizes().len() <= self.entries.len(), "only entries are held");
         debug_assert!(self.bytes == 0 || !self.entries.is_empty(), "only entries have bytes");
     }
 
