@@ -39,8 +39,6 @@ impl<'a> Covered<'a> {
 pub(crate) struct Deletion {
     transport: Transport,
     peer: Peer,
-    /// Whether the source answers if a name exists. Level 1 does not.
-    answers: bool,
     /// Paths of the listed links. The source has nothing below them, although it cannot tell so when it is asked.
     links: BTreeSet<String>,
 }
@@ -49,7 +47,7 @@ impl Deletion {
     pub(crate) fn new(transport: &Transport, peer: Peer, listing: &Listing) -> Self {
         let links = listing.entries.iter().filter(|(_, entry)| !entry.is_folder());
         let links = links.map(|(path, _)| path.clone()).collect();
-        Self { transport: transport.clone(), peer, answers: listing.names_left_out, links }
+        Self { transport: transport.clone(), peer, links }
     }
 
     /// Deletes these files, except those that the source has after all. `prefix` is the path of the store's folder at
@@ -64,17 +62,8 @@ impl Deletion {
         if gone.is_empty() {
             return Ok(0);
         }
-        let exists = if self.answers {
-            let paths: Vec<String> = gone.keys().map(|path| format!("{prefix}{path}")).collect();
-            names_exist(&self.transport, self.peer, &paths).await?
-        } else {
-            tracing::warn!(
-                target: log_target::COPY,
-                "the source does not tell which files it has and leaves out: update ringway there, or copies of \
-                such files are deleted here"
-            );
-            vec![false; gone.len()]
-        };
+        let paths: Vec<String> = gone.keys().map(|path| format!("{prefix}{path}")).collect();
+        let exists = names_exist(&self.transport, self.peer, &paths).await?;
         let mut count = 0;
         // In this order a folder follows its content.
         for ((path, id), exists) in gone.iter().zip(exists).rev() {
@@ -165,8 +154,7 @@ mod tests {
     #[test]
     fn a_path_that_is_left_out_is_not_deleted_nor_anything_below_it() {
         let mut gone = gone(&["a", "a/b", "a/b/c", "a/bc", "b"]);
-        let omitted =
-            |path: &[u8]| Omitted { path: path.to_vec(), reason: LeftOutReason::Symlink, last: None };
+        let omitted = |path: &[u8]| Omitted { path: path.to_vec(), reason: LeftOutReason::Symlink };
         keep_left_out(&mut gone, "", &[omitted(b"a/b"), omitted(b"\xff")]);
         assert_eq!(gone.keys().collect::<Vec<_>>(), ["a", "a/bc", "b"]);
         keep_left_out(&mut gone, "disk/", &[omitted(b"a"), omitted(b"disk/b")]);

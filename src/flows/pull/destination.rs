@@ -16,7 +16,7 @@ use super::report::PullError;
 use crate::base::ids::{LogIndex, SegmentId};
 use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::base::log_target;
-use crate::flows::pull::archive::entry::{Entries, Entry, ROOT, STICKY, folders_above};
+use crate::flows::pull::archive::entry::{Entries, Entry, ROOT, folders_above};
 use crate::flows::pull::archive::record::Record;
 use crate::flows::pull::archive::tree::Tree;
 use crate::store::blocking::digests::kernel;
@@ -65,7 +65,7 @@ impl Destination {
         let store = Rc::clone(store);
         let blocked = Vec::new();
         let mut dest = Self { prefix, store, have_count, have_bytes, want, gone, blocked, tree: None };
-        dest.compare_tree(root, entries, if listing.has_sticky { 0 } else { STICKY }, archive, &have).await?;
+        dest.compare_tree(root, entries, archive, &have).await?;
         let Self { prefix, gone, .. } = &mut dest;
         keep_left_out(gone, prefix, &listing.left_out);
         let whole = |path: &str| format!("{prefix}{}", path.trim_end_matches('/'));
@@ -90,7 +90,6 @@ impl Destination {
         &mut self,
         root: PathBuf,
         entries: Entries,
-        untold: u32,
         archive: bool,
         have: &Files,
     ) -> Result<(), PullError> {
@@ -98,7 +97,7 @@ impl Destination {
             return Ok(());
         };
         let have = if archive { have } else { &Files::new() };
-        let tree = Tree::compare(root, &self.store, record, entries, untold, have).await?;
+        let tree = Tree::compare(root, &self.store, record, entries, have).await?;
         // Without `archive`, the list does not tell which folders the source has.
         let ours = tree.ours.iter().filter(|(path, entry)| *path != ROOT && (archive || !entry.is_folder()));
         self.gone.extend(ours.map(|(path, entry)| (entry.marked(path), None)));

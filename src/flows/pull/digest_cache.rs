@@ -23,7 +23,7 @@ use crate::uring::is_on_plain_disk;
 const MAGIC: &[u8; 8] = b"RWYDGST2";
 /// Magic for a directory on a stacked or unknown file system. Earlier builds kept digests there that may be stale.
 const MAGIC_STACKED: &[u8; 8] = b"RWYDGST3";
-/// Magic of level 1, whose key lacks the ctime.
+/// Magic of the first release, whose key lacks the ctime.
 const MAGIC_BEFORE: &[u8; 8] = b"RWYDGST1";
 
 /// Bytes of the checksum at the end of the file.

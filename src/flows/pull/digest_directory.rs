@@ -150,7 +150,7 @@ impl Scanner {
     }
 
     /// Returns whether a survey has found the same names and metadata as the previous scan.
-    pub(super) fn looks_unchanged(&self, findings: &Findings) -> bool {
+    fn looks_unchanged(&self, findings: &Findings) -> bool {
         let Findings { survey, is_same, has_news, .. } = findings;
         !(self.has_moved || *has_news || is_same.contains(&false))
             && (&survey.left_out, &survey.entries) == (&self.left_out, &self.entries)
@@ -320,9 +320,7 @@ impl Done {
             }
             Ok(None) => {}
             Err(reason) => {
-                let last = before.map(|before| (before.served.stamp.bytes, before.served.root()));
-                let last = last.filter(|_| reason == LeftOutReason::Changing);
-                self.left_out.push(Omitted { path: path.as_bytes().to_vec(), reason, last });
+                self.left_out.push(Omitted { path: path.as_bytes().to_vec(), reason });
                 self.known
                     .extend(before.map(|file| KnownFile::unlisted(Arc::clone(&file.served), file.lasts)));
             }

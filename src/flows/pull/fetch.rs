@@ -29,8 +29,6 @@ pub(crate) type Losses = Vec<(Listed, FileFailure)>;
 /// Fetches files into one store.
 pub(crate) struct Fetching {
     options: PullOptions,
-    /// Whether the source digests changed files by itself: then one refusal of a file is enough to list it again.
-    is_live: bool,
     store: Rc<Store>,
     stats: Rc<TransferStats>,
     pacer: Pacer,
@@ -49,7 +47,6 @@ pub(crate) struct Fetching {
 impl Fetching {
     pub(crate) fn new(
         options: &PullOptions,
-        is_live: bool,
         store: &Rc<Store>,
         listed: Files,
         progress: PullProgress,
@@ -58,7 +55,6 @@ impl Fetching {
     ) -> Rc<Self> {
         Rc::new(Self {
             options: options.clone(),
-            is_live,
             store: Rc::clone(store),
             stats: Rc::clone(stats),
             pacer,
@@ -144,7 +140,7 @@ impl Fetching {
     }
 
     fn attributes_of(&self, id: SegmentId) -> Option<Attributes> {
-        self.listed.borrow().get(&id)?.attributes
+        Some(self.listed.borrow().get(&id)?.attributes)
     }
 
     /// Records the end of one fetch.
@@ -203,12 +199,10 @@ impl Fetching {
         self.lost.borrow_mut().extend(given_up);
     }
 
-    /// Planned files that failed too often.
+    /// Planned files that failed too often. The source digests a refused file anew, so one refusal is enough.
     fn hopeless<'p>(&self, plan: &'p Plan) -> impl Iterator<Item = Unavailable> + use<'p> {
-        let is_live = self.is_live;
-        plan.unavailable().filter(move |failed| {
-            failed.attempts >= FETCH_ATTEMPTS_MAX || (is_live && failed.failure == Failure::NotHere)
-        })
+        plan.unavailable()
+            .filter(|failed| failed.attempts >= FETCH_ATTEMPTS_MAX || failed.failure == Failure::NotHere)
     }
 
     /// Returns why the source is lost, if every planned file failed too often.

@@ -3,8 +3,6 @@
 
 use std::fmt;
 
-use crate::base::ids::Digest;
-
 /// Entry that the source has and does not replicate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -83,8 +81,6 @@ pub(crate) struct Omitted {
     pub(crate) path: Vec<u8>,
     /// Reason.
     pub(crate) reason: LeftOutReason,
-    /// Size and root of the last content that was digested, for a file that changes now.
-    pub(crate) last: Option<(u64, Digest)>,
 }
 
 impl Omitted {

@@ -1,9 +1,8 @@
 //! Encoding of the list of a served directory, which a pull reads in pages before it fetches
 //! (docs/internals/formats.md, section 16).
 //!
-//! Format 1 has only files. Format 2 also names every entry that the source leaves out, and answers whether a name
-//! exists. A pull asks for format 2 by a cursor that is not UTF-8. A source that knows only format 1 takes this cursor
-//! for the beginning of the list, and answers in format 1. Format 3 adds folders, links, modes and times.
+//! The list has files, folders and links with their modes and times, and names every entry that the source leaves out.
+//! Early releases had other formats. Their cursors and pages are only recognised, so that both sides can refuse them.
 
 use std::fmt;
 
@@ -15,23 +14,21 @@ use crate::flows::pull::archive::entry::{Entry, MODE_BITS, ROOT, SECOND};
 use crate::state::manifest::{PathError, SafePath};
 use crate::store::segment::{Attributes, RelativePath};
 
-/// First byte of every cursor of format 2. It occurs in no UTF-8 text.
+/// First byte of every cursor.
 const CURSOR_MARK: u8 = 0xff;
-/// Second byte of a cursor that asks for the rows after a path.
-const REQUEST_LIST: u8 = 1;
 /// Second byte of a cursor that asks whether a name exists.
 const REQUEST_NAME: u8 = 2;
-/// Second byte of a cursor that asks for the rows after a path, in format 3.
-const REQUEST_ARCHIVE: u8 = 3;
-/// First field of every page of format 2. In format 1 it is the number of skipped entries, which is never that large.
+/// Second byte of a cursor that asks for the rows after a path.
+const REQUEST_ROWS: u8 = 3;
+/// First field of every page but a failure.
 const PAGE_MARK: u32 = u32::MAX;
-/// Beginning of the path in a page that says why there is no list. Earlier pulls refuse this path, and print it.
+/// Beginning of the path in a page that says why there is no list. Every pull refuses this path, and prints it.
 const FAILURE: &str = "//error: ";
-/// Value of a page of rows whose modes have the sticky bit.
+/// Value of a page of rows. It says that the modes have the sticky bit.
 const WITH_STICKY: u64 = 1;
 
-/// Returns whether `serve` lists a path in format 2: every relative UTF-8 path without control characters. Format 1 and
-/// manifests also refuse a path that begins with a letter and a colon.
+/// Returns whether `serve` lists a path: every relative UTF-8 path without control characters. Manifests also refuse a
+/// path that begins with a letter and a colon.
 pub(crate) fn is_carried(path: &str) -> bool {
     match SafePath::parse(path) {
         Ok(_) => true,
@@ -48,8 +45,7 @@ pub(crate) struct Listed {
     pub(crate) path: String,
     pub(crate) bytes: u64,
     pub(crate) root: Digest,
-    /// Mode and time, in format 3.
-    pub(crate) attributes: Option<Attributes>,
+    pub(crate) attributes: Attributes,
 }
 
 /// File in a whole list. It stays in this box until it has landed, so no table of a pull holds a second copy.
@@ -61,7 +57,7 @@ pub(crate) enum Row {
     File(Listed),
     /// Entry that exists at the source and is not replicated.
     LeftOut(Omitted),
-    /// Folder or link with its path, in format 3.
+    /// Folder or link with its path.
     Entry(String, Entry),
 }
 
@@ -78,32 +74,26 @@ impl Row {
 /// Request that a cursor encodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ListRequest<'a> {
-    /// Asks for the rows after a path, in format 1.
-    Files(&'a [u8]),
-    /// Asks for the rows after a path, in format 2.
+    /// Asks for the rows after a path.
     Rows(&'a [u8]),
     /// Asks whether a name exists at the source now.
     Name(&'a [u8]),
-    /// Asks for the rows after a path, in format 3.
-    Archive(&'a [u8]),
 }
 
 impl<'a> ListRequest<'a> {
-    pub(crate) fn decode(cursor: &'a [u8]) -> Self {
+    /// Returns `None` for the cursor of an early release.
+    pub(crate) fn decode(cursor: &'a [u8]) -> Option<Self> {
         match cursor {
-            [CURSOR_MARK, REQUEST_LIST, path @ ..] => Self::Rows(path),
-            [CURSOR_MARK, REQUEST_NAME, path @ ..] => Self::Name(path),
-            [CURSOR_MARK, REQUEST_ARCHIVE, path @ ..] => Self::Archive(path),
-            path => Self::Files(path),
+            [CURSOR_MARK, REQUEST_ROWS, path @ ..] => Some(Self::Rows(path)),
+            [CURSOR_MARK, REQUEST_NAME, path @ ..] => Some(Self::Name(path)),
+            _ => None,
         }
     }
 
     pub(crate) fn encode(self) -> Vec<u8> {
         match self {
-            Self::Files(path) => path.to_vec(),
-            Self::Rows(path) => [&[CURSOR_MARK, REQUEST_LIST], path].concat(),
+            Self::Rows(path) => [&[CURSOR_MARK, REQUEST_ROWS], path].concat(),
             Self::Name(path) => [&[CURSOR_MARK, REQUEST_NAME], path].concat(),
-            Self::Archive(path) => [&[CURSOR_MARK, REQUEST_ARCHIVE], path].concat(),
         }
     }
 }
@@ -111,26 +101,23 @@ impl<'a> ListRequest<'a> {
 /// Decoded page.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Answer {
-    /// Format 1: the number of entries that are not replicated, and files.
-    Files(u32, Vec<Row>),
-    /// Formats 2 and 3: rows, and whether their modes have the sticky bit.
-    Rows(Vec<Row>, bool),
-    /// Format 2: the list is not ready, because the source digests files. The number of bytes digested so far.
+    Rows(Vec<Row>),
+    /// The list is not ready, because the source digests files. The number of bytes digested so far.
     Wait(u64),
-    /// Format 2: whether the name exists.
+    /// Whether the name exists.
     Name(bool),
+    /// The page is in the format of an early release.
+    TooOld,
 }
 
-/// Codes of the answers of format 2.
+/// Codes of the answers.
 const ROWS: u32 = 1;
 const WAIT: u32 = 2;
 const NAME: u32 = 3;
 
-/// Codes of the rows of format 2.
-const FILE: u8 = 1;
+/// Codes of the rows.
 const LEFT_OUT: u8 = 2;
-/// Codes of the rows that format 3 adds.
-const FILE_WITH_ATTRIBUTES: u8 = 3;
+const FILE: u8 = 3;
 const ENTRY: u8 = 4;
 
 /// Reason why a page of the list is refused.
@@ -159,13 +146,7 @@ pub(crate) enum ListingError {
     TooMany { most: usize },
 }
 
-/// Begins a page of format 1 with the number of entries that the source does not replicate.
-pub(crate) fn begin_files(skipped: u32) -> Vec<u8> {
-    skipped.min(PAGE_MARK - 1).to_le_bytes().to_vec()
-}
-
-/// Appends a file to a page of format 1.
-pub(crate) fn put_file(path: &[u8], bytes: u64, root: Digest, page: &mut Vec<u8>) -> Result<(), CodecError> {
+fn put_file(path: &[u8], bytes: u64, root: Digest, page: &mut Vec<u8>) -> Result<(), CodecError> {
     let mut writer = Writer::new(page);
     writer.bytes(path, PATH_BYTES_MAX)?;
     writer.u64(bytes);
@@ -182,14 +163,14 @@ fn begin(answer: u32, value: u64) -> Vec<u8> {
     page
 }
 
-/// Begins a page of rows in format 2 or 3.
-pub(crate) fn begin_rows(has_sticky: bool) -> Vec<u8> {
-    begin(ROWS, if has_sticky { WITH_STICKY } else { 0 })
+/// Begins a page of rows.
+pub(crate) fn begin_rows() -> Vec<u8> {
+    begin(ROWS, WITH_STICKY)
 }
 
-/// Returns a page that makes a pull of any format fail with this reason.
+/// Returns a page that makes a pull of any release fail with this reason. It is a list of the first release.
 pub(crate) fn failure(why: &str) -> Vec<u8> {
-    let mut page = begin_files(0);
+    let mut page = 0_u32.to_le_bytes().to_vec();
     let mut path = [FAILURE, why].concat().into_bytes();
     path.truncate(PATH_BYTES_MAX);
     put_file(&path, 0, Digest::default(), &mut page).expect("the path was truncated to the limit");
@@ -206,15 +187,13 @@ pub(crate) fn name(is_there: bool) -> Vec<u8> {
     begin(NAME, is_there.into())
 }
 
-/// Appends a row to a page of format 2 or 3.
+/// Appends a row to a page.
 pub(crate) fn put_row(row: &Row, page: &mut Vec<u8>) -> Result<(), CodecError> {
     match row {
         Row::File(file) => {
-            page.push(if file.attributes.is_some() { FILE_WITH_ATTRIBUTES } else { FILE });
+            page.push(FILE);
             put_file(file.path.as_bytes(), file.bytes, file.root, page)?;
-            if let Some(attributes) = file.attributes {
-                put_attributes(attributes, page);
-            }
+            put_attributes(file.attributes, page);
             Ok(())
         }
         Row::Entry(path, entry) => {
@@ -241,25 +220,26 @@ fn put_attributes(attributes: Attributes, page: &mut Vec<u8>) {
     writer.put(&attributes.modified.to_le_bytes());
 }
 
-/// Decodes a page. Every path of a file has been checked by [`is_carried`], or in format 1 by `SafePath`.
+/// Decodes a page. Every path of a file has been checked by [`is_carried`].
 pub(crate) fn decode(page: &[u8]) -> Result<Answer, ListingError> {
     let mut reader = Reader::new(page);
-    let first = reader.u32()?;
-    let mut rows = Vec::new();
-    if first != PAGE_MARK {
-        while reader.left() > 0 {
-            rows.push(Row::File(file(&mut reader, |path| SafePath::parse(path).is_ok())?));
-        }
-        return Ok(Answer::Files(first, rows));
+    if reader.u32()? != PAGE_MARK {
+        return match reader.bytes(PATH_BYTES_MAX).ok().and_then(|path| path.strip_prefix(FAILURE.as_bytes()))
+        {
+            Some(why) => Err(ListingError::Source { why: why.escape_ascii().to_string() }),
+            None => Ok(Answer::TooOld),
+        };
     }
     let answer = reader.u32()?;
     let value = reader.u64()?;
     match answer {
+        ROWS if value & WITH_STICKY == 0 => Ok(Answer::TooOld),
         ROWS => {
+            let mut rows = Vec::new();
             while reader.left() > 0 {
                 rows.push(row(&mut reader)?);
             }
-            Ok(Answer::Rows(rows, value & WITH_STICKY != 0))
+            Ok(Answer::Rows(rows))
         }
         WAIT => Ok(Answer::Wait(value)),
         NAME => Ok(Answer::Name(value != 0)),
@@ -272,16 +252,12 @@ pub(crate) fn decode(page: &[u8]) -> Result<Answer, ListingError> {
 
 fn row(reader: &mut Reader<'_>) -> Result<Row, ListingError> {
     match reader.u8()? {
-        FILE => file(reader, is_carried).map(Row::File),
-        FILE_WITH_ATTRIBUTES => {
-            let file = file(reader, is_carried)?;
-            Ok(Row::File(Listed { attributes: Some(attributes(reader)?), ..file }))
-        }
+        FILE => file(reader).map(Row::File),
         ENTRY => entry(reader),
         LEFT_OUT => {
             let path = reader.bytes(PATH_BYTES_MAX)?.to_vec();
             let reason = LeftOutReason::of_code(reader.u8()?);
-            Ok(Row::LeftOut(Omitted { path, reason, last: None }))
+            Ok(Row::LeftOut(Omitted { path, reason }))
         }
         other => Err(CodecError::Unknown { of: "row of a list", found: other.into() }.into()),
     }
@@ -306,9 +282,6 @@ fn attributes(reader: &mut Reader<'_>) -> Result<Attributes, CodecError> {
 
 fn path(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<String, ListingError> {
     let raw = reader.bytes(PATH_BYTES_MAX)?;
-    if let Some(why) = raw.strip_prefix(FAILURE.as_bytes()) {
-        return Err(ListingError::Source { why: why.escape_ascii().to_string() });
-    }
     let refuse = |why: &dyn fmt::Display| ListingError::Path {
         path: raw.escape_ascii().to_string(),
         why: why.to_string(),
@@ -323,13 +296,13 @@ fn path(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<String,
     Ok(path.to_owned())
 }
 
-fn file(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<Listed, ListingError> {
-    let path = path(reader, takes)?;
+fn file(reader: &mut Reader<'_>) -> Result<Listed, ListingError> {
+    let path = path(reader, is_carried)?;
     let bytes = reader.u64()?;
     if bytes > SEGMENT_BYTES_MAX {
         return Err(ListingError::Bytes { bytes });
     }
-    Ok(Listed { path, bytes, root: Digest(reader.array()?), attributes: None })
+    Ok(Listed { path, bytes, root: Digest(reader.array()?), attributes: attributes(reader)? })
 }
 
 #[cfg(test)]
@@ -338,71 +311,60 @@ mod tests {
     use crate::base::wire::page::{hex, vector};
 
     fn listed(path: &str) -> Listed {
-        Listed { path: path.to_owned(), bytes: 7, root: Digest([3; 32]), attributes: None }
+        let attributes = Attributes { mode: 0o777, modified: -2 };
+        Listed { path: path.to_owned(), bytes: 7, root: Digest([3; 32]), attributes }
     }
 
-    fn omitted(path: &[u8]) -> Omitted {
-        Omitted { path: path.to_vec(), reason: LeftOutReason::Symlink, last: None }
-    }
-
-    fn files(path: &str, bytes: u64) -> Vec<u8> {
-        let mut page = begin_files(5);
-        put_file(path.as_bytes(), bytes, Digest([3; 32]), &mut page).expect("short");
-        page
+    fn omitted(path: &[u8]) -> Row {
+        Row::LeftOut(Omitted { path: path.to_vec(), reason: LeftOutReason::Symlink })
     }
 
     fn rows(rows: &[Row]) -> Vec<u8> {
-        let mut page = begin_rows(false);
+        let mut page = begin_rows();
         rows.iter().for_each(|row| put_row(row, &mut page).expect("short"));
         page
     }
 
     #[test]
     fn pages_and_cursors_are_those_of_formats_md() {
-        assert_eq!(hex(&files("a/b", 7)), vector("list 1"));
-        let both = [Row::File(listed("a/b")), Row::LeftOut(omitted(b"a/c"))];
-        assert_eq!(hex(&rows(&both)), vector("list 2"));
+        let mut all = archived("a/c", listed("a").attributes);
+        all.push(omitted(b"a/d"));
+        assert_eq!(hex(&rows(&all)), vector("list rows"));
         assert_eq!(hex(&wait(9)), vector("list wait"));
         assert_eq!(hex(&failure("x")), vector("list failure"));
         assert_eq!(hex(&name(true)), vector("list name"));
-        assert_eq!(hex(&ListRequest::Rows(b"a/b").encode()), vector("cursor rows"));
-        assert_eq!(hex(&ListRequest::Name(b"a/b").encode()), vector("cursor name"));
+        for (request, name) in
+            [(ListRequest::Rows(b"a/b"), "cursor rows"), (ListRequest::Name(b"a/b"), "cursor name")]
+        {
+            assert_eq!(hex(&request.encode()), vector(name));
+            assert_eq!(ListRequest::decode(&request.encode()), Some(request));
+        }
     }
 
     #[test]
     fn pages_read_back_and_hostile_paths_are_refused() {
-        let page = files("a/b", 7);
-        assert_eq!(decode(&page), Ok(Answer::Files(5, vec![Row::File(listed("a/b"))])));
-        for length in (0..4).chain(5..page.len()) {
-            assert!(matches!(decode(&page[..length]), Err(ListingError::Codec(_))), "{length} bytes");
-        }
-        assert_eq!(decode(&page[..4]), Ok(Answer::Files(5, vec![])), "a page without files");
-        let both = vec![Row::File(listed("x:1.sst")), Row::LeftOut(omitted(b"\xff\n"))];
+        let both = vec![Row::File(listed("x:1.sst")), omitted(b"\xff\n")];
         let page = rows(&both);
-        assert_eq!(decode(&page), Ok(Answer::Rows(both, false)));
+        assert_eq!(decode(&page), Ok(Answer::Rows(both)));
         for length in (0..16).chain(17..40) {
             assert!(matches!(decode(&page[..length]), Err(ListingError::Codec(_))), "{length} bytes");
         }
         for path in ["../x", "/etc/passwd", "a//b", ".ringway/inventory", "a\nb", "", "c:/../x", "c:a\nb"] {
-            let pages = [files(path, 7), rows(&[Row::File(listed(path))])];
-            for page in pages {
-                assert!(matches!(decode(&page), Err(ListingError::Path { .. })), "{path:?}");
-            }
+            let page = rows(&[Row::File(listed(path))]);
+            assert!(matches!(decode(&page), Err(ListingError::Path { .. })), "{path:?}");
         }
-        assert!(matches!(decode(&files("x:1.sst", 7)), Err(ListingError::Path { .. })), "not in format 1");
     }
 
     fn archived(path: &str, attributes: Attributes) -> Vec<Row> {
         vec![
-            Row::File(Listed { attributes: Some(attributes), ..listed("a/b") }),
+            Row::File(Listed { attributes, ..listed("a/b") }),
             Row::Entry(path.to_owned(), Entry { target: Some("b".to_owned()), attributes }),
         ]
     }
 
     #[test]
-    fn rows_of_format_3_read_back_without_special_bits_and_hostile_paths() {
+    fn rows_read_back_without_special_bits_and_hostile_paths() {
         let attributes = Attributes { mode: 0o777, modified: -2 };
-        assert_eq!(hex(&rows(&archived("a/c", attributes))), vector("list 3"));
         for path in [".", "..", "../x", "/x", "a/", ".ringway", ""] {
             assert!(
                 matches!(decode(&rows(&archived(path, attributes))), Err(ListingError::Path { .. })),
@@ -414,7 +376,7 @@ mod tests {
             let modified = i128::from(mode.cast_signed()) << (seed % 60);
             let page = rows(&archived("a/c", Attributes { mode, modified }));
             let expected = archived("a/c", Attributes { mode: mode & 0o1777, modified });
-            assert_eq!(decode(&page), Ok(Answer::Rows(expected, false)), "seed {seed}");
+            assert_eq!(decode(&page), Ok(Answer::Rows(expected)), "seed {seed}");
             assert!(decode(&page[..page.len() - 1 - seed as usize % 32]).is_err(), "seed {seed}");
         }
     }
@@ -431,27 +393,24 @@ mod tests {
         }
     }
 
-    /// The released source answers a cursor that is not UTF-8 with its first page.
     #[test]
-    fn a_cursor_of_format_2_is_no_text() {
-        for request in [
-            ListRequest::Rows(b""),
-            ListRequest::Rows(b"a/b"),
-            ListRequest::Name(b"a"),
-            ListRequest::Files(b"a/b"),
-            ListRequest::Files(b""),
-        ] {
-            let cursor = request.encode();
-            assert_eq!(ListRequest::decode(&cursor), request);
-            assert_eq!(std::str::from_utf8(&cursor).is_ok(), matches!(request, ListRequest::Files(_)));
+    fn the_cursors_and_pages_of_early_releases_are_recognised() {
+        for cursor in [&b""[..], b"a/b", b"\xff\x01"] {
+            assert_eq!(ListRequest::decode(cursor), None);
+        }
+        let mut with_file = vec![0; 4];
+        put_file(b"a/b", 7, Digest([3; 32]), &mut with_file).expect("short");
+        for page in [vec![0; 4], with_file, begin(ROWS, 0)] {
+            assert_eq!(decode(&page), Ok(Answer::TooOld));
         }
     }
 
     #[test]
     fn a_size_that_no_segment_has_is_refused() {
-        assert!(decode(&files("a", SEGMENT_BYTES_MAX)).is_ok());
+        let page = |bytes| rows(&[Row::File(Listed { bytes, ..listed("a") })]);
+        assert!(decode(&page(SEGMENT_BYTES_MAX)).is_ok());
         for bytes in [SEGMENT_BYTES_MAX + 1, u64::MAX] {
-            assert_eq!(decode(&files("a", bytes)), Err(ListingError::Bytes { bytes }));
+            assert_eq!(decode(&page(bytes)), Err(ListingError::Bytes { bytes }));
         }
     }
 }

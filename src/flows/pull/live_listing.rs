@@ -1,9 +1,8 @@
 //! Keeps the list of a served directory up to date while it is served.
 //!
 //! The first page of a list is answered after a scan that began when the page was requested. The scan runs on a thread
-//! of its own, because it reads files. While the scan lasts, a pull that knows format 2 is told to ask again. A pull of
-//! level 1 waits for a limited time. It then gets the previous list if no name and no metadata has changed, and else
-//! fails. Every pull fails while the directory cannot be read.
+//! of its own, because it reads files. While the scan lasts, a pull is told to ask again. Every pull fails while the
+//! directory cannot be read.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -25,9 +24,11 @@ use crate::uring::{Dir, Errno, FileKind, MailReceiver, MailSender, Notify, block
 
 /// Time for which a pull waits for one answer while files are digested.
 const ROWS_WAIT: Nanos = Nanos::from_secs(2);
-/// Time for which a pull of level 1 waits. It cannot be told to ask again.
-const FILES_WAIT: Nanos = Nanos::from_secs(10);
-const _: () = assert!(ROWS_WAIT.0 < FILES_WAIT.0 && FILES_WAIT.0 < ANSWER_TIMEOUT.0);
+const _: () = assert!(ROWS_WAIT.0 < ANSWER_TIMEOUT.0);
+
+/// Reason that a pull of an early release prints.
+const OLD_PULL: &str =
+    "the version of this `ringway pull` is older than 0.1.19; upgrade ringway on this host";
 
 /// Interval at which the scanning thread checks whether `serve` is over.
 const OVER_INTERVAL: Duration = Duration::from_millis(100);
@@ -35,26 +36,14 @@ const OVER_INTERVAL: Duration = Duration::from_millis(100);
 /// Number of a requested scan. A scan answers every number up to the one that it began with.
 type Ticket = u64;
 
-/// News of a scan.
-pub(crate) type Scanned = (Ticket, Stage);
-
-/// Stage that a scan has reached.
-pub(crate) enum Stage {
-    /// The names and the metadata are unchanged. The contents may still have to be read.
-    LooksUnchanged,
-    /// The scan is complete; `None` if nothing changed.
-    Done(Option<Scan>),
-    /// The directory cannot be read, for this reason.
-    Failed(String),
-}
+/// Result of a scan: `None` if nothing has changed, or the reason why the directory cannot be read.
+pub(crate) type Scanned = (Ticket, Result<Option<Scan>, String>);
 
 /// Served directory as its peers see it.
 pub(crate) struct Live {
     directory: Rc<Directory>,
     catalog: RefCell<Rc<Catalog>>,
     asked: Cell<Ticket>,
-    /// Last scan that found the names and the metadata of the catalog.
-    confirmed: Cell<Ticket>,
     done: Cell<Ticket>,
     /// Reason why the last scan has failed.
     failure: RefCell<Option<String>>,
@@ -75,7 +64,6 @@ impl Live {
             directory: Rc::clone(directory),
             catalog: RefCell::new(Rc::new(catalog)),
             asked: Cell::new(0),
-            confirmed: Cell::new(0),
             done: Cell::new(0),
             failure: RefCell::default(),
             news: Notify::default(),
@@ -105,21 +93,17 @@ impl Live {
     pub(crate) async fn take_scans(self: Rc<Self>, mut scans: MailReceiver<Scanned>) {
         // The scanner reports a change once. So its scan waits here while its directory cannot be opened.
         let mut waiting = None;
-        while let Some((ticket, stage)) = scans.receive().await {
+        while let Some((ticket, scanned)) = scans.receive().await {
             debug_assert!(
                 (self.done.get()..=self.asked.get()).contains(&ticket),
                 "scans answer requests in order"
             );
-            let failure = match stage {
-                Stage::LooksUnchanged => {
-                    self.confirmed.set(ticket);
-                    continue;
-                }
-                Stage::Done(scan) => {
+            let failure = match scanned {
+                Ok(scan) => {
                     waiting = scan.or(waiting);
                     self.publish(&mut waiting).await.err()
                 }
-                Stage::Failed(why) => Some(why),
+                Err(why) => Some(why),
             };
             if let Some(why) = failure.as_ref().filter(|_| failure != *self.failure.borrow()) {
                 tracing::warn!(
@@ -155,7 +139,7 @@ impl Live {
         });
         Rc::new(move |cursor, limit| {
             let lister = Rc::clone(&lister);
-            Box::pin(async move { lister.page(ListRequest::decode(&cursor), limit).await })
+            Box::pin(async move { lister.page(&cursor, limit).await })
         })
     }
 }
@@ -169,37 +153,31 @@ struct Lister {
 }
 
 impl Lister {
-    async fn page(&self, request: ListRequest<'_>, limit: usize) -> Page {
-        let wait = match request {
-            ListRequest::Name(path) => {
-                let exists = exists(&self.live.directory.root(), path).await;
-                return Page { entries: listing::name(exists), next: Vec::new() };
+    async fn page(&self, cursor: &[u8], limit: usize) -> Page {
+        let only = |entries| Page { entries, next: Vec::new() };
+        let after = match ListRequest::decode(cursor) {
+            Some(ListRequest::Rows(after)) => after,
+            Some(ListRequest::Name(path)) => {
+                return only(listing::name(exists(&self.live.directory.root(), path).await));
             }
-            ListRequest::Rows(b"") | ListRequest::Archive(b"") => Some(ROWS_WAIT),
-            ListRequest::Files(b"") => Some(FILES_WAIT),
-            ListRequest::Rows(_) | ListRequest::Archive(_) | ListRequest::Files(_) => None,
+            None => return only(listing::failure(OLD_PULL)),
         };
-        if let Some(wait) = wait {
+        if after.is_empty() {
             let live = &self.live;
             let ticket = self.awaited.get().unwrap_or_else(|| live.ask());
             self.awaited.set(Some(ticket));
             let done = live.news.until(|| (live.done.get() >= ticket).then_some(()));
-            let is_done = timeout(wait, done).await.is_ok();
-            if !is_done && !matches!(request, ListRequest::Files(_)) {
-                let entries = listing::wait(live.bytes_done.load(Ordering::Relaxed));
-                return Page { entries, next: Vec::new() };
+            if timeout(ROWS_WAIT, done).await.is_err() {
+                return only(listing::wait(live.bytes_done.load(Ordering::Relaxed)));
             }
             self.awaited.set(None);
-            let is_current = is_done || live.confirmed.get() >= ticket;
-            let late =
-                || (!is_current).then(|| "changed files are still being hashed; pull again later".to_owned());
-            if let Some(why) = live.failure.borrow().clone().or_else(late) {
-                return Page { entries: listing::failure(&why), next: Vec::new() };
+            if let Some(why) = &*live.failure.borrow() {
+                return only(listing::failure(why));
             }
             *self.shown.borrow_mut() = Rc::clone(&live.catalog.borrow());
         }
         let shown = Rc::clone(&self.shown.borrow());
-        shown.page(request, limit)
+        shown.page(after, limit)
     }
 }
 
@@ -232,18 +210,14 @@ pub(crate) fn scan_when_asked(
             Err(RecvTimeoutError::Timeout) => continue,
             Err(RecvTimeoutError::Disconnected) => return,
         };
-        let report = |stage| block_on(scans.send((ticket, stage))).is_ok();
-        let stage = match scanner.survey() {
+        let scanned = match scanner.survey() {
             Ok(findings) => {
-                if scanner.looks_unchanged(&findings) && !report(Stage::LooksUnchanged) {
-                    return;
-                }
                 let Some(scan) = scanner.scan_changes(findings, is_over, &tell) else { return };
-                Stage::Done(scan)
+                Ok(scan)
             }
-            Err(error) => Stage::Failed(error.to_string()),
+            Err(error) => Err(error.to_string()),
         };
-        if !report(stage) {
+        if block_on(scans.send((ticket, scanned))).is_err() {
             return;
         }
     }

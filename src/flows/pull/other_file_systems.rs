@@ -204,7 +204,7 @@ mod tests {
             path: (*path).to_owned(),
             bytes: 1,
             root: Digest([1; 32]),
-            attributes: None,
+            attributes: crate::store::segment::Attributes { mode: 0o600, modified: 0 },
         };
         paths.iter().map(file).map(Box::new).collect()
     }

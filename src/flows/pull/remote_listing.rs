@@ -78,19 +78,13 @@ pub(crate) struct Listing {
     pub(crate) files: Vec<Boxed>,
     /// Folders and links, for a pull with `archive`.
     pub(crate) entries: Entries,
-    /// Modes of the folders, for a pull without `archive` from a source of format 3.
+    /// Modes of the folders, for a pull without `archive`.
     pub(crate) folder_modes: Rc<BTreeMap<String, u32>>,
-    /// Whether the modes have the sticky bit.
-    pub(crate) has_sticky: bool,
     /// Entries that the source does not replicate, in the order of their paths.
     pub(crate) left_out: Vec<Omitted>,
-    /// Number of those entries.
-    pub(crate) skipped: u64,
-    /// Whether the source names these entries, and answers if a name exists. Level 1 only counts the entries.
-    pub(crate) names_left_out: bool,
 }
 
-/// Reads the source's list in the newest format that the source knows. `archive` needs format 3.
+/// Reads the source's list.
 pub(crate) async fn list(
     transport: &Transport,
     peer: Peer,
@@ -102,9 +96,7 @@ pub(crate) async fn list(
         |error: &dyn fmt::Display| PullError::Unreachable { why: format!("{}: {error}", peer.address) };
     let bad = |why: &dyn fmt::Display| PullError::List { why: why.to_string() };
     let mut list = Listing::default();
-    let mut skipped = None;
-    let mut first = ListRequest::Archive(b"");
-    let mut after = first.encode();
+    let mut after = ListRequest::Rows(b"").encode();
     let mut busy = Busy::default();
     loop {
         let limit = u32::try_from(PAGE_ENTRIES_MAX).expect("a small constant");
@@ -119,21 +111,8 @@ pub(crate) async fn list(
             return Err(bad(&"it answers with something else"));
         };
         let more = match listing::decode(page.entries).map_err(|error| bad(&error))? {
-            Answer::Files(..) if archive => return Err(PullError::OldSource { address: peer.address }),
-            // A source of format 2 has no file after the cursor of format 3.
-            Answer::Files(_, more) if more.is_empty() && after == ListRequest::Archive(b"").encode() => {
-                first = ListRequest::Rows(b"");
-                after = first.encode();
-                continue;
-            }
-            Answer::Files(count, more) => {
-                skipped = Some(u64::from(count));
-                more
-            }
-            Answer::Rows(more, is_told) => {
-                list.has_sticky = is_told;
-                more
-            }
+            Answer::Rows(more) => more,
+            Answer::TooOld => return Err(PullError::OldSource { address: peer.address }),
             Answer::Wait(bytes_done) => {
                 busy = busy.again(bytes_done, Core::current().now());
                 if busy.length >= SOURCE_BUSY_MAX {
@@ -147,12 +126,9 @@ pub(crate) async fn list(
         };
         extend(&mut list, more, page.end, ENTRIES_MAX).map_err(|error| bad(&error))?;
         if page.end {
-            return list.ended(skipped).fit(archive).map_err(|error| bad(&error));
+            return list.fit(archive).map_err(|error| bad(&error));
         }
-        // A source of format 1 answers a cursor of format 2 with its first page, and that cursor is above all of its
-        // own.
-        let is_first = ListRequest::decode(&after) == first;
-        if !is_first && page.next.0 <= &after[..] {
+        if page.next.0 <= &after[..] {
             return Err(bad(&"it goes round"));
         }
         after = page.next.0.to_vec();
@@ -160,16 +136,6 @@ pub(crate) async fn list(
 }
 
 impl Listing {
-    /// Completes a listing that has all rows. `skipped` is the number of left-out entries that a source of format 1
-    /// gives.
-    fn ended(self, skipped: Option<u64>) -> Self {
-        Self {
-            names_left_out: skipped.is_none(),
-            skipped: skipped.unwrap_or(self.left_out.len() as u64),
-            ..self
-        }
-    }
-
     /// Leaves out the links that may lead out of the tree. `start` returns the offset in a link's path at which the
     /// link's tree begins.
     pub(crate) fn leave_out_links(&mut self, start: impl Fn(&str) -> usize) {
@@ -179,8 +145,7 @@ impl Listing {
             if !stays {
                 let path = path.clone().into_bytes();
                 let reason = LeftOutReason::OutsideLink;
-                self.left_out.push(Omitted { path, reason, last: None });
-                self.skipped += 1;
+                self.left_out.push(Omitted { path, reason });
             }
             stays
         });
@@ -189,10 +154,7 @@ impl Listing {
 
     /// Lets the owner read every file and folder, because the next pull has to.
     pub(crate) fn keep_readable(&mut self) {
-        self.files
-            .iter_mut()
-            .filter_map(|file| file.attributes.as_mut())
-            .for_each(|file| file.mode = file.mode_of_copy());
+        self.files.iter_mut().for_each(|file| file.attributes.mode = file.attributes.mode_of_copy());
         self.entries.values_mut().for_each(|entry| entry.attributes.mode |= 0o500);
     }
 
@@ -220,29 +182,22 @@ impl Listing {
             if entry.is_folder() {
                 modes.insert(path, entry.attributes.mode);
             } else {
-                self.left_out.push(Omitted {
-                    path: path.into_bytes(),
-                    reason: LeftOutReason::Symlink,
-                    last: None,
-                });
-                self.skipped += 1;
+                self.left_out.push(Omitted { path: path.into_bytes(), reason: LeftOutReason::Symlink });
             }
         }
         self.left_out.sort_by(|one, other| one.path.cmp(&other.path));
         Self { folder_modes: Rc::new(modes), ..self }
     }
 
-    /// Checks that all rows have format 3. Each path must be in a listed folder, and so not below a link.
+    /// Checks that each path is in a listed folder, and so not below a link.
     fn checked(self) -> Result<Self, ListingError> {
-        let files = self.files.iter().map(|file| (&file.path, file.attributes.is_some()));
-        for (path, has_attributes) in files.chain(self.entries.keys().map(|path| (path, true))) {
-            let refuse = |why: &str| Err(ListingError::Path { path: path.clone(), why: why.to_owned() });
-            if !has_attributes {
-                return refuse("its row has another format than the pull asked for");
-            }
+        for path in self.files.iter().map(|file| &file.path).chain(self.entries.keys()) {
             let folder = path.rsplit_once('/').map_or(ROOT, |(folder, _)| folder);
             if !self.entries.get(folder).is_some_and(Entry::is_folder) {
-                return refuse("it is in no listed folder");
+                return Err(ListingError::Path {
+                    path: path.clone(),
+                    why: "it is in no listed folder".to_owned(),
+                });
             }
         }
         Ok(self)
@@ -318,12 +273,13 @@ mod tests {
     fn listing_of(rows: Vec<Row>) -> Listing {
         let mut list = Listing::default();
         extend(&mut list, rows, true, 9).expect("the rows ascend");
-        list.ended(None)
+        list
     }
 
     fn files(paths: &[&str]) -> Vec<Row> {
+        let attributes = crate::store::segment::Attributes { mode: 0o600, modified: 0 };
         let file = |path: &&str| {
-            Row::File(Listed { path: (*path).to_owned(), bytes: 1, root: Digest([1; 32]), attributes: None })
+            Row::File(Listed { path: (*path).to_owned(), bytes: 1, root: Digest([1; 32]), attributes })
         };
         paths.iter().map(file).collect()
     }
@@ -340,7 +296,7 @@ mod tests {
         assert!(listing(None).checked().is_ok());
         assert!(listing(Some(".")).checked().is_err());
         let plain = listing(None).plain();
-        assert_eq!((plain.entries.len(), plain.folder_modes.len(), plain.skipped), (0, 2, 1));
+        assert_eq!((plain.entries.len(), plain.folder_modes.len(), plain.left_out.len()), (0, 2, 1));
     }
 
     #[test]
@@ -371,7 +327,7 @@ mod tests {
         let row = |kind: usize, path: &str| match kind {
             0 => files(&[path]).remove(0),
             1 => Row::Entry(path.to_owned(), Entry { target: None, attributes }),
-            _ => Row::LeftOut(Omitted { path: path.into(), reason: LeftOutReason::Symlink, last: None }),
+            _ => Row::LeftOut(Omitted { path: path.into(), reason: LeftOutReason::Symlink }),
         };
         for case in 0..27 {
             let mut list = listing_of(vec![row(case / 9, "a"), row(case / 3 % 3, "c")]);

@@ -76,7 +76,6 @@ pub struct PullOutcome {
     #[cfg_attr(feature = "serde", serde(flatten))]
     pub report: PullReport,
     /// Entries that the source has and does not replicate, in the order of their paths. No copy of them was deleted.
-    /// Empty if the source runs level 1, which tells only how many there are.
     pub left_out: Vec<LeftOut>,
     /// Plan of a pull with `dry_run`; `None` for every other pull.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
@@ -244,11 +243,8 @@ pub enum PullError {
         /// Why, and what to change.
         why: String,
     },
-    /// The source runs a release that cannot serve a pull with `archive`.
-    #[error(
-        "{address} runs an older `ringway serve` that lists no folders, links, modes or times; update ringway there, \
-         or pull without --archive"
-    )]
+    /// The source runs a release before 0.1.19, whose list has another format.
+    #[error("the version of `ringway serve` at {address} is older than 0.1.19; upgrade ringway there")]
     OldSource {
         /// The source.
         address: SocketAddr,
@@ -270,7 +266,7 @@ impl fmt::Display for FileFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Changed => {
-                "changed at the source since it was digested; restart serve there, then pull again"
+                "changed at the source since it was digested; pull again"
             }
             Self::Damaged => {
                 "its content did not match its digest in any attempt; check the file and its disk at the source"
@@ -304,7 +300,6 @@ mod tests {
     fn the_error_for_a_file_that_changed_at_the_source_points_to_the_source() {
         let lost = |count, why| PullError::Incomplete { count, path: "a".to_owned(), why }.to_string();
         assert!(lost(1, FileFailure::Changed).starts_with("a could not be had: changed at the source"));
-        assert!(lost(1, FileFailure::Changed).contains("restart serve"));
         assert!(lost(2, FileFailure::Disk).starts_with("2 files could not be had, a among them: this disk"));
     }
 }

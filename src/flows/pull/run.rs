@@ -125,8 +125,8 @@ impl Pull {
         Ok(listing)
     }
 
-    /// Returns the left-out entries that the patterns may choose, and their number. A source of level 1 names none.
-    fn left_out(&self, listing: &Listing) -> (Vec<LeftOut>, u64) {
+    /// Returns the left-out entries that the patterns may choose.
+    fn left_out(&self, listing: &Listing) -> Vec<LeftOut> {
         let is_wanted = |one: &&Omitted| {
             let path = String::from_utf8_lossy(&one.path);
             // Any other entry may be a folder with included files. People know an odd name only as it is shown.
@@ -134,9 +134,7 @@ impl Pull {
                 && !self.filter.excludes(&path)
                 && !(one.reason == LeftOutReason::Name && self.request.exclude.contains(&one.shown()))
         };
-        let wanted: Vec<LeftOut> = listing.left_out.iter().filter(is_wanted).map(LeftOut::from).collect();
-        let unwanted = (listing.left_out.len() - wanted.len()) as u64;
-        (wanted, listing.skipped.saturating_sub(unwanted))
+        listing.left_out.iter().filter(is_wanted).map(LeftOut::from).collect()
     }
 
     /// Creates, fetches and deletes for one round.
@@ -149,7 +147,8 @@ impl Pull {
     ) -> Result<(PullOutcome, bool), PullError> {
         let deletes = self.request.options.delete || self.request.delete_all;
         let deletion = deletes.then(|| Deletion::new(&self.transport, self.peer, listing));
-        let (mut left_out, skipped) = self.left_out(listing);
+        let mut left_out = self.left_out(listing);
+        let skipped = left_out.len() as u64;
         let mut report = PullReport { skipped, ..PullReport::default() };
         for dest in &mut *dests {
             report.removed += dest.make_way(deletion.as_ref()).await?;
@@ -159,7 +158,7 @@ impl Pull {
             tree.make_links().await;
         }
         let blocked: Vec<String> = dests.iter().flat_map(|dest| dest.blocked.clone()).collect();
-        let changed = only_changed(&blocked, lost, listing.names_left_out)?;
+        let changed = only_changed(&blocked, lost)?;
         if let Some(why) = refused {
             return Err(PullError::Dest { why });
         }
@@ -220,7 +219,8 @@ impl Pull {
         plan.delete.sort();
         plan.create.sort();
         plan.update.sort();
-        (outcome.left_out, outcome.report.skipped) = self.left_out(&listing);
+        outcome.left_out = self.left_out(&listing);
+        outcome.report.skipped = outcome.left_out.len() as u64;
         let missing: u64 = plan.fetch.iter().map(|file| file.bytes).sum();
         outcome.report.bytes = outcome.report.bytes_reused + missing;
         outcome.plan = Some(plan);
@@ -289,9 +289,8 @@ impl Pull {
             let missing = want.values().map(|file| file.bytes).sum();
             let helpers = Rc::clone(&self.others).helpers(missing);
             let options = &self.request.options;
-            let is_live = listing.names_left_out;
             let pacer = self.limits.pacer(ShardId(0), Direction::Receive);
-            let fetching = Fetching::new(options, is_live, &dest.store, want, progress, &self.stats, pacer);
+            let fetching = Fetching::new(options, &dest.store, want, progress, &self.stats, pacer);
             if self.request.archive {
                 fetching.give_attributes();
             } else {
@@ -315,14 +314,13 @@ impl Pull {
 /// Returns the files that changed at the source meanwhile.
 ///
 /// # Errors
-/// Files are missing for another reason. A source of level 1 has to be restarted for a changed file.
-fn only_changed(blocked: &[String], lost: Losses, is_live: bool) -> Result<Losses, PullError> {
+/// Files are missing for another reason.
+fn only_changed(blocked: &[String], lost: Losses) -> Result<Losses, PullError> {
     if let Some(path) = blocked.first() {
         return Err(PullError::Blocked { count: blocked.len() as u64, path: path.clone() });
     }
     let count = lost.len() as u64;
-    let is_change = |why: FileFailure| is_live && why == FileFailure::Changed;
-    match lost.iter().find(|(_, why)| !is_change(*why)) {
+    match lost.iter().find(|(_, why)| *why != FileFailure::Changed) {
         None => Ok(lost),
         Some((file, why)) => Err(PullError::Incomplete { count, path: file.path.clone(), why: *why }),
     }

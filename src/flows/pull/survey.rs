@@ -218,7 +218,7 @@ impl Surveyor<'_> {
     }
 
     fn leave_out(&mut self, path: Vec<u8>, reason: LeftOutReason) {
-        self.found.left_out.push(Omitted { path, reason, last: None });
+        self.found.left_out.push(Omitted { path, reason });
     }
 
     /// Leaves out an entry that cannot be read.

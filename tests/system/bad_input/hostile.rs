@@ -30,12 +30,15 @@ type Answers = Box<dyn Fn(u64) -> Option<(Vec<u8>, Vec<u8>)> + Send>;
 
 /// Returns a page that lists files with these paths and sizes.
 fn page(files: &[(&[u8], u64)]) -> Vec<u8> {
-    let mut page = 0_u32.to_le_bytes().to_vec();
+    let mut page = [u32::MAX, 1, 1, 0].map(u32::to_le_bytes).concat();
     for (path, bytes) in files {
+        page.push(3);
         page.extend_from_slice(&u32::try_from(path.len()).expect("short").to_le_bytes());
         page.extend_from_slice(path);
         page.extend_from_slice(&bytes.to_le_bytes());
         page.extend_from_slice(&[7; 32]);
+        // The mode and the time.
+        page.extend_from_slice(&[0; 20]);
     }
     page
 }
@@ -88,7 +91,8 @@ async fn lie(secret: Vec<u8>, answers: Answers, tell: mpsc::Sender<SocketAddr>) 
             let request = page_request.request;
             let sent = match answers(place) {
                 Some((page, next)) => {
-                    let (end, next) = (next.is_empty(), Cursor(&next));
+                    let (end, cursor) = (next.is_empty(), [&[0xff, 3][..], &next].concat());
+                    let next = Cursor(if end { &[] } else { &cursor });
                     stream.send(ListReply { request, end, entries: &page, next }).await
                 }
                 None => stream.send(FetchRefused { request, code: Refusal::NotHere }).await,
@@ -140,6 +144,20 @@ fn a_list_of_empty_pages_without_an_end_is_refused() {
     let liar = Liar::answering(&secret, Box::new(empty));
     let output = finish(&mut pull(liar.address, &dir.path().join("dest"), &secret, &[]));
     refused(&output, 1, "the source's list has no end");
+}
+
+#[test]
+fn a_source_of_an_early_release_is_refused_by_its_version() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let secret = secret(dir.path(), "secret");
+    let source = Liar::answering(&secret, Box::new(|_| Some((vec![0; 4], Vec::new()))));
+    let dest = dir.path().join("dest");
+    refused(
+        &finish(&mut pull(source.address, &dest, &secret, &[])),
+        1,
+        "older than 0.1.19; upgrade ringway there",
+    );
+    assert!(!dest.exists());
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub(crate) const ROOT: &str = ".";
 /// Bits of a mode that are copied.
 pub(crate) const MODE_BITS: u32 = STICKY | 0o777;
 /// Bit of a folder in which only its owner may remove a file.
-pub(crate) const STICKY: u32 = 0o1000;
+const STICKY: u32 = 0o1000;
 /// Nanoseconds of a second.
 pub(crate) const SECOND: i128 = 1_000_000_000;
 

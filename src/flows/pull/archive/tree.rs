@@ -50,14 +50,12 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// Compares a place with the wanted entries and its complete files. The call changes nothing. Folders keep the
-    /// bits of their modes that the source does not tell, `untold`.
+    /// Compares a place with the wanted entries and its complete files. The call changes nothing.
     pub(crate) async fn compare(
         root: PathBuf,
         store: &Rc<Store>,
         record: Record,
-        mut wanted: Entries,
-        untold: u32,
+        wanted: Entries,
         have: &Files,
     ) -> Result<Self, PullError> {
         let bad = |error| PullError::Dest { why: format!("{}: {error}", root.display()) };
@@ -72,18 +70,15 @@ impl Tree {
             );
             yield_now().await;
         }
-        for (path, entry) in &mut wanted {
+        for (path, entry) in &wanted {
             match disk.entry(path).filter(|found| found.target == entry.target) {
-                Some(found) => {
-                    entry.attributes.mode |= found.attributes.mode & untold;
-                    stale.extend((found != *entry).then(|| path.clone()));
-                }
+                Some(found) => stale.extend((found != *entry).then(|| path.clone())),
                 None => missing.extend([path.clone()]),
             }
             yield_now().await;
         }
         for (id, file) in have {
-            let Some(attributes) = file.attributes else { continue };
+            let attributes = file.attributes;
             if !disk.metadata(&file.path).is_ok_and(|facts| attributes_of(&facts) == attributes) {
                 stale_files.insert(file.path.clone(), (*id, attributes));
             }
