@@ -12,7 +12,7 @@ use object_store::{
     CopyMode, CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, RenameOptions, RenameTargetMode, Result,
 };
-use ringway::{Batch, ChangeError, Shard, repeat};
+use ringway::{Batch, Shard, repeat};
 
 use crate::multipart::{OpenUploads, OrderedUpload, Upload};
 use crate::write::Put;
@@ -51,17 +51,9 @@ impl ObjectStore for RingwayStore {
         if payload.content_length() <= COPIED_BYTES_MAX {
             return put.commit(|| async { Ok(payload.as_ref().concat().into()) }).await;
         }
-        match repeat(&self.shard, |_| write::stream(&self.shard, &payload)).await {
-            Ok(stream) => put.commit(|| async { Ok(stream.content()) }).await,
-            // A cluster without streams takes the content from a private file.
-            Err(ChangeError::NeedsLevel { .. }) => {
-                let upload = Upload::begin(put).await?;
-                let part = upload.reserve(&payload)?;
-                upload.write(part.clone(), payload).await?;
-                upload.complete(&[part]).await
-            }
-            Err(error) => Err(errors::of_change(key, error)),
-        }
+        let stream = repeat(&self.shard, |_| write::stream(&self.shard, &payload)).await;
+        let stream = stream.map_err(|error| errors::of_change(key, error))?;
+        put.commit(|| async { Ok(stream.content()) }).await
     }
 
     async fn put_multipart_opts(

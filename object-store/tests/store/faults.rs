@@ -1,6 +1,5 @@
 //! Calls that meet lost nodes and time-outs.
 
-use std::process::Command;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -129,14 +128,4 @@ async fn no_get_returns_a_damaged_byte() {
         }
         assert!(read(&store, key).await == content);
     }
-}
-
-/// Such a cluster has no streams. The variable would hold for all threads, so the test runs in a process of its own.
-#[test]
-fn puts_of_any_size_outlast_a_partition_at_level_15() {
-    let test = "faults::a_node_that_is_cut_off_gives_no_old_answer_and_its_objects_stay_readable";
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    let output = command.args(["--exact", test]).env("RINGWAY_LEVEL", "15").output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(printed.contains("ok. 1 passed"), "{printed}");
 }

@@ -63,17 +63,14 @@ impl Shard {
 
     /// Returns the length of a growing file, once this node has its acknowledged bytes. `None` if there is none.
     fn growing_end(&self, path: &str) -> Result<Option<u64>, NodeError> {
-        match self.catch_up_tail(path, STEP_TIME).wait() {
-            // Below level 10, only its copies tell of a file.
-            Err(TailError::Removed | TailError::LevelTooLow) => {
-                Ok(self.status_of(path)?.map(|tail| tail.place.offset))
-            }
+        match self.admin().catch_up_tail(path, STEP_TIME).wait() {
+            Err(TailError::Removed) => Ok(self.status_of(path)?.map(|tail| tail.place.offset)),
             end => end.map(|end| Some(end.offset)).map_err(failed),
         }
     }
 
     fn status_of(&self, path: &str) -> Result<Option<TailStatus>, NodeError> {
-        Ok(self.tails().wait().map_err(unavailable)?.tails.into_iter().find(|tail| tail.path == path))
+        Ok(self.admin().tails().wait().map_err(unavailable)?.tails.into_iter().find(|tail| tail.path == path))
     }
 
     /// Returns whether the first bytes of this node's copy have a digest.

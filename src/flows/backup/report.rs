@@ -24,7 +24,7 @@ pub struct BackupReport {
     pub missing: Vec<BackupGap>,
     /// Shards that may lack acknowledged changes, because a stale version was allowed.
     pub stale: Vec<u32>,
-    /// Growing files that the backup leaves out. From level 10 on, `missing` has each of them too, with the reason.
+    /// Growing files that the backup leaves out. `missing` has each of them too, with the reason.
     pub growing: Vec<GrowingFile>,
     /// Growing files that the backup has. They count among `files`.
     pub growing_included: Vec<GrowingFile>,

@@ -43,10 +43,6 @@ impl Outline {
     pub const PREFIX: &str = ".ringway-cuts/outline-";
     /// Beginning of the path of an outline of deleted entries, which only the trash keeps.
     pub const GONE_PREFIX: &str = ".ringway-cuts/gone-";
-    /// Level of the cluster from which on those are written.
-    pub const GONE_LEVEL: u32 = crate::state::cluster::Level::KEPT_CUTS.0;
-    /// Level of the cluster from which on outlines are written.
-    pub const LEVEL: u32 = crate::state::cluster::Level::CUTS.0;
     /// Largest size of an outline, which a node holds in memory.
     pub const BYTES_MAX: u64 = 256 << 20;
 

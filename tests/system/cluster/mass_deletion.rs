@@ -182,10 +182,7 @@ fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards(
     let told = || problems_of(root, 3, "not_registered");
     let says = |text: &str| told().iter().any(|one| one["remedy"].to_string().contains(text));
     let is_through = |name: &str| segments(root, 2).join(name).exists() && told().is_empty();
-    // A node knows the cluster's level only when it has applied its log again.
-    until("node 1 has its level", || {
-        is_ready(root, 1) && steer(root, &["status"])["level"]["level"].as_u64() >= Some(6)
-    });
+    until("node 1 is ready", || is_ready(root, 1));
     steer(root, &["cluster", "plan", "--node", "3", "--priority", "0"]);
     steer(root, &["cluster", "lease", "writer", "--mode", "manual"]);
     write(&ours, "without-lease", b"x");

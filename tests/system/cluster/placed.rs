@@ -102,9 +102,6 @@ fn slow_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
     let mut fleet = Fleet::temporary(5);
     fleet.set_shards("8");
     fleet.found_three();
-    fleet.wait("the cluster has the level", |fleet| {
-        fleet.status(1).is_some_and(|status| status["level"]["level"].as_u64() >= Some(6))
-    });
     let avoided = Arc::<Mutex<Option<u64>>>::default();
     let load = Load::start(&fleet.asked(), Arc::clone(&avoided));
     // A busy machine may elect another leader meanwhile.

@@ -107,8 +107,6 @@ fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
 #[test]
 fn a_recovery_lands_the_small_files_of_the_log_that_it_takes_over() {
     let mut fleet = Fleet::founded(3);
-    let level = fleet.status(1).expect("it runs")["level"]["level"].as_u64();
-    assert!(level > Some(1), "the founder is ready before small files travel in the log");
     fleet.kill(1);
     takes_write(&fleet, 2, 0, "small");
     (2..=3).for_each(|node| fleet.kill(node));

@@ -28,13 +28,6 @@ impl Store {
         store
     }
 
-    /// Founds a cluster at a level.
-    pub fn found_at(level: u32, nodes: u8, more: &str) -> Self {
-        let mut store = Self::prepare(Fleet::temporary(nodes).at_level(level), more);
-        store.fleet.found();
-        store
-    }
-
     /// Writes the files of such a cluster. Each configuration ends with its section `[s3]`.
     pub fn prepare(fleet: Fleet, more: &str) -> Self {
         let addresses = ports::addresses(fleet.listen.len());

@@ -56,9 +56,6 @@ async fn open(
     files.check_name()?;
     let until = Core::current().now().plus(options.open_timeout);
     files.list(shard, until).await?;
-    if !shard.tails.takes_logs().await {
-        return Err(LogError::LevelTooLow);
-    }
     let (mut tails, last_sealed) = fence(&files, shard, until, is_dropped).await?;
     let last_epoch = tails.values().last().expect("the fence holds a file").epoch();
     let anchor = tails.remove(&ANCHOR);
@@ -88,7 +85,7 @@ async fn open(
         }
     };
     if let Some(anchor) = anchor {
-        files.shard.remove_tail(anchor.path(), left(until)).await?;
+        files.shard.admin().remove_tail(anchor.path(), left(until)).await?;
     }
     let log = Log::new(files, options, tail, end);
     ended.into_iter().for_each(|tail| spawn_seal(shard, tail, log.shared()));

@@ -112,9 +112,7 @@ impl From<ChangeError> for Error {
             ChangeError::NoLeader { .. }
             | ChangeError::NoMajority { .. }
             | ChangeError::NotHolder { .. }
-            | ChangeError::Elsewhere(_)
-            | ChangeError::LevelTooLow
-            | ChangeError::NeedsLevel { .. } => Code::ServiceUnavailable,
+            | ChangeError::Elsewhere(_) => Code::ServiceUnavailable,
             _ => Code::InternalError,
         };
         code.because(error)

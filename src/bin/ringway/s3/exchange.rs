@@ -23,8 +23,6 @@ use super::{relay, route};
 
 /// Path that load balancers ask. No bucket can have its name.
 const HEALTH: &str = "/-/ready";
-/// Level of the cluster that buckets need.
-const LEVEL: u32 = 15;
 
 /// Share that one request has in its connection.
 #[derive(Clone)]
@@ -98,7 +96,6 @@ impl Exchange {
         let probe = self.service.readiness.probe;
         let answer = spawn_blocking(move || probe(&engine, Some(prober))).await;
         matches!(answer, Ok(Ok(())))
-            && self.service.engine.admin().level().await.is_ok_and(|now| now.level >= LEVEL)
     }
 }
 

@@ -16,9 +16,6 @@ use super::wire::error::{Code, Result};
 use super::wire::expiry::ExpiryRules;
 use super::wire::names::record_of;
 
-/// Level from which on every node obeys the rules, and drops them when it creates their bucket again.
-const LEVEL: u32 = 19;
-
 pub(super) async fn get(call: &Call, shard: &Shard) -> Result<Answer> {
     buckets::check(shard, &call.head.bucket).await?;
     let path = path_of(call);
@@ -38,12 +35,6 @@ pub(super) async fn put(call: &Call, shard: &Shard, body: Body) -> Result<Answer
     let sent = Payload::of_request(call, body, None)?.document().await?;
     let record = buckets::id(shard, &call.head.bucket).await?;
     let rules = ExpiryRules::parse(&sent)?;
-    let level =
-        call.service.engine.admin().level().await.map_err(|why| Code::ServiceUnavailable.because(why))?.level;
-    Code::NotImplemented.unless(
-        level >= LEVEL,
-        format_args!("expiry needs level {LEVEL}; upgrade all nodes, then run `ringway members raise-level`"),
-    )?;
     let stored = serde_json::to_string(&rules).expect("plain values serialise");
     let enabled = rules.rules.iter().filter(|rule| rule.is_enabled).count().to_string();
     let exists = Condition::segment(record_of(&call.head.bucket), record);

@@ -201,9 +201,7 @@ impl Node {
                 Err(LogError::TimedOut) if notes(&self.dir.join("end")) == [(0, reader.position())] => return,
                 Err(LogError::TimedOut) => {}
                 // The node has just started, or does not hold the shard.
-                Err(LogError::Elsewhere(_) | LogError::Stopped | LogError::LevelTooLow) => {
-                    thread::sleep(PAUSE)
-                }
+                Err(LogError::Elsewhere(_) | LogError::Stopped) => thread::sleep(PAUSE),
                 Err(error) => panic!("at {}: {error}", reader.position()),
             }
         }

@@ -105,36 +105,15 @@ fn slow_a_restore_follows_the_lease_and_passes_over_rot_and_a_frozen_node() {
 #[cfg(feature = "all-tests")]
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
-    let mut store = Store::found_at(16, 3, "1");
-    let (_, old) = store.fill(1, "lake");
-    store.put(1, "lake/same", 21, 30);
-    refused(&store.run(1, &format!("bucket restore --yes lake --at {old}")), 1, "needs level 17");
-    assert_eq!(store.row(2, "lake")["restorable_since"], Value::Null);
-    store.fleet.level = None;
-    for node in 1..=3 {
-        store.fleet.stop(node);
-        store.fleet.start(node);
-        store.fleet.all_ready();
-    }
-    store.fleet.retry_line(1, "members raise-level");
+fn slow_the_past_begins_again_with_a_recovery() {
+    let mut store = Store::found(3, "1");
+    store.fill(1, "lake");
     store.fleet.wait("the log has a time", |_| store.row(2, "lake")["restorable_since"].is_u64());
-    let upgraded = store.keys(1, "lake");
+    let before = store.keys(1, "lake");
     let at = moment();
     store.spoil(1, "lake");
-    refused(
-        &store.run(1, &format!("bucket restore --yes lake --at {old}")),
-        9,
-        "the log has times only since",
-    );
-    // Versions from below the level have no time, and may be newer than the one that is asked for.
-    refused(
-        &store.run(1, &format!("bucket restore --yes lake --at {old} --partial")),
-        9,
-        "no key was changed",
-    );
     store.told(3, &format!("bucket restore --yes lake --at {at}"));
-    assert!(store.keys(2, "lake") == upgraded);
+    assert!(store.keys(2, "lake") == before);
 
     store.fleet.at_rest();
     (1..=3).for_each(|node| store.fleet.stop(node));
@@ -146,7 +125,7 @@ fn slow_the_past_begins_with_the_level_and_again_with_a_recovery() {
     store.spoil(1, "lake");
     refused(&store.run(1, &format!("bucket restore --yes lake --at {at}")), 9, "no key was changed");
     store.told(1, &format!("bucket restore --yes lake --at {recovered}"));
-    assert!(store.keys(1, "lake") == upgraded);
+    assert!(store.keys(1, "lake") == before);
 }
 
 #[cfg(feature = "all-tests")]

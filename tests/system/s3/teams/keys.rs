@@ -234,15 +234,3 @@ fn slow_a_secret_crosses_no_plain_link_beyond_loopback_unless_that_is_allowed() 
     store.fleet.retry_line(2, &join);
     store.fleet.wait("node 4 has the key", |_| printed(&store.run(4, "key list")).contains("team"));
 }
-
-#[cfg(feature = "all-tests")]
-#[test]
-#[ignore = "CI tier"]
-fn slow_keys_quotas_and_expiry_wait_for_their_level() {
-    let store = Store::found_at(18, 1, "1");
-    store.done(1, "PUT /data", b"");
-    refused(&store.run(1, "key add team"), 1, "level 19");
-    refused(&store.run(1, "bucket set data --quota 1GiB"), 1, "level 19");
-    let rules = super::expiry::rules(&[("", 1)]);
-    assert!(store.request(1, "PUT /data?lifecycle=").send(&rules).text().contains("level 19"));
-}

@@ -278,9 +278,7 @@ fn write_one(out: &mut dyn Write, row: &BucketRow) -> io::Result<()> {
     writeln!(out, "expiry:        {}", count(row.expiry_rules, "rule"))?;
     writeln!(out, "trash:         {} of {}", count(row.trash_files, "version"), bytes(row.trash_bytes))?;
     writeln!(out, "keep:          {}", keep_text(row.keep_seconds))?;
-    let since = row
-        .restorable_since
-        .map_or_else(|| "no time; it needs level 17, and a trash".to_owned(), second_text);
+    let since = row.restorable_since.map_or_else(|| "no time; it needs a trash".to_owned(), second_text);
     writeln!(out, "goes back to:  {since}")?;
     writeln!(out, "shard:         {}, on node {}", row.shard, numbers(&row.holders))?;
     writeln!(

@@ -59,7 +59,7 @@ pub(crate) enum ClusterCommand {
     Pin(Pin),
     /// Remove a pin of `cluster pin`. A pin that the node requests for its `[register.N]` stays.
     Unpin(Pin),
-    /// Let a growing file go on with the copies that answer; below level 10, let the voters change without it.
+    /// Let a growing file go on with the copies that answer.
     ///
     /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.
     /// Starting the voters that are down may end the problem too, and loses nothing.

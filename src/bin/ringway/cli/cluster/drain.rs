@@ -145,14 +145,10 @@ impl Draining<'_> {
         Ok(())
     }
 
-    /// Notes in the cluster whether the node is drained. A cluster that does not know such plans has no leases either.
+    /// Notes in the cluster whether the node is drained.
     fn plan(&mut self, is_drained: bool) -> Result<(), Failure> {
-        let level: ClusterReport = self.endpoint.get("/v1/cluster")?;
         let node = self.done.node;
         self.done.drained = is_drained;
-        if level.leases.is_empty() {
-            return Ok(());
-        }
         let drained = Some(is_drained);
         let timeout_millis = COMMIT_MILLIS;
         let body = DutyBody::Plan { node, duty: None, priority: None, drained, zone: None, timeout_millis };

@@ -10,9 +10,6 @@ use crate::cli::process::output::{Output, print};
 use crate::daemon::units::Unit;
 use crate::daemon::{DutyBody, TransferBody};
 
-/// Level of the cluster from which on a shard can have a lease of its own.
-const SHARD_LEASES_LEVEL: u32 = 11;
-
 /// `ringway transfer-leader`.
 #[derive(Args, Debug)]
 pub(crate) struct TransferLeader {
@@ -136,16 +133,6 @@ fn post(endpoint: &Endpoint, body: &DutyBody) -> Result<Done, Failure> {
     Ok(endpoint.post("/v1/duties", body)?)
 }
 
-/// Refuses a change of one shard's lease below level 11. A node of an older build would change the cluster's lease.
-fn check_level(endpoint: &Endpoint, shard: Option<u32>) -> Result<(), Failure> {
-    if shard.is_none() || endpoint.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL {
-        return Ok(());
-    }
-    Err(Failure::failed(format!(
-        "leases of single shards need level {SHARD_LEASES_LEVEL}; upgrade all members, then raise the level"
-    )))
-}
-
 pub(super) fn plan(args: Plan, output: Output) -> Result<(), Failure> {
     let Plan { admin, node, duty, priority, drained, zone } = args;
     let duty = duty.map(value_word);
@@ -171,7 +158,6 @@ pub(super) fn lease(args: &Lease, output: Output) -> Result<(), Failure> {
         timeout_millis: COMMIT_MILLIS,
     };
     let endpoint = cluster_client(&args.admin)?;
-    check_level(&endpoint, args.shard)?;
     print(output, &post(&endpoint, &body)?, |out| match args.shard {
         Some(shard) if mode == "off" => {
             writeln!(out, "shard {shard} has the cluster's rule for the {lease} lease")
@@ -190,7 +176,6 @@ pub(super) fn hand_over(args: &HandOver, output: Output) -> Result<(), Failure> 
         timeout_millis: COMMIT_MILLIS,
     };
     let endpoint = cluster_client(&args.admin)?;
-    check_level(&endpoint, args.shard)?;
     let of = args.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
     let done = post(&endpoint, &body)?;
     let holder = args.to.or_else(|| {

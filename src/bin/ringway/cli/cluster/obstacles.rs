@@ -28,7 +28,7 @@ pub(super) fn lost_majorities(status: &NodeStatus, cluster: &ClusterReport) -> O
             !cluster.members.iter().any(|one| one.node == status.node && is_full(one, group.group));
         let why_absent = |node: &u64| match cluster.members.iter().find(|member| member.node == *node) {
             Some(member) if has_new_root(member) => Some((*node, CATCHES_UP)),
-            Some(member) => Some((*node, absence(member, group.group, cluster.level, needs_space)?)),
+            Some(member) => Some((*node, absence(member, group.group, needs_space)?)),
             None => Some((*node, "is no member")),
         };
         let others =
@@ -110,12 +110,11 @@ fn has_new_root(member: &ClusterMember) -> bool {
     member.state == "joining"
 }
 
-/// Returns why a voter does not count for the majority of a group. Members tell of themselves from level 5 on.
-fn absence(member: &ClusterMember, group: u32, level: u32, needs_space: bool) -> Option<&'static str> {
-    let is_silent = if level < 5 { member.state == "unhealthy" } else { member.version.is_none() };
+/// Returns why a voter does not count for the majority of a group.
+fn absence(member: &ClusterMember, group: u32, needs_space: bool) -> Option<&'static str> {
     if member.problems.iter().any(|one| one.kind == ProblemKind::DiskHangs) {
         Some("has a disk that hangs")
-    } else if is_silent || matches!(member.state.as_str(), "unhealthy" | "dead") {
+    } else if member.version.is_none() || matches!(member.state.as_str(), "unhealthy" | "dead") {
         Some("does not answer")
     } else if member.is_drained {
         Some("is drained")
@@ -166,7 +165,7 @@ mod tests {
         let mut status = sample::<NodeStatus>(true);
         let mut cluster = sample::<ClusterReport>(true);
         (status.node, status.groups[0].group, status.groups[0].voters) = (1, 1, vec![1, 2, 3]);
-        (cluster.level, cluster.members) = (14, vec![sample(true); 3]);
+        cluster.members = vec![sample(true); 3];
         for (node, member) in (1..).zip(&mut cluster.members) {
             (member.node, member.is_drained, member.problems) = (node, false, Vec::new());
         }

@@ -103,13 +103,6 @@ pub(super) fn write_losses(out: &mut dyn Write, report: &CopyReport) -> io::Resu
             writeln!(out, "{label}: {more} more files")?;
         }
     }
-    if !report.exact {
-        writeln!(
-            out,
-            "note: below level 9 of the cluster, files are judged by announcements, and named only in the shards of \
-             the node that was asked"
-        )?;
-    }
     Ok(())
 }
 

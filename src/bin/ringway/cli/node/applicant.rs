@@ -19,8 +19,6 @@ use crate::daemon::{MemberBody, MemberRole, MembersReport};
 const COMMIT_MILLIS: u64 = 5000;
 /// Time to wait for the answer of a seed.
 const ANSWER_TIME: Duration = Duration::from_millis(COMMIT_MILLIS + 5000);
-/// Time after which no seed still dials a node that has lost its number.
-const SETTLED_AFTER: Duration = Duration::from_millis(COMMIT_MILLIS + 2000);
 /// Time for which the cluster is asked to add the node.
 const JOINS_WITHIN: Duration = Duration::from_secs(600);
 /// Pause between two attempts.
@@ -37,8 +35,6 @@ pub(super) struct Applicant {
     pub(super) configured: Option<SocketAddr>,
     /// File that says that the node may take another number.
     pub(super) undecided: Option<PathBuf>,
-    /// Whether this process has written the configuration.
-    pub(super) is_new: bool,
 }
 
 /// Returns the end of a token that is made now, in seconds since 1970.
@@ -77,25 +73,12 @@ impl Applicant {
             thread::sleep(RETRY);
         }
         tracing::info!(number, "the cluster has this node as a member");
-        let Some(undecided) = &self.undecided else { return false };
-        if let Err(error) = fs::remove_file(undecided) {
+        if let Some(undecided) = &self.undecided
+            && let Err(error) = fs::remove_file(undecided)
+        {
             tracing::warn!(%error, path = %undecided.display(), "cannot remove the file; remove it by hand");
         }
-        if !self.is_new {
-            return false;
-        }
-        // A seed below level 11 can take a node that has lost the number for this member with a new disk. The cluster
-        // then refuses this root for good, and admits a new one.
-        thread::sleep(SETTLED_AFTER);
-        let is_fenced =
-            self.member().is_some_and(|member| ![own.as_str(), ""].contains(&member.incarnation.as_str()));
-        if is_fenced {
-            tracing::warn!(
-                number,
-                "the cluster has recorded another root for this number; this node begins again"
-            );
-        }
-        is_fenced
+        false
     }
 
     /// Returns whether a member is another node. One with this root is this node, even at a former address.

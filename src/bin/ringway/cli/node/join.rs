@@ -110,7 +110,6 @@ pub(crate) fn run(args: &Join, output: Output) -> Result<(), Failure> {
             address: args.address.unwrap_or(args.listen),
             configured: loaded.node.members.get(&loaded.node.node).copied(),
             undecided: Some(undecided.clone()).filter(|mark| mark.exists()),
-            is_new,
         });
         let mut adding: Option<JoinHandle<bool>> = None;
         // The seed dials the node, so the node asks only when it listens.

@@ -185,11 +185,6 @@ impl RunningCluster<'_> {
             // A running engine may always be ahead of the replicas.
             Ok(cut.is_some() || view.is_synced())
         })?;
-        if self.plan.is_new {
-            // A new cluster that stops before its level has risen keeps the first level for a day.
-            let until = Instant::now() + FOUND_TIME;
-            self.wait(watch, |_| Ok(watch.has_founding() || Instant::now() >= until))?;
-        }
         bar.finish_and_clear();
         Ok(view)
     }

@@ -36,13 +36,6 @@ impl Watch {
             |report: StatusReport| report.cuts.iter().any(|cuts| cuts.shard == 0 && cuts.landed >= Some(cut));
         self.0.iter().all(|endpoint| endpoint.get("/v1/status").is_ok_and(has))
     }
-
-    /// Whether a node knows the id of the founding. The cluster has then reached its level.
-    pub(super) fn has_founding(&self) -> bool {
-        let mut reports =
-            self.0.iter().filter_map(|endpoint| endpoint.get::<StatusReport>("/v1/status").ok());
-        reports.any(|report| report.founding.is_some())
-    }
 }
 
 impl View {

@@ -8,10 +8,6 @@ use super::members::{self, Question, ask, writer_of};
 use crate::daemon::http::{Refusal, declined, unavailable};
 use crate::s3::{self, record_of};
 
-/// Level from which on a bucket has settings and a past.
-pub(super) const LEVEL_OF_SETTINGS: u32 = 17;
-/// Level from which on every node obeys a quota.
-const LEVEL_OF_QUOTAS: u32 = 19;
 /// Number of times that others may change the settings between the look at them and the commit.
 const RACES_MAX: usize = 16;
 
@@ -46,8 +42,6 @@ pub(crate) fn change(engine: &Engine, change: BucketChange) -> Result<BucketChan
         return Err((400, "make the bucket first, and then set keep_seconds".to_owned()));
     } else if change.quota_bytes.is_some() && (change.create || change.keep_seconds.is_some()) {
         return Err((400, "set quota_bytes in a request of its own".to_owned()));
-    } else if !change.create {
-        check_level(engine, if change.quota_bytes.is_some() { LEVEL_OF_QUOTAS } else { LEVEL_OF_SETTINGS })?;
     }
     let shard = members::shard_of(engine, &change.bucket, change.create)?;
     ask(engine, writer_of(engine, shard)?, &Question::Change { shard: shard.0, change })
@@ -68,15 +62,6 @@ pub(super) fn make(shard: &Shard, bucket: &str) -> Result<bool, Refusal> {
     let adopts = s3::figures::settings().is_some_and(|settings| settings.adopts_folders);
     block_on(s3::make_bucket(shard, bucket, adopts))
         .map_err(|(status, why)| declined(matches!(status, 500 | 503), why))
-}
-
-pub(super) fn check_level(engine: &Engine, needed: u32) -> Result<(), Refusal> {
-    let level = engine.admin().level().wait().map_err(unavailable)?.level;
-    if level >= needed {
-        return Ok(());
-    }
-    let remedy = "upgrade all nodes, then run `ringway members raise-level`";
-    Err((409, format!("this needs level {needed}, and the cluster has {level}; {remedy}")))
 }
 
 /// Returns the present version of a path.

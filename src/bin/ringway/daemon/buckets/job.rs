@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use ringway::internal::buckets::BucketVersion;
 use ringway::{Engine, NodeId};
 
-use super::change::check_level;
 use super::members::{self, Question, ask, writer_of};
 use super::messages::{FedPiece, Order, Phase, RestoreProgress, RestoreStep, Stop, WantedPiece};
 use super::restore;
@@ -48,7 +47,6 @@ pub(crate) fn step(engine: &Engine, step: RestoreStep) -> Result<RestoreProgress
     let node = match (step.node, &step.order) {
         (Some(node), _) => NodeId(node),
         (None, Some(order)) => {
-            check_level(engine, super::change::LEVEL_OF_SETTINGS)?;
             let has_backup = order.backup.is_some();
             members::shard_of(engine, &order.bucket, has_backup)?;
             writer_of(engine, members::shard_of(engine, order.target(), has_backup)?)?

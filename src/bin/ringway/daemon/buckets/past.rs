@@ -115,7 +115,7 @@ impl Evidence {
             index: after.map_or(0, |after| after.index.min(ceiling)),
             ..PastState::default()
         };
-        // A version from below level 17 has no time. It is only known to precede the era.
+        // A version of an early release has no time. It is only known to precede the era.
         let is_in_era = after.is_some() || self.era().is_some_and(|era| era <= time);
         let live = self.live.versions.iter().map(|(version, began)| (version, *began, None));
         // Notes from before the gap-free part may be of entries that a recovery has left out.

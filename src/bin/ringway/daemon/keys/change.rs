@@ -151,10 +151,7 @@ fn current(engine: &Engine) -> Result<AccessKeys, Refusal> {
 
 fn commit(engine: &Engine, change: KeyChange) -> Result<(), Refusal> {
     ClusterKeys(engine).change(change, COMMIT_TIME).wait().map_err(|error| {
-        if error == DutyError::LevelTooLow {
-            let remedy = "upgrade all nodes, then run `ringway members raise-level`";
-            (409, format!("keys of the cluster need level 19; {remedy}"))
-        } else if error == DutyError::OutcomeUnknown {
+        if error == DutyError::OutcomeUnknown {
             // A repetition would meet the key of this attempt, whose secret nobody has.
             (500, "the change may have happened; look at `ringway key list` before you repeat it".to_owned())
         } else {

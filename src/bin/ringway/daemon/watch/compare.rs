@@ -52,8 +52,7 @@ impl Watcher {
         // A file may have come since the directory was read.
         gone.retain(|path| manifest.get(path).is_some_and(|one| one.is_own) && !is_file(&self.shard, path));
         let mut rest = self.changes(&sealed, scan, gone, &manifest)?;
-        // The next check would register all of these files again, with their attributes.
-        while !rest.is_empty() && !self.has_level_risen() {
+        while !rest.is_empty() {
             let more = rest.split_off(rest.len().min(BATCH_MAX));
             self.batch(rest)?;
             rest = more;
@@ -80,7 +79,7 @@ impl Watcher {
     /// start, the manifest takes the place of that scan.
     fn follow_modes(&mut self, scan: &Scan) -> Result<(), ChangeError> {
         let is_same = self.modes.as_ref() == Some(&scan.modes) && self.folder_modes == scan.folder_modes;
-        if !self.scanner.has_outlines || is_same {
+        if is_same {
             return Ok(());
         }
         let mut manifest = Manifest::new();
@@ -207,7 +206,7 @@ impl Watcher {
             self.shard.objects_among(sealed.iter().map(|(path, _)| (*path).clone()).collect()).wait()?;
         for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
             let mut file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
-            if let Some(mode) = scan.modes.get(&facts(found)).filter(|_| self.scanner.has_outlines) {
+            if let Some(mode) = scan.modes.get(&facts(found)) {
                 file = file.with_attributes(*mode, found.modified);
                 file.labels.extend(
                     scan.modes_above(&path).map(|modes| (FolderModes::LABEL.to_owned(), modes.to_string())),
@@ -252,7 +251,7 @@ impl Watcher {
     /// Commits some changes together. A file that cannot be registered now is left for a later check.
     fn batch(&mut self, mut changes: Vec<Planned>) -> Result<(), ChangeError> {
         while !changes.is_empty() {
-            let asked = changes.iter().map(|(_, _, change)| change.clone()).collect();
+            let asked = changes.iter().map(|(_, _, change)| change.clone());
             let options = ChangeOptions { durability: Durability::Committed, timeout: COMMIT_TIMEOUT };
             let Err(error) = self.shard.batch(asked, options).wait() else {
                 tracing::info!(shard = self.shard.id().0, changes = changes.len(), "files are registered");
@@ -281,10 +280,8 @@ impl Watcher {
     }
 
     fn committed(&mut self, changes: Vec<Planned>) {
-        for (path, found, _) in &changes {
+        for (path, ..) in &changes {
             self.foreign.forget(path);
-            self.bare.remove(path);
-            self.bare.extend((found.is_some() && !self.scanner.has_outlines).then(|| path.clone()));
         }
         self.plan.committed(changes, &mut self.directory.hold(), wall_clock());
     }

@@ -8,7 +8,7 @@ use ringway::admin::host::FilePlacer;
 use ringway::admin::new_cluster_id;
 use ringway::internal::cuts::CUTS_FOLDER;
 use ringway::internal::{Outline, Shape, entries_below, folders, with_folders};
-use ringway::{Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment};
+use ringway::{Change, ChangeError, ChangeOptions, Durability, NewSegment};
 
 use super::outlines::{Failure, Outlines, at};
 use super::scan::{Known, Scan};
@@ -59,7 +59,7 @@ impl Outlines {
     }
 
     /// Gives the trash the folders and links that have vanished since the last scan, before their files get there.
-    pub(super) fn note_gone(&mut self, engine: &Engine, scan: &Scan, known: &Known) -> Result<(), Failure> {
+    pub(super) fn note_gone(&mut self, scan: &Scan, known: &Known) -> Result<(), Failure> {
         let is_gone = |(path, _): &(&String, &Shape)| !scan.shapes.contains_key(*path) && scan.lacks(path);
         // An engine's temporary folders were never replicated.
         let was_replicated = |(path, _): &(&String, &Shape)| {
@@ -72,7 +72,7 @@ impl Outlines {
         let gone = self.last_shapes.iter().filter(is_gone).filter(was_replicated);
         let gone = Outline(gone.map(|(path, shape)| (path.clone(), shape.clone())).collect());
         self.last_shapes.clone_from(&scan.shapes);
-        if gone.0.is_empty() || engine.admin().level().wait()?.level < Outline::GONE_LEVEL {
+        if gone.0.is_empty() {
             return Ok(());
         }
         let path = format!("{}{}", Outline::GONE_PREFIX, new_cluster_id());

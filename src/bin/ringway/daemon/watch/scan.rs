@@ -87,8 +87,6 @@ pub(super) struct Scanner {
     walked: Option<(Instant, Duration)>,
     /// Whether the last scan holds until then, unless a notification comes.
     is_valid: bool,
-    /// Whether the level of the cluster allows attributes and outlines.
-    pub(super) has_outlines: bool,
 }
 
 impl Scanner {
@@ -106,17 +104,7 @@ impl Scanner {
         };
         let listing = Listing::default();
         let mounts = Mounts::open(record);
-        Self {
-            shard,
-            directory,
-            source,
-            listing,
-            mounts,
-            root: None,
-            walked: None,
-            is_valid: false,
-            has_outlines: false,
-        }
+        Self { shard, directory, source, listing, mounts, root: None, walked: None, is_valid: false }
     }
 
     /// Returns whether a scan may find anything else than the last one.
@@ -209,10 +197,7 @@ impl Scanner {
                     self.directory.rules.filter().selects(path).then_some(Shape::Folder(mode | 0o700))
                 }
                 Kind::Link(_) | Kind::Special => self.link(path).or_else(|| {
-                    let why = match self.has_outlines {
-                        true => "it is a symbolic link that may leave the directory, or is not included",
-                        false => "it is a symbolic link",
-                    };
+                    let why = "it is a symbolic link that may leave the directory, or is not included";
                     left_out.push((path, path.clone(), why));
                     None
                 }),
@@ -239,7 +224,7 @@ impl Scanner {
 
     /// Returns a link that is selected, and stays inside of the directory both by its text and on this disk.
     fn link(&self, path: &str) -> Option<Shape> {
-        let root = fs::canonicalize(self.shard.directory()).ok().filter(|_| self.has_outlines)?;
+        let root = fs::canonicalize(self.shard.directory()).ok()?;
         let link = Shape::Link(fs::read_link(root.join(path)).ok()?.into_os_string().into_string().ok()?);
         let leaves = fs::canonicalize(root.join(path)).is_ok_and(|end| !end.starts_with(&root));
         (self.directory.rules.filter().selects(path) && link.is_allowed_at(path) && !leaves).then_some(link)

@@ -11,7 +11,7 @@ use ringway::admin::config::NodeConfig;
 use ringway::admin::directory::Facts;
 use ringway::internal::cuts::{self, Rules};
 use ringway::internal::{
-    Outline, doubt_files, entries_below, known_bucket_shards, leave_files_to_engine, sync_folder, watch_files,
+    doubt_files, entries_below, known_bucket_shards, leave_files_to_engine, sync_folder, watch_files,
 };
 use ringway::status::{Problem, ProblemReporter};
 use ringway::{ChangeError, Engine, NoAnswer, Shard, ShardId};
@@ -68,8 +68,6 @@ pub(super) struct Watcher {
     /// Modes of the last scan.
     pub(super) modes: Option<Modes>,
     pub(super) folder_modes: BTreeMap<String, u32>,
-    /// Files that this process has registered without attributes. A node that starts learns the level a little later.
-    pub(super) bare: BTreeSet<String>,
     /// Whether a scan of this process has looked for the writes from before its start.
     has_scanned: bool,
     /// Known files that may have been written to before the start, until the manifest is up to date.
@@ -150,7 +148,6 @@ impl Watcher {
             busy: Busy::default(),
             modes: None,
             folder_modes: BTreeMap::new(),
-            bare: BTreeSet::new(),
             has_scanned: false,
             unseen: Vec::new(),
             is_settled: false,
@@ -161,23 +158,10 @@ impl Watcher {
     fn run(mut self, reporter: &ProblemReporter) {
         // A shard that is not open may come back, so only the node's answer counts.
         while !matches!(self.engine.admin().heard().wait(), Err(NoAnswer::Stopped)) {
-            self.follow_level();
             if let Some(problems) = self.look() {
                 reporter.set(problems.into_iter().map(|problem| problem.in_shard(self.shard.id())));
             }
             thread::sleep(LOOK_INTERVAL);
-        }
-    }
-
-    pub(super) fn has_level_risen(&self) -> bool {
-        !self.scanner.has_outlines
-            && self.engine.admin().level().wait().is_ok_and(|now| now.level >= Outline::LEVEL)
-    }
-
-    fn follow_level(&mut self) {
-        if self.has_level_risen() {
-            (self.scanner.has_outlines, self.is_settled) = (true, false);
-            mem::take(&mut self.bare).iter().for_each(|path| self.plan.note_changed(path));
         }
     }
 
@@ -356,7 +340,7 @@ impl Watcher {
 
     fn note_gone(&self, scan: &Scan) {
         let Ok(mut outlines) = self.directory.outlines.try_lock() else { return };
-        if let Err(error) = outlines.note_gone(&self.engine, scan, &self.plan.known) {
+        if let Err(error) = outlines.note_gone(scan, &self.plan.known) {
             tracing::warn!(shard = self.shard.id().0, %error, "the trash may lack deleted folders and links");
         }
     }
@@ -370,7 +354,6 @@ impl Watcher {
         let now = self.plan.now;
         let quiet = self.plan.quiet;
         let published = match self.directory.outlines.try_lock() {
-            _ if !self.scanner.has_outlines => Ok(true),
             Ok(mut outlines) => outlines.publish(&Compared { scan, known, received, now, quiet, holds }),
             Err(_) => Ok(false),
         };
@@ -384,7 +367,7 @@ impl Watcher {
         !self.plan.missing.is_empty()
             || self.has_new_owners
             || !self.unseen.is_empty()
-            || (self.scanner.has_outlines && self.modes.is_none())
+            || self.modes.is_none()
             || !self.directory.hold().files.is_empty()
             || !self.held.stored.files.is_empty()
             || scan.files.iter().any(|(path, found)| self.is_new(path, *found))
