@@ -23,7 +23,7 @@ use crate::daemon::http::{Answer, Refusal, json, not_found, parse, unavailable, 
 use crate::daemon::overview::{Figures, PendingFigures};
 use crate::daemon::passing::{PassedOn, answer_of, encoded, passed_on};
 use crate::daemon::{buckets, keys};
-use crate::embedded::NOT_SERVED;
+use crate::embedded::is_not_served;
 
 /// Time for another node to answer.
 const PASS_TIME: Nanos = Nanos::from_secs(50);
@@ -111,7 +111,7 @@ pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFi
     let reply = engine.admin().read_at(node, passed_on("/v1/status", String::new()), within);
     Box::new(move || match reply.wait().map(|bytes| answer_of("/v1/status", bytes)) {
         Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
-        Err(RouteError::Failed { why }) if why.contains(NOT_SERVED) => Ok(None),
+        Err(error) if is_not_served(&error) => Ok(None),
         Ok(Err((_, why))) | Err(RouteError::Failed { why }) => Err(why),
         Err(error) => Err(error.to_string()),
     })
@@ -127,7 +127,7 @@ pub(crate) const RUNS: Exchange = Exchange {
         Ok(answer) => Some(
             answer.ok().and_then(|answer| serde_json::from_slice(&answer.bytes).ok()).unwrap_or_default(),
         ),
-        Err(error) => error.to_string().contains(NOT_SERVED).then(Vec::new),
+        Err(error) => is_not_served(&error).then(Vec::new),
     },
 };
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::{Answer, Refusal, json, parse, unavailable};
 use crate::daemon::passing::{answer_of, passed_on};
-use crate::embedded::NOT_SERVED;
+use crate::embedded::is_not_served;
 use crate::s3::figures;
 
 /// Target under which the question travels. No admin endpoint has it.
@@ -70,7 +70,7 @@ pub(super) fn ask_all(engine: &Engine, question: &Question) -> Result<Answers, R
                 answer_of("", bytes).ok().and_then(|answer| serde_json::from_slice(&answer.bytes).ok())
             }
             // An embedded node has no endpoint.
-            Err(error) => error.to_string().contains(NOT_SERVED).then(Told::default),
+            Err(error) => is_not_served(&error).then(Told::default),
         };
         answers.insert(node, told);
     }
