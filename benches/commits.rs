@@ -24,6 +24,10 @@ use std::time::{Duration, Instant};
 use ringway::status::SegmentStatus;
 use ringway::{Change, ChangeOptions, Durability, Engine, Nanos, NewSegment, Shard, ShardId, block_on};
 
+use crate::calls::ShortCalls;
+
+#[path = "../tests/support/calls.rs"]
+mod calls;
 mod cluster;
 mod led;
 mod machine;
@@ -254,7 +258,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
         done.map(|_| ()).map_err(Failure::from)
     };
     let queue = async |path| {
-        let taken = origin.enqueue_waiting(Change::register(path), patience).await;
+        let taken = origin.admin().enqueue_waiting(Change::register(path), patience).await;
         taken.map(|_| ()).map_err(Failure::from)
     };
     // No file exists under the path, so that the log entry causes no work on files.
@@ -269,7 +273,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
         other => Err(format!("no way {other}").into()),
     };
     run(warm)?;
-    origin.drain(patience).wait()?;
+    origin.admin().drain(patience).wait()?;
     let meter = taken::Meter::begin(&options.dir)?;
     let each = run(paths)?;
     let left = until_registered(&origin, patience)?;
@@ -307,7 +311,7 @@ fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
     println!("{nodes} nodes, queued one by one: {rate:.0} registered in a second, {left} left");
 
     let paths = files.make(usize::try_from(time.as_secs())? * 8_000)?;
-    let before = origin.registrar().wait()?;
+    let before = origin.admin().registrar().wait()?;
     let (mut waiting, begun) = (VecDeque::new(), Instant::now());
     for path in paths {
         if waiting.len() == IN_FLIGHT
@@ -318,14 +322,14 @@ fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
         if begun.elapsed() >= time {
             break;
         }
-        waiting.push_back(origin.enqueue_waiting(Change::register(path), patience));
+        waiting.push_back(origin.admin().enqueue_waiting(Change::register(path), patience));
     }
     for reply in waiting {
         settle_queued(reply)?;
     }
     let taken = begun.elapsed().as_secs_f64();
     until_registered(&origin, patience)?;
-    let after = origin.registrar().wait()?;
+    let after = origin.admin().registrar().wait()?;
     let count = after.applied - before.applied;
     let rate = |seconds: f64| count as f64 / seconds;
     let (queued, registered) = (rate(taken), rate(begun.elapsed().as_secs_f64()));
@@ -340,7 +344,7 @@ fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
 fn until_registered(origin: &Shard, patience: Duration) -> Result<u64, Failure> {
     let begun = Instant::now();
     loop {
-        let left = origin.registrar().wait()?.depth;
+        let left = origin.admin().registrar().wait()?.depth;
         if left == 0 || begun.elapsed() > patience {
             return Ok(left);
         }
@@ -382,7 +386,7 @@ impl Bulk<'_> {
             std::fs::write(folder.join(number.to_string()), content)?;
         }
         let begun = Instant::now();
-        let changes = (0..count).map(|number| Change::register(format!("{name}/{number}"))).collect();
+        let changes = (0..count).map(|number| Change::register(format!("{name}/{number}")));
         self.origin
             .batch(
                 changes,

@@ -19,6 +19,10 @@ use ringway::admin::members::MemberRole;
 use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::{Change, ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, Shard, ShardId};
 
+use crate::calls::ShortCalls;
+
+#[path = "../tests/support/calls.rs"]
+mod calls;
 mod cluster;
 mod machine;
 mod quantile;
@@ -126,9 +130,12 @@ fn fill(shard: &Shard, mib: usize) -> Result<usize, Failure> {
 fn join(dir: &Path, member: &Engine, addresses: &[SocketAddr]) -> Result<Engine, Failure> {
     let node = addresses.len();
     let joining = cluster::open(dir, node, addresses)?;
-    member.add_member(NodeId(node as u64), addresses[node - 1], MemberRole::Voter, PATIENCE).wait()?;
+    member
+        .admin()
+        .add_member(NodeId(node as u64), addresses[node - 1], MemberRole::Voter, PATIENCE)
+        .wait()?;
     loop {
-        let members = member.members().wait()?;
+        let members = member.admin().members().wait()?;
         let seats =
             members.iter().find(|of| of.node == node as u64).map(|of| &of.seats[..]).unwrap_or_default();
         if seats.len() == 2 && seats.iter().all(|seat| seat.voter) {

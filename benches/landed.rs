@@ -20,6 +20,10 @@ use std::time::{Duration, Instant};
 
 use ringway::{Batch, Change, ChangeOptions, Durability, Engine, Nanos, Shard, ShardId, block_on};
 
+use crate::calls::ShortCalls;
+
+#[path = "../tests/support/calls.rs"]
+mod calls;
 mod cluster;
 mod led;
 mod machine;
@@ -105,7 +109,7 @@ async fn commit(shard: &Shard, numbers: Range<usize>, content: Option<&[u8]>) ->
         let put = |batch: Batch, number| batch.put(path(number), numbered(content.to_vec(), number));
         shard.commit(numbers.fold(Batch::new(), put)).await?;
     } else {
-        let changes = numbers.map(|number| Change::register(path(number))).collect();
+        let changes = numbers.map(|number| Change::register(path(number)));
         shard.batch(changes, ChangeOptions::durable(Durability::Committed).within(TIMEOUT)).await?;
     }
     Ok(())

@@ -21,6 +21,10 @@ use std::time::{Duration, Instant};
 use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::{Change, ChangeOptions, Durability, Engine, Nanos, NewSegment, Shard, ShardId};
 
+use crate::calls::ShortCalls;
+
+#[path = "../tests/support/calls.rs"]
+mod calls;
 #[allow(dead_code, reason = "the benchmarks of segments use the rest")]
 mod cluster;
 mod machine;
@@ -97,7 +101,7 @@ fn fill(dir: &Path, files: usize, bytes: usize) -> Result<(), Failure> {
     let begun = Instant::now();
     for first in (0..files).step_by(BATCH) {
         let end = files.min(first + BATCH);
-        let changes = (first..end).map(|number| Change::register(path(number))).collect();
+        let changes = (first..end).map(|number| Change::register(path(number)));
         let done = shard.batch(changes, options()).wait()?;
         if end * 10 / files > first * 10 / files {
             shard.wait_installed(done.index, PATIENCE).wait()?;

@@ -22,7 +22,7 @@ pub fn open(dir: &Path, nodes: usize) -> Result<Vec<Engine>, Failure> {
             Some(1) => return Ok(engines),
             Some(other) => {
                 let leader = &engines[usize::try_from(other - 1)?];
-                let _it_may_have_moved = leader.transfer_leader(group, NodeId(1)).wait();
+                let _it_may_have_moved = leader.admin().transfer_leader(group, NodeId(1)).wait();
             }
             None => {}
         }

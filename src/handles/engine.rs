@@ -274,7 +274,8 @@ impl EngineAdmin<'_> {
     /// Brings all shards of this node up to date, concurrently. A shard that fails does not delay the others.
     pub async fn sync_all(self, timeout: impl Into<Nanos>) -> AllSynced {
         let timeout = timeout.into();
-        let asked: Vec<_> = self.engine.shards().map(|shard| (shard.id(), shard.sync(timeout))).collect();
+        let asked: Vec<_> =
+            self.engine.shards().map(|shard| (shard.id(), shard.admin().sync(timeout))).collect();
         let mut all = AllSynced::default();
         for (id, reply) in asked {
             match reply.await {

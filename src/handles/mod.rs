@@ -4,8 +4,7 @@
 //! A call is one method, which sends a closure to a core: `Shard::ask` for a shard, `ask_control` for the control
 //! plane, and `ask_core` for the core itself.
 //!
-//! A call that operates the cluster is a method of a handle in `admin`. `legacy` keeps the earlier names of such calls,
-//! and other second ways to do a task.
+//! A call that operates the cluster is a method of a handle in `admin`.
 
 mod access;
 pub(crate) mod admin;

@@ -234,7 +234,7 @@ impl Router {
         if let Some((_, report)) = known {
             return Ok(report);
         }
-        let report = Arc::new(self.engine.cluster().await?);
+        let report = Arc::new(self.engine.admin().cluster().await?);
         self.lock().report = Some((Instant::now(), Arc::clone(&report)));
         Ok(report)
     }

@@ -115,6 +115,9 @@ impl Shard {
 
     /// Returns for each path whether it is registered. The answer covers every change that any node acknowledged before
     /// the call.
+    ///
+    /// # Errors
+    /// The node cannot find out in time what is current, or the shard is not open here. Nothing is changed.
     pub fn are_registered(
         &self,
         paths: Vec<String>,

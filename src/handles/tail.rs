@@ -67,7 +67,7 @@ impl Shard {
         })
     }
 
-    /// Ends a growing file as [`remove_tail`](Self::remove_tail) does, for an operator. No engine deletes the file of
+    /// Ends a growing file as [`ShardAdmin::remove_tail`] does, for an operator. No engine deletes the file of
     /// a former writer on this node then, so it goes to the quarantine.
     #[doc(hidden)]
     pub fn discard_tail(&self, path: &str, timeout: Nanos) -> Reply<bool, TailError> {

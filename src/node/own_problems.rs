@@ -48,7 +48,7 @@ pub(crate) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
     warnings
 }
 
-/// Returns the problems that `Engine::warnings` shows too.
+/// Returns the problems that `EngineAdmin::warnings` shows too.
 fn warnings(node: &CoreNode) -> Vec<Problem> {
     let now = Core::current().now();
     let mut unproven = node.transport.unproven();

@@ -16,6 +16,7 @@ use ringway::uring::{Core, Errno, KernelOptions, KernelRing, OpenOptions, REGIST
 use ringway::{Builder, ChangeOptions, ClusterId, Engine, NewSegment, NodeId, OpenError};
 
 use super::{drive, open, scratch, skip};
+use crate::calls::ShortCalls;
 use support::again::without_io_uring;
 use support::binary::chmod;
 use support::wait::PATIENCE;

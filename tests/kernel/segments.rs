@@ -62,7 +62,7 @@ async fn land(store: &Store, want: &Want, chunks: &VerifiedChunks, bytes: &[u8])
 }
 
 async fn read(store: &Store, id: SegmentId) -> Vec<u8> {
-    let reader = store.files.open_file(id).await.expect("it is held");
+    let reader = store.files.open_segment(id).await.expect("it is held");
     let mut all = Vec::new();
     for index in 0..reader.chunk_count() {
         let (count, buffer) = reader.read_chunk(index, Buffer::heap(CHUNK_BYTES)).await;

@@ -14,6 +14,7 @@ use ringway::{
     LogOptions, SegmentFilter,
 };
 
+use crate::calls::ShortCalls;
 use crate::host::live;
 use crate::node::{Node, count, tell};
 use crate::notes::{

@@ -10,6 +10,7 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::testing::TestCluster;
 use ringway::{ChangeOptions, ClusterId, Committed, Durability, NewSegment, Shard, Tail, TailOptions};
 
+use crate::calls::ShortCalls;
 use support::wait::PATIENCE;
 
 pub const SECRET: &str = TestCluster::SECRET;

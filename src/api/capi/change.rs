@@ -165,7 +165,7 @@ fn commit(
         RingwayDurability::All => Durability::Landed(u32::MAX),
     };
     let options = ChangeOptions { durability, timeout: Nanos::from_millis(timeout_millis) };
-    let applied = engine.shard(shard)?.impatient().apply(changes, options).wait();
+    let applied = engine.shard(shard)?.impatient().batch(changes, options).wait();
     let done = applied.or_else(ChangeError::into_committed).map_err(|error| engine.or_stopped(error))?;
     store(index, done.index.0);
     if done.reached {

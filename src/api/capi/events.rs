@@ -77,7 +77,7 @@ pub unsafe extern "C" fn ringway_events(
         let shard = engine.shard(shard)?;
         let after: EventCursor = text("cursor", cursor)?.parse().map_err(Fault::invalid)?;
         let function = function.ok_or_else(|| Fault::invalid("function is null"))?;
-        let events = shard.events_within(after, Nanos::from_millis(timeout_millis)).wait();
+        let events = shard.admin().events_within(after, Nanos::from_millis(timeout_millis)).wait();
         let events = events.map_err(|error| {
             let result = match &error {
                 EventsError::Stopped => RingwayResult::Stopped,

@@ -63,7 +63,7 @@ pub unsafe extern "C" fn ringway_set_tls(
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         certificates.check(CertificateRole::Node(engine.node.config().node), now).map_err(Fault::invalid)?;
         let access = locked(&engine.access);
-        Ok(block_on(engine.node.set_access(access.clone().with_tls(mode, certificates)))?)
+        Ok(block_on(engine.node.admin().set_access(access.clone().with_tls(mode, certificates)))?)
     })
 }
 

@@ -121,11 +121,12 @@ impl TestCluster {
 
     /// Founds the cluster from node 1, and waits until the running nodes know the newest level.
     pub fn found(&self) {
-        match self.engine(1).bootstrap_within(PATIENCE).wait() {
+        match self.engine(1).admin().bootstrap_within(PATIENCE).wait() {
             Ok(()) | Err(BootstrapError::AlreadyFounded) => {}
             Err(error) => panic!("cannot found the cluster: {error}"),
         }
-        let is_raised = |engine: &Engine| engine.level().wait().is_ok_and(|of| of.level == of.supported);
+        let is_raised =
+            |engine: &Engine| engine.admin().level().wait().is_ok_and(|of| of.level == of.supported);
         self.until("the newest level", || self.connected().all(is_raised).then_some(()));
     }
 

@@ -166,9 +166,9 @@ pub(super) fn unavailable(error: impl ToString) -> NodeError {
 impl BackupSource for Engine {
     fn describe(&self) -> Result<SourceCluster, NodeError> {
         let status = self.status().wait().map_err(unreachable)?;
-        let founding = self.founding().wait().map_err(unreachable)?.map(|id| id.to_string());
-        let cluster = self.cluster().wait();
-        let placement = self.placement().wait();
+        let founding = self.admin().founding().wait().map_err(unreachable)?.map(|id| id.to_string());
+        let cluster = self.admin().cluster().wait();
+        let placement = self.admin().placement().wait();
         let source = SourceCluster::new(status, founding, self.shards().map(|shard| shard.id()).collect());
         Ok(source.with_settings(&cluster.map_err(unreachable)?, &placement.map_err(unreachable)?))
     }

@@ -99,11 +99,11 @@ impl RestoreTarget for Engine {
     }
 
     fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
-        self.placement().wait().map_err(unreachable)
+        self.admin().placement().wait().map_err(unreachable)
     }
 
     fn cluster_report(&self) -> Result<Option<ClusterReport>, NodeError> {
-        self.cluster().wait().map(Some).map_err(unreachable)
+        self.admin().cluster().wait().map(Some).map_err(unreachable)
     }
 
     fn fix_bucket_shards(&self, shards: &[u32]) -> Result<Vec<u32>, NodeError> {
@@ -131,7 +131,7 @@ impl RestoreTarget for Engine {
     }
 
     fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
-        let tails = self.shard(shard).map_err(unavailable)?.tails().wait().map_err(unavailable)?;
+        let tails = self.shard(shard).map_err(unavailable)?.admin().tails().wait().map_err(unavailable)?;
         Ok(tails.tails.into_iter().map(|tail| tail.path).collect())
     }
 

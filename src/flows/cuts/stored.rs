@@ -252,7 +252,7 @@ impl<H: Host> Keeper<H> {
         wanted: Range<u64>,
         sink: Sink<'_, H::Disk>,
     ) -> Result<(), Trouble> {
-        let chunks = self.shard.chunks(stored.id).await.map_err(Trouble::of_shard)?;
+        let chunks = self.shard.admin().chunks(stored.id).await.map_err(Trouble::of_shard)?;
         for (index, chunk) in (0..).zip(reads(0..chunks.bytes())) {
             let start = wanted.start.max(chunk.start);
             let end = wanted.end.min(chunk.end);

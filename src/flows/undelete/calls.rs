@@ -61,7 +61,7 @@ impl TrashSource for Engine {
 /// This node does not answer, or does not know the members yet.
 pub fn watchers(engine: &Engine, shard: ShardId) -> Result<(Vec<u64>, Vec<u64>), TrashError> {
     let last = SegmentId { index: LogIndex(u64::MAX), ordinal: u32::MAX };
-    if !engine.members().wait()?.iter().any(|member| member.node == engine.config().node.0) {
+    if !engine.admin().members().wait()?.iter().any(|member| member.node == engine.config().node.0) {
         return Err(TrashError::failed("the members are not known"));
     }
     let (pages, unasked) =

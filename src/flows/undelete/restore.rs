@@ -108,7 +108,7 @@ impl EngineAdmin<'_> {
         }
         // The directory itself may have been removed. The node then has to open the new one.
         let _exists = DirBuilder::new().mode(0o700).create(shard.directory());
-        shard.restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
+        shard.admin().restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
         let mut placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
         let has_cuts = has_cuts(&shard)?;
         if self.engine.duties().admit(id, false).is_ok() {
@@ -131,7 +131,7 @@ impl Restore<'_> {
         let paths = files.iter().map(TrashedFile::name).collect();
         let are_registered = self.shard.are_registered(paths, WITHIN).wait()?;
         let growing: BTreeSet<String> =
-            self.shard.tails().wait()?.tails.into_iter().map(|tail| tail.path).collect();
+            self.shard.admin().tails().wait()?.tails.into_iter().map(|tail| tail.path).collect();
         let engine = self.engine;
         let mut changes = Vec::new();
         let mut returned = Vec::new();
@@ -317,7 +317,7 @@ impl Restore<'_> {
         &mut self,
         changes: &[(&TrashedFile, Change)],
     ) -> Result<Result<(), ChangeError>, TrashError> {
-        let batch = changes.iter().map(|(_, change)| change.clone()).collect();
+        let batch = changes.iter().map(|(_, change)| change.clone());
         // `finish_restore` waits for a majority.
         let options = ChangeOptions::durable(Durability::Committed).within(WITHIN);
         let Err(error) = self.shard.batch(batch, options).wait() else {

@@ -123,7 +123,7 @@ pub(super) fn place_shapes(
 /// The node does not answer, or the directory cannot be opened.
 pub fn restore_folders(engine: &Engine, shard: ShardId, files: &[String]) -> Result<(), TrashError> {
     let directory = engine.config().segments_dir(shard);
-    let others = engine.members().wait()?.into_iter().map(|member| member.node);
+    let others = engine.admin().members().wait()?.into_iter().map(|member| member.node);
     // The other members may be down, and this node has made the outlines.
     let others = Vec::from_iter(others.filter(|node| *node != engine.config().node.0));
     let nothing = TrashSelection { since: Some(u64::MAX), ..TrashSelection::default() };

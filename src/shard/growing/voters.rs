@@ -315,7 +315,7 @@ impl Tails {
                 "a change of the voters waits, because this growing file has no writer that copies it to them",
                 format!(
                     "let an engine open the file, or give its bytes up on this node: `ringway cluster \
-                     accept-loss --shard {} PATH`, or `Shard::accept_tail_loss`",
+                     accept-loss --shard {} PATH`, or `ShardAdmin::accept_tail_loss`",
                     self.replica.id.0
                 ),
             ),

@@ -28,10 +28,6 @@ impl SegmentChunks {
         Self { id, chunks }
     }
 
-    pub(crate) fn into_list(self) -> VerifiedChunks {
-        self.chunks
-    }
-
     /// Returns the id of the segment.
     #[must_use]
     pub fn id(&self) -> SegmentId {

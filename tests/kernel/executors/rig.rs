@@ -5,6 +5,7 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use crate::calls::ShortCalls;
 use ringway::admin::config::CoreConfig;
 use ringway::admin::members::BootstrapError;
 use ringway::internal::BOOTSTRAP_TIMEOUT;

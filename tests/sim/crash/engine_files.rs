@@ -86,10 +86,10 @@ fn a_file_is_digested_in_one_pass_and_kept_until_it_is_dropped() {
     let (core, store, recovery) = reopened(&mut sim, node, store);
     assert_eq!((recovery.held, recovery.suspects.len()), (1, 0), "the pin keeps it, over a restart too");
     sim.block_on(&core, async move {
-        let reader = store.files.open_file(id(1)).await.expect("the pin is read");
+        let reader = store.files.open_segment(id(1)).await.expect("the pin is read");
         assert_eq!(bytes(&reader).await, *made.bytes);
         assert_eq!(store.removal.remove(id(1)).await, Ok(Gone::Record));
-        assert_eq!(store.files.open_file(id(1)).await.err(), Some(ReadError::NotHeld));
+        assert_eq!(store.files.open_segment(id(1)).await.err(), Some(ReadError::NotHeld));
     });
     assert_eq!(pins(&sim, node), 0);
 }
@@ -120,7 +120,7 @@ fn a_digested_file_survives_a_power_cut_although_the_engine_dropped_it_unflushed
         let (store, _) = open_as(&mut sim, &core, options(Ownership::Engine, 2));
         sim.block_on(&core, async move {
             store.registration.pin(&made.want).await.expect("it was kept");
-            let reader = store.files.open_file(id(1)).await.expect("held");
+            let reader = store.files.open_segment(id(1)).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes, "seed {seed}");
         });
     }
@@ -201,7 +201,7 @@ fn a_file_that_changes_in_place_after_it_was_registered_is_not_served() {
     sim.host(node).disk.overwrite(&made.file(), &[7; 4000]);
     let ours = store.clone();
     sim.block_on(&core, async move {
-        let refused = ours.files.open_file(id(1)).await.err();
+        let refused = ours.files.open_segment(id(1)).await.err();
         assert!(matches!(refused, Some(ReadError::Changed { .. })), "{refused:?}");
         assert!(!ours.is_held(id(1), want.root), "it does not count any more");
         let refused = ours.registration.pin(&want).await;
@@ -224,10 +224,10 @@ fn a_file_that_the_engine_replaces_between_digest_and_pin_stays_what_was_digeste
     let (core, store, _) = reopened(&mut sim, node, store);
     sim.block_on(&core, async move {
         store.registration.pin(&want).await.expect("the draft is found by its content");
-        let reader = store.files.open_file(id(1)).await.expect("held");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
         store.pins.sweep_drafts().await;
-        assert!(store.files.open_file(id(1)).await.is_ok(), "a pin is no draft");
+        assert!(store.files.open_segment(id(1)).await.is_ok(), "a pin is no draft");
     });
     assert_eq!(pins(&sim, node), 1);
 }
@@ -241,7 +241,7 @@ fn where_no_link_can_be_made_the_file_is_held_open_and_that_is_reported() {
     assert!(!store.disk.paths().links);
     sim.host(node).disk.remove(&file);
     sim.block_on(&core, async move {
-        let reader = store.files.open_file(id(1)).await.expect("held open");
+        let reader = store.files.open_segment(id(1)).await.expect("held open");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
 }
@@ -297,7 +297,7 @@ fn slow_a_registered_file_survives_a_power_cut_at_any_operation_of_its_registrat
             store.reconciler.reconcile([want.clone()]).await.expect("sound");
             store.registration.pin(&want).await.expect("the file is there");
             store.pins.sweep_drafts().await;
-            assert!(store.files.open_file(id(1)).await.is_ok());
+            assert!(store.files.open_segment(id(1)).await.is_ok());
         });
         assert_eq!(pins(&sim, node), 1, "one pin, no draft, after a cut at {nth}");
         assert!(sim.host(node).disk.file(&made.file()).is_some());
@@ -344,7 +344,7 @@ fn a_file_that_is_registered_under_two_of_its_names_is_kept_for_both() {
         for (index, name) in (1..).zip(&names) {
             let want = Want { id: id(index), path: name.clone(), len: made.want.len, root: made.want.root };
             store.registration.pin(&want).await.expect("it was digested, and is kept since");
-            let reader = store.files.open_file(id(index)).await.expect("held");
+            let reader = store.files.open_segment(id(index)).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes);
         }
     });
@@ -361,7 +361,7 @@ fn two_registrations_of_one_file_keep_it_independently() {
         store.pins.drop_draft(&want.path, want.root).await;
         store.registration.pin(&want).await.expect("the other one's is there");
         store.pins.drop_draft(&want.path, want.root).await;
-        assert!(store.files.open_file(id(1)).await.is_ok(), "a pin is no draft");
+        assert!(store.files.open_segment(id(1)).await.is_ok(), "a pin is no draft");
     });
     assert_eq!(pins(&sim, node), 1);
 }
@@ -393,7 +393,7 @@ fn a_draft_that_cannot_be_opened_just_now_is_not_gone() {
         let refused = store.registration.pin(&made.want).await.expect_err("it cannot be opened");
         assert!(!refused.is_gone(), "{refused}");
         store.registration.pin(&made.want).await.expect("now it can");
-        assert!(store.files.open_file(id(1)).await.is_ok());
+        assert!(store.files.open_segment(id(1)).await.is_ok());
     });
 }
 
@@ -416,7 +416,7 @@ fn a_pin_that_cannot_be_read_at_a_start_does_not_count_and_is_kept() {
         store.reconciler.reconcile([made.want.clone()]).await.expect("the rest of the disk is sound");
         assert!(!store.is_held(id(1), made.want.root), "nobody has seen that it is sound");
         store.registration.pin(&made.want).await.expect("now it can be read");
-        let reader = store.files.open_file(id(1)).await.expect("held");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
     assert_eq!(pins(&sim, node), 1);
@@ -472,7 +472,7 @@ fn a_file_that_nothing_but_its_open_handle_keeps_outlasts_a_pin_that_fails() {
     sim.block_on(&core, async move {
         store.registration.pin(&made.want).await.expect_err("there is no room for its chunk list");
         store.registration.pin(&made.want).await.expect("now there is");
-        let reader = store.files.open_file(id(1)).await.expect("held");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
 }

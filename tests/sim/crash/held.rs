@@ -28,7 +28,7 @@ pub async fn bytes(reader: &Reader) -> Vec<u8> {
 }
 
 pub async fn reads_as(store: &Store, segment: &Segment) -> bool {
-    bytes(&store.files.open_file(segment.want.id).await.expect("it is held")).await == *segment.bytes
+    bytes(&store.files.open_segment(segment.want.id).await.expect("it is held")).await == *segment.bytes
 }
 
 #[cfg(feature = "all-tests")]
@@ -267,13 +267,13 @@ fn an_update_of_the_same_size_replaces_the_file_and_open_readers_go_on() {
     let file = new.clone();
     sim.block_on(&core, async move {
         land(&store, &old).await;
-        let reader = store.files.open_file(id(1)).await.expect("held");
+        let reader = store.files.open_segment(id(1)).await.expect("held");
         let landing = store.lander.begin(new.want.clone(), new.chunks.clone()).await.expect("another root");
         fill(&landing, &new).await;
         assert_eq!(landing.land().await.map(|landed| landed.replaced), Ok(Some(id(1))));
         assert!(reads_as(&store, &new).await);
         assert_eq!(bytes(&reader).await, *old.bytes, "the old version is read to its end");
-        assert_eq!(store.files.open_file(id(1)).await.err(), Some(ReadError::NotHeld));
+        assert_eq!(store.files.open_segment(id(1)).await.err(), Some(ReadError::NotHeld));
     });
     assert_eq!(sim.host(node).disk.file(&file.file()).as_ref(), Some(&*file.bytes));
     assert_eq!(sim.host(node).disk.paths(&format!("{PRIVATE}/digests")).len(), 1, "the old list went");

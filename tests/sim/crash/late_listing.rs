@@ -64,7 +64,7 @@ fn reads_and_new_pins_do_not_wait_for_the_list() {
         store.registration.pin(&unrecorded.want).await.expect("its pin is found by its name");
         register(&store, 30, &new.want.path).await;
         for made in recorded.iter().chain([&unrecorded, &new]) {
-            let reader = store.files.open_file(made.want.id).await.expect("held");
+            let reader = store.files.open_segment(made.want.id).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes);
         }
         assert!(!store.pins.knows_pins());
@@ -78,7 +78,7 @@ fn a_draft_of_the_earlier_process_is_found() {
     let (core, store, lists) = open(&mut sim, node, Fault::Slow(Nanos::SECOND), u64::MAX);
     sim.block_on(&core, async move {
         store.registration.pin(&drafted.want).await.expect("the draft has the only copy");
-        let reader = store.files.open_file(id(21)).await.expect("held");
+        let reader = store.files.open_segment(id(21)).await.expect("held");
         assert_eq!(bytes(&reader).await, *drafted.bytes);
         assert_eq!(store.inventory.kept(), [id(20)]);
     });

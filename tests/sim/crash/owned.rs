@@ -39,7 +39,7 @@ fn a_file_registered_over_a_landed_one_still_belongs_to_the_engine_after_a_resta
         });
         sim.host(node).disk.remove(&new.file());
         sim.block_on(&core, async move {
-            let reader = store.files.open_file(id(2)).await.expect("its pin is there");
+            let reader = store.files.open_segment(id(2)).await.expect("its pin is there");
             assert_eq!(bytes(&reader).await, *new.bytes);
         });
     }
@@ -68,7 +68,7 @@ fn a_file_that_took_its_name_back_from_a_late_version_survives_deletion_by_the_e
     sim.block_on(&core, async move {
         store.reconciler.reconcile([new.want.clone()]).await.expect("sound");
         assert_eq!(store.registration.pin(&new.want).await, Ok(()), "there is no other copy");
-        let reader = store.files.open_file(id(2)).await.expect("held");
+        let reader = store.files.open_segment(id(2)).await.expect("held");
         assert_eq!(bytes(&reader).await, *new.bytes);
         drop(reader);
         store.removal.remove(id(2)).await.expect("sound");

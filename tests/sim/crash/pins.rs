@@ -39,7 +39,7 @@ fn a_pin_that_goes_over_to_another_segment_of_the_same_content_does_so_durably()
         let (store, recovery) = open_as(&mut sim, &core, options(Ownership::Engine, 2));
         assert_eq!((recovery.held, recovery.suspects.as_slice()), (1, &[][..]), "seed {seed}");
         sim.block_on(&core, async move {
-            let reader = store.files.open_file(id(2)).await.expect("held");
+            let reader = store.files.open_segment(id(2)).await.expect("held");
             assert_eq!(bytes(&reader).await, *made.bytes);
         });
     }
@@ -103,7 +103,7 @@ fn a_version_that_is_pinned_late_does_not_take_the_newer_ones_record() {
     sim.host(node).disk.remove(&new.file());
     let (core, store, _) = reopened(&mut sim, node, store);
     sim.block_on(&core, async move {
-        let reader = store.files.open_file(id(2)).await.expect("its pin is there");
+        let reader = store.files.open_segment(id(2)).await.expect("its pin is there");
         assert_eq!(bytes(&reader).await, *new.bytes);
     });
 }

@@ -345,7 +345,7 @@ fn a_version_that_is_read_while_the_next_one_tries_to_replace_it_is_held_when_th
         fill(&landing, &next).await;
         let reading = async {
             sleep(Nanos::from_millis(1500)).await;
-            ours.files.open_file(index).await.err()
+            ours.files.open_segment(index).await.err()
         };
         join(landing.land(), reading).await
     });
@@ -354,7 +354,7 @@ fn a_version_that_is_read_while_the_next_one_tries_to_replace_it_is_held_when_th
     assert_eq!(sim.host(node).disk.file(&old.file()).as_ref(), Some(&*old.bytes));
     assert!(store.is_held(old.want.id, old.want.root), "it stands there as it did");
     sim.block_on(&core, async move {
-        store.files.open_file(old.want.id).await.expect("held");
+        store.files.open_segment(old.want.id).await.expect("held");
         land(&store, &new).await;
     });
 }

@@ -17,7 +17,7 @@ fn a_removed_segment_is_gone_after_a_restart_and_may_be_removed_again() {
     let store = sim.block_on(&core, async move {
         land(&store, &keeps).await;
         land(&store, &goes).await;
-        let reader = store.files.open_file(id(2)).await.expect("held");
+        let reader = store.files.open_segment(id(2)).await.expect("held");
         assert_eq!(store.removal.remove(id(2)).await, Ok(Gone::File));
         assert_eq!(store.removal.remove(id(2)).await, Ok(Gone::Unknown));
         assert_eq!(bytes(&reader).await, *goes.bytes, "an open reader goes on");

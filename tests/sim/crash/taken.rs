@@ -117,7 +117,7 @@ fn a_file_that_the_engine_puts_under_the_name_meanwhile_stays() {
     assert!(sim.host(node).disk.file(&made.file()).as_deref() == Some(&theirs.bytes[..]), "it is not theirs");
     assert_eq!(left(&mut sim, node, "quarantine"), [""; 0]);
     sim.block_on(&core, async move {
-        let reader = store.files.open_file(id(2)).await.expect("held");
+        let reader = store.files.open_segment(id(2)).await.expect("held");
         assert_eq!(bytes(&reader).await, *made.bytes);
     });
 }

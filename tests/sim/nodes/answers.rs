@@ -3,7 +3,7 @@
 
 use ringway::admin::members::{BootstrapError, TransferLeaderError};
 use ringway::internal::{BOOTSTRAP_TIMEOUT, WaitError};
-use ringway::limits::{BOOTSTRAP_TIMEOUT, MAILBOX_MESSAGES_MAX};
+use ringway::limits::MAILBOX_MESSAGES_MAX;
 use ringway::status::GroupId;
 use ringway::{
     ChangeError, ChangeOptions, EventsError, LocateError, LogIndex, Nanos, NoAnswer, NodeId, Reply, block_on,
@@ -99,12 +99,12 @@ fn requests_beyond_the_limit_are_refused_as_busy_at_once_and_accepted_ones_are_a
     let mut now = shard.events_now();
     cluster.go_on(millis(10)).expect("no checker minds");
     let now = poll(&mut now).expect("it is answered").expect("it runs");
-    let mut waiting: Vec<_> = (0..MAILBOX_MESSAGES_MAX).map(|_| engine.members()).collect();
+    let mut waiting: Vec<_> = (0..MAILBOX_MESSAGES_MAX).map(|_| engine.admin().members()).collect();
     assert_eq!(engine.admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait(), Err(BootstrapError::Busy));
-    assert_eq!(engine.members().wait(), Err(NoAnswer::Busy));
+    assert_eq!(engine.admin().members().wait(), Err(NoAnswer::Busy));
     assert_eq!(engine.status().wait(), Err(NoAnswer::Busy));
     let group = GroupId::CLUSTER;
-    assert_eq!(engine.transfer_leader(group, NodeId(2)).wait(), Err(TransferLeaderError::Busy));
+    assert_eq!(engine.admin().transfer_leader(group, NodeId(2)).wait(), Err(TransferLeaderError::Busy));
 
     assert_eq!(shard.delete("a", "", ChangeOptions::default()).wait(), Err(ChangeError::TooMany));
     assert_eq!(shard.wait_installed(LogIndex(1), millis(1)).wait(), Err(WaitError::Busy));

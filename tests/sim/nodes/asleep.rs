@@ -11,6 +11,7 @@ use super::placed::Placed;
 use super::returning::empty_for;
 use super::workload::content;
 use super::{millis, secs, seeds};
+use crate::calls::ShortCalls;
 
 /// Time in which the others have to elect a leader after a loss, as for groups that are awake.
 const ELECTED_MILLIS: u64 = 2800;

@@ -7,6 +7,7 @@ use ringway::uring::Errno;
 use ringway::{Change, ChangeError, ChangeOptions, Committed, NewSegment, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
@@ -175,7 +176,7 @@ fn slow_a_wide_batch_in_new_folders_is_durable_with_its_answer_and_outlasts_a_fu
         let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::MakeDir).skip(seed * 5).times(30);
         cluster.sim.fault(replica, full);
         let shard = cluster.host(origin).engine().expect("it runs").shard(SHARD).expect("it exists");
-        let changes = paths.iter().map(Change::register).collect();
+        let changes = paths.iter().map(Change::register);
         cluster
             .answer_of(shard.batch(changes, ChangeOptions::default().within(secs(60))))?
             .expect("it is committed");
@@ -208,7 +209,7 @@ fn slow_the_files_of_a_long_batch_outlast_their_deletion_and_a_power_cut_also_if
         let refused =
             cluster.sim.fault(node, Rule::new(Fault::Fail(Errno::NOT_FOUND)).on(OpKind::Link).skip(seed));
         let shard = cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists");
-        let changes = paths.iter().map(Change::register).collect();
+        let changes = paths.iter().map(Change::register);
         cluster
             .answer_of(shard.batch(changes, ChangeOptions::default().within(secs(60))))?
             .expect("it is committed");

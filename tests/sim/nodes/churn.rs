@@ -55,11 +55,11 @@ impl Cluster {
         let what = self.sim.draw(8);
         let engine = self.host(asked).engine()?;
         let reply = match what {
-            0..=2 => engine.remove_member(of, within),
-            3 => engine.set_member_role(of, MemberRole::NonVoter, within),
-            4 => engine.set_member_role(of, MemberRole::Voter, within),
-            5 => engine.add_member(of, address, MemberRole::NonVoter, within),
-            _ => engine.add_member(of, address, MemberRole::Voter, within),
+            0..=2 => engine.admin().remove_member(of, within),
+            3 => engine.admin().set_member_role(of, MemberRole::NonVoter, within),
+            4 => engine.admin().set_member_role(of, MemberRole::Voter, within),
+            5 => engine.admin().add_member(of, address, MemberRole::NonVoter, within),
+            _ => engine.admin().add_member(of, address, MemberRole::Voter, within),
         };
         self.churning.waiting.push(reply);
         Some(())
@@ -71,7 +71,7 @@ impl Cluster {
         let leader = self.leader_of(GroupId::CLUSTER)?;
         let voters = self.view(leader, GroupId::CLUSTER)?.sets.pop()?;
         (voters.len() == self.nodes().len() && self.churning.is_idle()).then_some(())?;
-        let reply = self.host(asked).engine()?.remove_member(of, secs(5));
+        let reply = self.host(asked).engine()?.admin().remove_member(of, secs(5));
         self.churning.waiting.push(reply);
         Some(())
     }
@@ -103,7 +103,8 @@ impl Cluster {
                 let (asked, of) = (nodes[asked % nodes.len()], nodes[of % nodes.len()]);
                 let address = cluster.sim.address(of, super::host::PORT);
                 let engine = cluster.host(asked).engine();
-                let reply = engine.map(|engine| engine.add_member(of, address, MemberRole::Voter, secs(2)));
+                let reply =
+                    engine.map(|engine| engine.admin().add_member(of, address, MemberRole::Voter, secs(2)));
                 cluster.churning.waiting.extend(reply);
             }
             false
@@ -159,7 +160,7 @@ fn losing_its_vote(seed: u64) -> Result<bool, Found> {
     let _waiting = cluster
         .host(loser)
         .engine()
-        .map(|engine| engine.set_member_role(loser, MemberRole::NonVoter, secs(20)));
+        .map(|engine| engine.admin().set_member_role(loser, MemberRole::NonVoter, secs(20)));
     cluster.until(secs(20), |cluster| {
         cluster.shard(loser, shard).is_some_and(|shard| shard.group().is_changing())
     })?;
@@ -220,7 +221,7 @@ fn slow_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
         let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
         cluster.sim.partition(&[leader], &others);
         let mut waiting =
-            cluster.host(others[0]).engine().map(|engine| engine.remove_member(leader, secs(50)));
+            cluster.host(others[0]).engine().map(|engine| engine.admin().remove_member(leader, secs(50)));
         let gone = cluster.until(secs(90), |cluster| {
             let answered = waiting.as_mut().and_then(poll);
             if let Some(answer) = answered {

@@ -18,6 +18,7 @@ use ringway::{
 };
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
@@ -130,13 +131,13 @@ impl Scene {
     }
 
     fn hand_over(&mut self, to: u64, within: Nanos) -> Result<Result<(), DutyError>, Found> {
-        self.ask(|engine| engine.hand_shard_lease_over(SHARD, WRITER, Some(NodeId(to)), within))
+        self.ask(|engine| engine.admin().hand_shard_lease_over(SHARD, WRITER, Some(NodeId(to)), within))
     }
 
     fn place(&mut self, copies: u32) -> Result<(), Found> {
         let mut change = PlacementChange::default();
         (change.copies, change.replace_after_seconds) = (Some(copies), Some(5));
-        assert_eq!(self.ask(|engine| engine.set_placement(change, secs(5)))?, Ok(()));
+        assert_eq!(self.ask(|engine| engine.admin().set_placement(change, secs(5)))?, Ok(()));
         self.until("the shard is placed", secs(60), |scene| {
             let replicas = scene.state().placements().shards().get(&SHARD).map_or(0, BTreeMap::len);
             [replicas, scene.owners().len()] == [copies as usize; 2]
@@ -210,7 +211,8 @@ fn slow_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty
         scene.offer(&[1, 2], HasFiles, true);
         scene.offer(&[3], Empty, false);
         scene.tells(ProblemKind::LeaseVacant, "nodes 1, 2 have files")?;
-        let unnamed = scene.ask(|engine| engine.hand_shard_lease_over(SHARD, WRITER, None, secs(5)))?;
+        let unnamed =
+            scene.ask(|engine| engine.admin().hand_shard_lease_over(SHARD, WRITER, None, secs(5)))?;
         assert!(unnamed.is_err_and(|why| why.to_string().contains("--to 2`")));
         assert!(scene.hand_over(4, secs(5))?.is_err_and(|why| why.to_string().contains("no section")));
         assert_eq!(scene.hand_over(3, secs(5))?, Ok(()));
@@ -265,7 +267,7 @@ fn slow_a_writer_that_stops_gives_way_only_to_a_standby_and_only_an_automatic_le
         assert_eq!(gives_way(&mut scene, 1)?, Some(2), "only the holder gives way");
         assert_eq!(gives_way(&mut scene, 2)?, Some(3));
         let rule = LeaseRule { mode: LeaseMode::Manual, ..LeaseRule::default() };
-        assert_eq!(scene.ask(|engine| engine.set_shard_lease(SHARD, WRITER, rule, secs(5)))?, Ok(()));
+        assert_eq!(scene.ask(|engine| engine.admin().set_shard_lease(SHARD, WRITER, rule, secs(5)))?, Ok(()));
         assert_eq!(gives_way(&mut scene, 3)?, Some(3), "an operator moves a manual lease");
         Ok(())
     });
@@ -283,10 +285,10 @@ fn slow_a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_resta
         assert_eq!(owners[0], 2, "the writer has a copy, and the node without a section has none");
         let favourite = NodeId(owners[1]);
         assert_eq!(
-            scene.ask(|engine| engine.plan_member(favourite, PlanChange::Priority(200), secs(5)))?,
+            scene.ask(|engine| engine.admin().plan_member(favourite, PlanChange::Priority(200), secs(5)))?,
             Ok(())
         );
-        assert_eq!(scene.ask(|engine| engine.set_lease(WRITER, rule, secs(5)))?, Ok(()));
+        assert_eq!(scene.ask(|engine| engine.admin().set_lease(WRITER, rule, secs(5)))?, Ok(()));
         scene.kill(2, millis(100));
         scene.stays(secs(5))?;
         assert_eq!((scene.writers(), scene.epoch()), (vec![2], epoch));
@@ -338,7 +340,7 @@ fn slow_a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
         assert!(scene.is_asked(2) && scene.commits(2)?);
         // No node counts as silent under this rule, and the tenure ends after 3.2 seconds.
         let rule = LeaseRule { mode: LeaseMode::Automatic, silence_millis: 4000, ..LeaseRule::default() };
-        assert_eq!(scene.ask(|engine| engine.set_shard_lease(SHARD, WRITER, rule, secs(5)))?, Ok(()));
+        assert_eq!(scene.ask(|engine| engine.admin().set_shard_lease(SHARD, WRITER, rule, secs(5)))?, Ok(()));
         scene.cluster.sim.partition(&[NodeId(2)], &[NodeId(1), NodeId(3)]);
         scene.until("the tenure ends", secs(4), |scene| scene.guards.is_empty())?;
         scene.cluster.sim.heal();
@@ -370,11 +372,12 @@ fn slow_a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() 
         scene.until("the leader withdraws it", secs(8), goes_on)?;
         assert!(scene.hand_over(3, secs(5))?.is_err_and(|why| why.to_string().contains("does not answer")));
         assert_eq!(
-            scene.ask(|engine| engine.plan_member(NodeId(2), PlanChange::Drained(true), secs(5)))?,
+            scene.ask(|engine| engine.admin().plan_member(NodeId(2), PlanChange::Drained(true), secs(5)))?,
             Ok(())
         );
         scene.until("the drain asks", secs(2), |scene| scene.is_asked(2))?;
-        let reply = scene.engines().next().expect("one runs").transfer_leader(GroupId::CLUSTER, NodeId(2));
+        let reply =
+            scene.engines().next().expect("one runs").admin().transfer_leader(GroupId::CLUSTER, NodeId(2));
         assert_eq!(scene.cluster.answer_of(reply)?, Ok(()));
         scene.kill(2, secs(3600));
         scene.gets(4, secs(10))
@@ -391,7 +394,7 @@ fn slow_a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
             scene.place(3)?;
         }
         scene.is_stubborn = true;
-        let _removal = scene.engines().next().expect("one runs").remove_member(NodeId(2), secs(60));
+        let _removal = scene.engines().next().expect("one runs").admin().remove_member(NodeId(2), secs(60));
         scene.stays(secs(10))?;
         assert!(scene.is_asked(2) && scene.commits(2)?);
         scene.is_stubborn = false;
@@ -415,7 +418,8 @@ fn slow_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the
         scene.kill(2, millis(10));
         scene.gets(2, secs(40))?;
         assert_eq!(scene.epoch(), epoch);
-        let off = scene.ask(|engine| engine.set_shard_lease(SHARD, WRITER, LeaseRule::default(), secs(5)))?;
+        let off = scene
+            .ask(|engine| engine.admin().set_shard_lease(SHARD, WRITER, LeaseRule::default(), secs(5)))?;
         assert!(off.is_err_and(|why| why.to_string().contains("stays on")));
         scene.cluster.host_mut(NodeId(2)).sections.clear();
         scene.kill(2, millis(10));

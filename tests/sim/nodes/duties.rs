@@ -12,6 +12,7 @@ use ringway::status::{ClusterEvent, ClusterReport};
 use ringway::{ChangeError, ChangeOptions, Durability, Engine, NewSegment, NoAnswer, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{SimOptions, Wall};
 
 use super::checks::Found;
@@ -69,12 +70,12 @@ fn ended<T>(cluster: &mut Cluster, future: impl Future<Output = T>) -> Result<T,
 }
 
 fn report(cluster: &mut Cluster, node: u64) -> Result<ClusterReport, Found> {
-    let reply = engine(cluster, node).cluster();
+    let reply = engine(cluster, node).admin().cluster();
     Ok(answer(cluster, reply)?.expect("it runs"))
 }
 
 fn plan(cluster: &mut Cluster, node: u64, change: PlanChange) -> Result<Result<(), DutyError>, Found> {
-    let reply = engine(cluster, 1).plan_member(NodeId(node), change, secs(5));
+    let reply = engine(cluster, 1).admin().plan_member(NodeId(node), change, secs(5));
     answer(cluster, reply)
 }
 
@@ -102,7 +103,7 @@ fn slow_every_node_knows_the_duties_and_the_health_of_all() {
         cluster.go_on(secs(1))?;
         assert!(engine(&cluster, 2).check_duty(Capability::Ingest).is_err());
         assert_eq!(engine(&cluster, 1).check_duty(Capability::Ingest), Ok(()));
-        let check = engine(&cluster, 1).check_member(NodeId(2), millis(500));
+        let check = engine(&cluster, 1).admin().check_member(NodeId(2), millis(500));
         assert_eq!(answer(&mut cluster, check)?, Ok(true));
         // The leader tells that a member is gone, and the others hear it from the leader.
         let leader = cluster.leader_of(ringway::status::GroupId::CLUSTER).expect("somebody leads");
@@ -140,7 +141,7 @@ fn only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = founded(seed)?;
         let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-        let reply = engine(&cluster, 1).set_lease(LeaseKind::Compactor, rule, secs(5));
+        let reply = engine(&cluster, 1).admin().set_lease(LeaseKind::Compactor, rule, secs(5));
         assert_eq!(answer(&mut cluster, reply)?, Ok(()));
         let holder = |cluster: &Cluster| {
             let mut hosts = cluster.hosts.iter();

@@ -35,7 +35,7 @@ fn rules(cluster: &Cluster) -> (PlacementRules, LogIndex) {
 }
 
 fn change_at(cluster: &mut Cluster, node: NodeId, change: PlacementChange) -> Result<(), Found> {
-    let reply = cluster.host(node).engine().expect("it runs").set_placement(change, secs(10));
+    let reply = cluster.host(node).engine().expect("it runs").admin().set_placement(change, secs(10));
     assert_eq!(cluster.answer_of(reply)?, Ok(()));
     Ok(())
 }

@@ -104,8 +104,8 @@ impl History {
         for node in 2..=self.cluster.shape.nodes {
             let address = self.cluster.sim.address(NodeId(node), PORT);
             let engine = self.cluster.host(NodeId(1)).engine();
-            let reply =
-                engine.map(|engine| engine.add_member(NodeId(node), address, MemberRole::Voter, secs(5)));
+            let reply = engine
+                .map(|engine| engine.admin().add_member(NodeId(node), address, MemberRole::Voter, secs(5)));
             reply.into_iter().for_each(|reply| self.cluster.churning.wait_for(reply));
             let rest = millis(self.cluster.sim.draw(300));
             self.work(rest)?;

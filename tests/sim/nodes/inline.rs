@@ -5,6 +5,7 @@ use ringway::uring::Errno;
 use ringway::{Change, ChangeOptions, Durability, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
@@ -205,7 +206,7 @@ fn slow_overlapping_rounds_of_a_replica_outlast_a_failing_disk_and_a_power_cut()
             for path in batch {
                 cluster.seal_bytes(origin, SHARD, path.clone(), path.as_bytes(), false);
             }
-            let changes = batch.iter().map(Change::register).collect();
+            let changes = batch.iter().map(Change::register);
             cluster.answer_of(shard.batch(changes, ChangeOptions::default()))?.expect("it is committed");
         }
         cluster

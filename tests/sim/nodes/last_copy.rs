@@ -13,6 +13,7 @@ use ringway::uring::Errno;
 use ringway::{Change, ChangeError, ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::SimOptions;
 use crate::simulator::disk::Disk;
 use crate::simulator::faults::{Fault, Rule};
@@ -128,7 +129,7 @@ impl Scene {
     }
 
     fn limit(&mut self, node: NodeId, rates: Rates) -> Result<(), Found> {
-        self.answer(self.engine(node).set_rates(rates)).map(|done| done.expect("valid"))
+        self.answer(self.engine(node).admin().set_rates(rates)).map(|done| done.expect("valid"))
     }
 
     fn register(
@@ -160,17 +161,19 @@ impl Scene {
         node: NodeId,
         within: Nanos,
     ) -> Result<Result<CopyReport, MemberError>, Found> {
-        self.answer(self.engine(asked).remove_member_with(node, RemovalOptions::default(), within))
+        self.answer(self.engine(asked).admin().remove_member_with(node, RemovalOptions::default(), within))
     }
 
     /// Returns the nodes that keep the shard with this number of copies.
     fn targets(&mut self, copies: u32) -> Result<Vec<NodeId>, Found> {
-        let tried = self.answer(self.engine(NodeId(1)).try_placement(rules(copies)))?.expect("it runs");
+        let tried =
+            self.answer(self.engine(NodeId(1)).admin().try_placement(rules(copies)))?.expect("it runs");
         Ok(self.cluster.nodes().into_iter().filter(|node| !tried.plan[0].from.contains(&node.0)).collect())
     }
 
     fn place(&mut self, asked: NodeId, change: PlacementChange) -> Result<(), Found> {
-        self.answer(self.engine(asked).set_placement(change, secs(20))).map(|done| done.expect("committed"))
+        self.answer(self.engine(asked).admin().set_placement(change, secs(20)))
+            .map(|done| done.expect("committed"))
     }
 
     /// Waits until the replicas are these, as a node knows them.
@@ -178,7 +181,7 @@ impl Scene {
         let wanted: BTreeSet<_> = wanted.iter().map(|(node, state)| (node.0, (*state).to_owned())).collect();
         let mut now = BTreeSet::new();
         for _ in 0..600 {
-            let report = self.answer(self.engine(asked).placement())?.expect("it runs");
+            let report = self.answer(self.engine(asked).admin().placement())?.expect("it runs");
             now = report.shards[0].replicas.iter().map(|one| (one.node, one.state.clone())).collect();
             if now == wanted {
                 return Ok(());
@@ -227,7 +230,7 @@ fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
         assert!(matches!(refused, Err(ChangeError::Elsewhere(_))), "{refused:?}");
         assert!(refused.is_err_and(|error| error.to_string().contains("drain --undo")));
         assert!(scene.until(secs(1), |scene| scene.reports_removal(leaver))?);
-        let stays = scene.engine(asked).plan_member(leaver, PlanChange::Drained(false), secs(5));
+        let stays = scene.engine(asked).admin().plan_member(leaver, PlanChange::Drained(false), secs(5));
         assert_eq!(scene.answer(stays)?, Ok(()));
         scene.until(millis(500), |_| false)?;
         assert_eq!(
@@ -380,7 +383,8 @@ fn slow_two_nodes_that_leave_together_do_not_take_the_majority_away() {
         let mut scene = Scene::found(seed, 4, true)?;
         scene.cluster.kill(NodeId(4), secs(3600));
         scene.until(secs(5), |_| false)?;
-        let leave = |node| scene.engine(node).remove_member_with(node, RemovalOptions::default(), secs(8));
+        let leave =
+            |node| scene.engine(node).admin().remove_member_with(node, RemovalOptions::default(), secs(8));
         let (first, second) = (leave(NodeId(1)), leave(NodeId(2)));
         let answers = [scene.answer(first)?, scene.answer(second)?];
         let waits = |answer: &Result<CopyReport, MemberError>| {
@@ -569,8 +573,8 @@ fn slow_other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_orig
         scene.acknowledged = None;
         scene.until(secs(5), |_| false)?;
         for (from, to) in [(holder, origin), (origin, holder)] {
-            scene.answer(scene.engine(to).pin_shard(SHARD, to, secs(20)))?.expect("committed");
-            scene.answer(scene.engine(to).unpin_shard(SHARD, from, secs(20)))?.expect("committed");
+            scene.answer(scene.engine(to).admin().pin_shard(SHARD, to, secs(20)))?.expect("committed");
+            scene.answer(scene.engine(to).admin().unpin_shard(SHARD, from, secs(20)))?.expect("committed");
             scene.wait_for_replicas(to, &[(to, "present")])?;
         }
         Ok(())
@@ -633,8 +637,9 @@ fn slow_a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
         scene.acknowledged = None;
         let mut options = RemovalOptions::default();
         options.accept_loss = true;
-        let report =
-            scene.answer(scene.engine(asked).remove_member_with(dead, options, secs(30)))?.expect("removed");
+        let report = scene
+            .answer(scene.engine(asked).admin().remove_member_with(dead, options, secs(30)))?
+            .expect("removed");
         assert_eq!((paths(&report.lost), report.waits.len()), (vec![PATH], 1), "{report:?}");
         Ok(())
     });
@@ -660,7 +665,7 @@ fn removed_and_added(
     let (bytes, mut options) =
         (scene.acknowledged.take().expect("there is a file"), RemovalOptions::default());
     options.accept_loss = true;
-    scene.answer(scene.engine(asked).remove_member_with(away, options, secs(60)))?.expect("removed");
+    scene.answer(scene.engine(asked).admin().remove_member_with(away, options, secs(60)))?.expect("removed");
     scene.until(secs(10), |_| false)?;
     if is_held {
         let mut change = PlacementChange::default();
@@ -671,7 +676,9 @@ fn removed_and_added(
     scene.cluster.kill(away, millis(0));
     scene.until(secs(1), |_| false)?;
     let address = scene.cluster.config(away).listen;
-    scene.answer(scene.engine(asked).add_member(away, address, MemberRole::Voter, secs(20)))?.expect("added");
+    scene
+        .answer(scene.engine(asked).admin().add_member(away, address, MemberRole::Voter, secs(20)))?
+        .expect("added");
     Ok((away, bytes))
 }
 

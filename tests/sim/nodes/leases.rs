@@ -8,6 +8,7 @@ use ringway::status::GroupId;
 use ringway::{ChangeError, ChangeOptions, Committed, Durability, Nanos, NewSegment, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::SimOptions;
 
 use super::checks::Found;
@@ -54,7 +55,7 @@ impl Leases {
         let mut this = Self { cluster, outstanding, next: 0, accepted: 0, refused };
         this.asked("the lease is on", |engine| {
             let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-            engine.set_lease(LeaseKind::Writer, rule, secs(5))
+            engine.admin().set_lease(LeaseKind::Writer, rule, secs(5))
         })?;
         this.takes_writes(WRITES_WITHIN, "the lease was switched on")?;
         Ok(this)
@@ -207,7 +208,7 @@ fn slow_a_switchover_by_hand_refuses_no_write() {
         for _ in 0..4 {
             let (primary, before) = leases.primaries()[0];
             let engine = leases.cluster.host(primary).engine().expect("it runs");
-            let mut reply = engine.hand_lease_over(LeaseKind::Writer, None, secs(5));
+            let mut reply = engine.admin().hand_lease_over(LeaseKind::Writer, None, secs(5));
             let mut answer = None;
             while answer.is_none() {
                 leases.work(millis(10))?;

@@ -14,6 +14,7 @@ use super::host::{Shape, three};
 use super::registrar::{founded, handle};
 use super::workload::content;
 use super::{secs, seeds};
+use crate::calls::ShortCalls;
 
 const SHARD: ShardId = ShardId(0);
 const BYTES: usize = 6 << 20;
@@ -122,9 +123,9 @@ fn slow_a_silent_node_is_removed_only_when_it_is_dead() {
         let (mut cluster, [asked, _, silent]) = cluster(seed)?;
         let engine = cluster.host(asked).engine().expect("it runs").clone();
         cluster.kill(silent, secs(3600));
-        let early = cluster.answer_of(engine.remove_member(silent, secs(15)))?;
+        let early = cluster.answer_of(engine.admin().remove_member(silent, secs(15)))?;
         assert!(matches!(early, Err(MemberError::CopiesNeeded { answers: false, .. })), "{early:?}");
-        assert_eq!(cluster.answer_of(engine.remove_member(silent, secs(35)))?, Ok(()));
+        assert_eq!(cluster.answer_of(engine.admin().remove_member(silent, secs(35)))?, Ok(()));
         Ok(())
     });
 }

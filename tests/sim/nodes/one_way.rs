@@ -12,6 +12,7 @@ use ringway::status::{GroupId, ProblemKind};
 use ringway::{ChangeOptions, Durability, Engine, Nanos, NewSegment, NodeId, ShardId, Tail, TailOptions};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Rng, Wall};
 
 use super::checks::Found;
@@ -81,7 +82,7 @@ impl Scene {
         let mut scene = Self { cluster: placed.cluster, plan, holders, tails: BTreeMap::new(), files: 0 };
         if scene.plan.has_lease {
             let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-            let switched = scene.engine(NodeId(1)).set_lease(LeaseKind::Writer, rule, secs(10));
+            let switched = scene.engine(NodeId(1)).admin().set_lease(LeaseKind::Writer, rule, secs(10));
             scene.cluster.answer_of(switched)?.expect("the lease is on");
         }
         Ok(scene)

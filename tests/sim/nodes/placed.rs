@@ -13,6 +13,7 @@ use ringway::{
 };
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::SimOptions;
 
 use super::checks::Found;
@@ -140,7 +141,7 @@ impl Placed {
         let node = NodeId(node);
         let address = self.cluster.config(node).listen;
         let engine = self.cluster.host(NodeId(1)).engine().expect("it runs").clone();
-        let reply = engine.add_member(node, address, MemberRole::Voter, secs(30));
+        let reply = engine.admin().add_member(node, address, MemberRole::Voter, secs(30));
         assert_eq!(self.answer(reply)?, Ok(()));
         self.members += 1;
         Ok(())
@@ -149,13 +150,13 @@ impl Placed {
     pub(super) fn change(&mut self, change: impl Fn(&mut PlacementChange)) -> Result<(), Found> {
         let mut asked = PlacementChange::default();
         change(&mut asked);
-        let reply = self.engine().set_placement(asked, secs(10));
+        let reply = self.engine().admin().set_placement(asked, secs(10));
         assert_eq!(self.answer(reply)?, Ok(()));
         Ok(())
     }
 
     pub(super) fn report(&mut self) -> Result<PlacementReport, Found> {
-        let reply = self.engine().placement();
+        let reply = self.engine().admin().placement();
         Ok(self.answer(reply)?.expect("it runs"))
     }
 
@@ -252,7 +253,7 @@ fn run(seed: u64) -> Result<(), Found> {
     placed.cluster.kill(lost, secs(25));
     let replaced = placed.until(secs(22), |this| {
         let Some(Ok(report)) = ({
-            let mut reply = this.engine().placement();
+            let mut reply = this.engine().admin().placement();
             let _ran = this.cluster.go_on(millis(20));
             poll(&mut reply)
         }) else {
@@ -344,7 +345,7 @@ fn slow_restarts_move_nothing_and_a_lost_zone_is_replaced() {
         let zones = ["a", "b", "c"];
         for node in 1..=6_u64 {
             let zone = zones[node as usize % 3].to_owned();
-            let reply = placed.engine().plan_member(NodeId(node), PlanChange::Zone(zone), secs(5));
+            let reply = placed.engine().admin().plan_member(NodeId(node), PlanChange::Zone(zone), secs(5));
             assert_eq!(placed.answer(reply)?, Ok(()));
         }
         placed.write()?;

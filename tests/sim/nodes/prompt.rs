@@ -6,6 +6,7 @@ use ringway::uring::Errno;
 use ringway::{ChangeError, ChangeOptions, Committed, Durability, Nanos, NewSegment, NodeId, Reply, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
@@ -126,7 +127,7 @@ fn slow_a_sync_asks_at_once_for_a_segment_that_rests_after_failed_fetches() {
 
         let shard = cluster.host(late).engine().expect("it runs").shard(SHARD).expect("it exists");
         let asked = cluster.sim.now();
-        let synced = cluster.answer_of(shard.sync(secs(35)))?;
+        let synced = cluster.answer_of(shard.admin().sync(secs(35)))?;
         let took = cluster.sim.now().since(asked);
         assert!(matches!(synced, Ok(Synced { landed: 1, .. })), "{synced:?}");
         assert!(took < SYNCED_WITHIN, "the sync took {took} ns");

@@ -7,6 +7,7 @@ use ringway::status::{ProblemKind, UnixNanos};
 use ringway::{Change, ChangeError, ChangeOptions, Engine, NewSegment, NodeId, Shard, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{SimOptions, Wall};
 
 use super::broken::{found_by, leader_first, with};
@@ -40,7 +41,7 @@ fn drained(seed: u64) -> Result<(), Found> {
     for path in ["opens the session", "a"] {
         cluster.seal_bytes(node, SHARD, path.to_owned(), &content(seed, 3000), false);
         cluster.answer_of(shard.enqueue(Change::register(path)))?.expect("it is queued");
-        let mut drain = shard.drain(secs(20));
+        let mut drain = shard.admin().drain(secs(20));
         let mut left = None;
         cluster.until(millis(200), |_| {
             left = poll(&mut drain);
@@ -131,10 +132,10 @@ fn slow_a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile(
         let node = NodeId(1 + leader.0 % 3);
         ends_after_its_change(seed, cluster, node, |cluster| {
             let engine = cluster.host(leader).engine().expect("it is up").clone();
-            cluster.answer_of(engine.remove_member(node, secs(38)))?.expect("a majority runs");
+            cluster.answer_of(engine.admin().remove_member(node, secs(38)))?.expect("a majority runs");
             cluster.go_on(millis(500))?;
             let address = cluster.config(node).listen;
-            let added = engine.add_member(node, address, MemberRole::Voter, secs(30));
+            let added = engine.admin().add_member(node, address, MemberRole::Voter, secs(30));
             cluster.answer_of(added)?.expect("the node returns");
             Ok(())
         })
@@ -142,7 +143,7 @@ fn slow_a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile(
 }
 
 fn compactor(cluster: &Cluster) -> Option<NodeId> {
-    cluster.nodes().into_iter().find(|node| handle(cluster, *node).compactor().is_some())
+    cluster.nodes().into_iter().find(|node| handle(cluster, *node).admin().compactor().is_some())
 }
 
 /// Founds a cluster with the compactor lease alone. Returns it with the holder.
@@ -150,7 +151,9 @@ fn with_compactor(seed: u64, shape: Shape) -> Result<(Cluster, NodeId), Found> {
     let mut cluster = founded(seed, Shape { has_duties: true, ..shape })?;
     let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
     let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
-    cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
+    cluster
+        .answer_of(engine.admin().set_lease(LeaseKind::Compactor, rule, secs(5)))?
+        .expect("the lease is on");
     assert!(cluster.until(secs(20), |cluster| compactor(cluster).is_some())?);
     let node = compactor(&cluster).expect("a node compacts");
     Ok((cluster, node))
@@ -232,7 +235,7 @@ fn slow_a_change_that_a_node_queues_after_the_loss_of_its_disk_is_registered_alt
         let mut change = PlacementChange::default();
         change.copies = Some(3);
         let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
-        cluster.answer_of(engine.set_placement(change, secs(20)))?.expect("it is committed");
+        cluster.answer_of(engine.admin().set_placement(change, secs(20)))?.expect("it is committed");
         let idle = |cluster: &Cluster| {
             cluster.nodes().into_iter().find(|node| cluster.shard(*node, SHARD).is_none())
         };

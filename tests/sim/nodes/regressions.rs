@@ -5,6 +5,7 @@ use ringway::uring::Errno;
 use ringway::{ChangeOptions, Durability, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::cluster::Cluster;

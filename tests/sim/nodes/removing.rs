@@ -30,7 +30,7 @@ fn assembled(seed: u64, nodes: u64) -> Result<Cluster, Found> {
 fn remove(cluster: &Cluster, asked: NodeId, leaver: NodeId) {
     let mut options = RemovalOptions::default();
     options.accept_loss = true;
-    drop(cluster.host(asked).engine().expect("it runs").remove_member_with(leaver, options, secs(5)));
+    drop(cluster.host(asked).engine().expect("it runs").admin().remove_member_with(leaver, options, secs(5)));
 }
 
 /// Checks that within 20 seconds the shard's group has a leader and has completed the removal of `leaver`.
@@ -105,9 +105,12 @@ fn slow_a_node_that_is_cut_off_confirms_no_change_of_the_members() {
         let (address, others) = (cluster.config(gone).listen, [1, 2, 3, 4].map(NodeId));
         cluster.sim.partition(&[stale], &others);
         cluster.go_on(secs(5))?;
-        cluster.answer_of(engine(&cluster, one).remove_member(gone, secs(15)))?.expect("a majority runs");
-        let add =
-            |cluster: &Cluster| engine(cluster, stale).add_member(gone, address, MemberRole::Voter, secs(10));
+        cluster
+            .answer_of(engine(&cluster, one).admin().remove_member(gone, secs(15)))?
+            .expect("a majority runs");
+        let add = |cluster: &Cluster| {
+            engine(cluster, stale).admin().add_member(gone, address, MemberRole::Voter, secs(10))
+        };
         let answer = cluster.answer_of(add(&cluster))?;
         assert!(matches!(answer, Err(MemberError::NoLeader { .. })), "{answer:?}");
         cluster.sim.heal();

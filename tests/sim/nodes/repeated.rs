@@ -8,6 +8,7 @@ use ringway::{
 };
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;

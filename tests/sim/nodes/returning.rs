@@ -169,7 +169,7 @@ fn a_group_of_one_grows_to_three_in_one_change() {
         for node in [2, 3].map(NodeId) {
             let address = cluster.sim.address(node, PORT);
             let engine = cluster.host(NodeId(1)).engine().expect("it runs");
-            let reply = engine.add_member(node, address, MemberRole::Voter, secs(10));
+            let reply = engine.admin().add_member(node, address, MemberRole::Voter, secs(10));
             cluster.churning.wait_for(reply);
             assert!(cluster.until(secs(10), |cluster| cluster.churning.is_idle()).expect("no checker minds"));
         }

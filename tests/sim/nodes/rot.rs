@@ -8,6 +8,7 @@ use ringway::uring::Errno;
 use ringway::{Change, ChangeOptions, EventKind, Nanos, NewSegment, NodeId, ShardId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, Loss, OpKind, Rng, Rule, SimOptions};
 
 use super::broken::found_by;
@@ -299,7 +300,7 @@ fn slow_an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_re
         for (number, path) in (0..).zip(&paths) {
             cluster.seal_bytes(node, shard, path.clone(), &content(number, 3000), false);
         }
-        let changes = paths.iter().map(Change::register).collect();
+        let changes = paths.iter().map(Change::register);
         let _unanswered = handle(&cluster, node).batch(changes, ChangeOptions::default());
         let is_applied = |cluster: &Cluster| cluster.checks.borrow().log.values().flatten().next().is_some();
         while !is_applied(&cluster) {
@@ -336,14 +337,14 @@ fn slow_a_repair_that_a_kill_has_ended_goes_on_and_is_reported_only_when_it_is_d
         cluster.sim.partition(&[node], &[NodeId(1), NodeId(3)]);
         assert!(cluster.sim.host(node).disk.rot(&file(shard, "a"), 7, 0x10));
         cluster.ledger.rotten.insert((node, shard, "a".to_owned()));
-        let _unanswered = handle(&cluster, node).scrub(secs(1));
+        let _unanswered = handle(&cluster, node).admin().scrub(secs(1));
         cluster.go_on(secs(1))?;
         cluster.kill(node, millis(100));
         let mut heard = |cluster: &mut Cluster| {
             cluster.go_on(secs(10))?;
             let mut kinds = Vec::new();
             loop {
-                let events = handle(cluster, node).events_within(cursor, millis(1));
+                let events = handle(cluster, node).admin().events_within(cursor, millis(1));
                 let events = cluster.answer_of(events)?.expect("they are kept");
                 let Some(last) = events.last() else { return Ok::<_, Found>(kinds) };
                 cursor = last.cursor;

@@ -118,7 +118,11 @@ impl Cluster {
                 let host = self.hosts.iter().find(|host| host.node == node);
                 let engine = host.and_then(|host| host.engine()).expect("all nodes run");
                 let shard = engine.shard(id).expect("it has all shards");
-                asked.push((format!("{node}: {path} of shard {id}"), shard.restore_file(&*path), None));
+                asked.push((
+                    format!("{node}: {path} of shard {id}"),
+                    shard.admin().restore_file(&*path),
+                    None,
+                ));
                 continue;
             }
             // The segment was deleted since. Its changed file is no longer Ringway's.
@@ -165,7 +169,7 @@ impl Cluster {
         let mut scrubs = Vec::new();
         for (node, id) in self.places() {
             let shard = self.host(node).engine().and_then(|engine| engine.shard(id).ok());
-            scrubs.push((node, id, shard.expect("all nodes run").scrub(secs(80)), None));
+            scrubs.push((node, id, shard.expect("all nodes run").admin().scrub(secs(80)), None));
         }
         self.until(secs(90), |_| {
             let waiting = scrubs.iter_mut().filter(|(.., report)| report.is_none());

@@ -16,6 +16,7 @@ use ringway::{
 };
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
@@ -127,7 +128,7 @@ impl Run {
     fn place(&mut self, copies: u32) -> Result<(), Found> {
         let mut change = PlacementChange::default();
         change.copies = Some(copies);
-        self.insist(&|engine| engine.set_placement(change, secs(5)))
+        self.insist(&|engine| engine.admin().set_placement(change, secs(5)))
     }
 
     /// Waits until every shard has three replicas. `look` sees the states on the way.
@@ -228,8 +229,8 @@ impl Run {
 
     /// Moves the shards away from a node.
     fn vacate(&mut self, node: NodeId) -> Result<(), Found> {
-        self.insist(&|engine| engine.plan_member(node, PlanChange::Drained(true), secs(5)))?;
-        self.insist(&|engine| engine.plan_member(node, PlanChange::Priority(0), secs(5)))
+        self.insist(&|engine| engine.admin().plan_member(node, PlanChange::Drained(true), secs(5)))?;
+        self.insist(&|engine| engine.admin().plan_member(node, PlanChange::Priority(0), secs(5)))
     }
 
     fn upgrade(&mut self) -> Result<(), Found> {
@@ -241,7 +242,7 @@ impl Run {
         let mut asked = None;
         self.until("the level rises", secs(60), &mut |run| {
             if asked.as_mut().is_none_or(|reply| poll(reply).is_some()) {
-                asked = run.running().first().map(|node| run.engine(*node).raise_level(secs(5)));
+                asked = run.running().first().map(|node| run.engine(*node).admin().raise_level(secs(5)));
             }
             run.state().level() >= Level::SHARDS
         })
@@ -262,7 +263,7 @@ fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
     seeds::campaign(Seeds::one_of(1..=8), |seed| {
         let mut run = Run::found(seed, 4, 4, None)?;
         let shards = run.cluster.shards();
-        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
+        run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
         run.takes_writes(&shards)?;
         run.place(3)?;
         run.settle(&|state| {
@@ -273,13 +274,13 @@ fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
         })?;
         let (before, state) = (run.primary().expect("it has stayed"), run.state());
         let to = NodeId(before.0 % 4 + 1);
-        run.insist(&|engine| engine.hand_lease_over(WRITER, Some(to), secs(5)))?;
+        run.insist(&|engine| engine.admin().hand_lease_over(WRITER, Some(to), secs(5)))?;
         run.until("the successor is the primary", secs(1), &mut |run| run.primary() == Some(to))?;
         for shard in state.shards_of(to) {
             assert!(run.shard(to, shard).writer().is_some(), "the primary writes its shards at once");
         }
         let shard = state.shards_of(to).next().expect("every node has some");
-        run.insist(&|engine| engine.hand_shard_lease_over(shard, WRITER, None, secs(5)))?;
+        run.insist(&|engine| engine.admin().hand_shard_lease_over(shard, WRITER, None, secs(5)))?;
         run.work(secs(1))?;
         let [(writer, epoch)] = run.writers(shard)[..] else { panic!("the shard has one writer") };
         assert_ne!(writer, to);
@@ -318,7 +319,7 @@ fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the
         let mut run = Run::found(seed, 5, 6, None)?;
         run.place(3)?;
         run.settle(&|_| {})?;
-        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
+        run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
         run.until("there is a primary", WRITES_WITHIN, &mut |run| run.primary().is_some())?;
         let primary = run.primary().expect("there is one");
         let leader = run.cluster.leader_of(GroupId::CLUSTER).filter(|leader| *leader != primary);
@@ -334,8 +335,8 @@ fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
         let (mut run, shard) = (Run::found(seed, 3, 2, None)?, ShardId(1));
         let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
         run.insist(&|engine| match seed % 2 {
-            0 => engine.set_shard_lease(shard, WRITER, patient, secs(5)),
-            _ => engine.set_lease(WRITER, patient, secs(5)),
+            0 => engine.admin().set_shard_lease(shard, WRITER, patient, secs(5)),
+            _ => engine.admin().set_lease(WRITER, patient, secs(5)),
         })?;
         run.takes_writes(&[shard])?;
         let (writer, _) = run.writers(shard)[0];
@@ -359,14 +360,14 @@ fn slow_a_hand_over_right_after_the_lease_was_switched_on_reaches_its_node() {
         run.cluster.go_on(secs(2))?;
         let engine = run.engine(NodeId(1 + run.draw(3)));
         let to = NodeId(1 + run.draw(3));
-        let switched = engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5));
+        let switched = engine.admin().set_lease(WRITER, rule(LeaseMode::Automatic), secs(5));
         assert_eq!(run.cluster.answer_of(switched)?, Ok(()));
         // The asked node learns of the grant only after the call has begun.
         let asked = engine.config().node;
         let others = Vec::from_iter(run.running().into_iter().filter(|node| *node != asked));
         run.cluster.sim.partition(&[asked], &others);
         run.cluster.go_on(millis(run.draw(400)))?;
-        let handed = engine.hand_lease_over(WRITER, Some(to), secs(8));
+        let handed = engine.admin().hand_lease_over(WRITER, Some(to), secs(8));
         run.cluster.sim.heal();
         assert_eq!(run.cluster.answer_of(handed)?, Ok(()));
         assert_eq!(run.state().holder(WRITER), Some(to));
@@ -382,11 +383,12 @@ fn slow_a_hand_over_right_after_the_lease_was_switched_on_reaches_its_node() {
 fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let (mut run, shard) = (Run::found(seed, 3, 1, None)?, ShardId(0));
-        let hand_over =
-            |run: &mut Run, kind, to| run.insist(&|engine| engine.hand_lease_over(kind, Some(to), secs(8)));
+        let hand_over = |run: &mut Run, kind, to| {
+            run.insist(&|engine| engine.admin().hand_lease_over(kind, Some(to), secs(8)))
+        };
         let (first, second, mut taken) = (NodeId(1), NodeId(2), Vec::new());
         for kind in LeaseKind::ALL {
-            run.insist(&|engine| engine.set_lease(kind, rule(LeaseMode::Manual), secs(5)))?;
+            run.insist(&|engine| engine.admin().set_lease(kind, rule(LeaseMode::Manual), secs(5)))?;
             [second, first].into_iter().try_for_each(|to| hand_over(&mut run, kind, to))?;
         }
         let mut enqueue = |run: &mut Run| {
@@ -402,7 +404,7 @@ fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
         run.cluster.sim.heal();
         run.cluster.go_on(secs(3))?;
         for kind in [LeaseKind::Compactor, WRITER] {
-            let mut handed = run.engine(second).hand_lease_over(kind, Some(second), secs(20));
+            let mut handed = run.engine(second).admin().hand_lease_over(kind, Some(second), secs(20));
             while poll(&mut handed).is_none() {
                 enqueue(&mut run)?;
                 run.cluster.go_on(millis(if kind == WRITER { 2 } else { 20 }))?;
@@ -424,14 +426,18 @@ fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_leve
         let mut run = Run::found(seed, 4, 4, Some(Level::GROWING))?;
         run.place(3)?;
         run.settle(&|_| {})?;
-        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
+        run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
         let state = run.state();
         let lacking = run.running().into_iter().find(|node| state.shards_of(*node).count() < 4);
-        run.insist(&|engine| engine.hand_lease_over(WRITER, lacking, secs(5)))?;
+        run.insist(&|engine| engine.admin().hand_lease_over(WRITER, lacking, secs(5)))?;
         run.until("there is a problem", secs(20), &mut |run| !run.vacancies().is_empty())?;
         assert!(run.vacancies().values().all(|why| why.contains("level 11")), "{:?}", run.vacancies());
-        let refused =
-            run.engine(NodeId(1)).set_shard_lease(ShardId(0), WRITER, rule(LeaseMode::Manual), secs(1));
+        let refused = run.engine(NodeId(1)).admin().set_shard_lease(
+            ShardId(0),
+            WRITER,
+            rule(LeaseMode::Manual),
+            secs(1),
+        );
         assert_eq!(run.cluster.answer_of(refused)?, Err(DutyError::LevelTooLow));
         run.upgrade()?;
         run.takes_writes(&run.cluster.shards())?;
@@ -448,7 +454,7 @@ fn slow_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
         let mut run = Run::found(seed, 5, 8, Some(Level::GROWING))?;
         run.place(3)?;
         run.settle(&|_| {})?;
-        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
+        run.insist(&|engine| engine.admin().set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
         run.until("there is a primary", secs(10), &mut |run| run.primary().is_some())?;
         let before = run.state();
         assert!(before.shards_of(run.primary().expect("there is one")).count() < 8);
@@ -464,9 +470,10 @@ fn one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut run = Run::found(seed, 3, 2, None)?;
         let (shard, free, manual) = (ShardId(1), ShardId(0), rule(LeaseMode::Manual));
-        run.insist(&|engine| engine.set_shard_lease(shard, LeaseKind::Compactor, manual, secs(5)))?;
-        let holder =
-            |run: &Run| run.running().into_iter().find(|node| run.shard(*node, shard).compactor().is_some());
+        run.insist(&|engine| engine.admin().set_shard_lease(shard, LeaseKind::Compactor, manual, secs(5)))?;
+        let holder = |run: &Run| {
+            run.running().into_iter().find(|node| run.shard(*node, shard).admin().compactor().is_some())
+        };
         run.until("a node compacts", secs(5), &mut |run| holder(run).is_some())?;
         let compactor = holder(&run).expect("a node compacts");
         let (handle, others) =
@@ -475,11 +482,11 @@ fn one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue
         run.cluster.sim.partition(&[compactor], &others);
         let early = Change::Register(run.file(compactor, shard, 0));
         assert!(run.cluster.answer_of(handle.enqueue(early))?.is_ok());
-        let switched = run.engine(others[0]).set_shard_lease(shard, WRITER, manual, secs(20));
+        let switched = run.engine(others[0]).admin().set_shard_lease(shard, WRITER, manual, secs(20));
         assert_eq!(run.cluster.answer_of(switched)?, Ok(()));
         run.takes_writes(&[shard])?;
         run.cluster.sim.heal();
-        assert_eq!(run.cluster.answer_of(handle.drain(secs(20)))?, Ok(0));
+        assert_eq!(run.cluster.answer_of(handle.admin().drain(secs(20)))?, Ok(0));
         run.work(secs(2))?;
         assert!(!run.applied(&[shard]).contains(&1));
         let late = Change::Register(run.file(compactor, shard, 0));

@@ -12,6 +12,7 @@ use super::host::{Shape, three};
 use super::placed::{Placed, is_even};
 use super::workload::content;
 use super::{millis, secs, seeds};
+use crate::calls::ShortCalls;
 
 impl Placed {
     /// Waits until the placement is as wanted, as the first running node reports it.
@@ -37,7 +38,7 @@ impl Placed {
     }
 
     fn pin(&mut self, shard: u32, node: NodeId) -> Result<(), Found> {
-        let reply = self.engine().pin_shard(ShardId(shard), node, secs(10));
+        let reply = self.engine().admin().pin_shard(ShardId(shard), node, secs(10));
         self.answer(reply).map(|done| done.expect("it is committed"))
     }
 
@@ -183,11 +184,11 @@ fn slow_leaders_are_spread_without_a_failed_call_and_then_stay() {
 fn slow_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: 6, ..three() })?;
-        let reply = placed.engine().plan_member(NodeId(3), PlanChange::Drained(true), secs(5));
+        let reply = placed.engine().admin().plan_member(NodeId(3), PlanChange::Drained(true), secs(5));
         assert_eq!(placed.answer(reply)?, Ok(()));
         for group in 1..=5 {
             let mut transfer = || {
-                let reply = placed.engine().transfer_leader(GroupId(group), NodeId(2));
+                let reply = placed.engine().admin().transfer_leader(GroupId(group), NodeId(2));
                 placed.answer(reply)
             };
             // The network loses packets, and may take longer than an election to send one again.
@@ -210,10 +211,10 @@ fn slow_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group()
 fn the_holder_of_the_writer_lease_comes_to_lead_its_shards() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: seed as u32, ..three() })?;
-        let reply = placed.engine().plan_member(NodeId(3), PlanChange::Priority(200), secs(5));
+        let reply = placed.engine().admin().plan_member(NodeId(3), PlanChange::Priority(200), secs(5));
         assert_eq!(placed.answer(reply)?, Ok(()));
         let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-        let reply = placed.engine().set_lease(LeaseKind::Writer, rule, secs(5));
+        let reply = placed.engine().admin().set_lease(LeaseKind::Writer, rule, secs(5));
         assert_eq!(placed.answer(reply)?, Ok(()));
         let leads_all = |placed: &mut Placed| placed.are_even(&[3]);
         assert!(!leads_all(&mut placed) && placed.until(secs(45), leads_all)?, "{:?}", placed.leaders());

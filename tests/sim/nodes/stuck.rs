@@ -36,7 +36,7 @@ fn found(seed: u64) -> Result<Cluster, Found> {
     cluster.working = false;
     assert!(cluster.until(secs(20), |cluster| cluster.is_founded())?);
     cluster.go_on(secs(2))?;
-    let raised = cluster.host(ORIGIN).engine().expect("it runs").raise_level(secs(20));
+    let raised = cluster.host(ORIGIN).engine().expect("it runs").admin().raise_level(secs(20));
     cluster.answer_of(raised)?.expect("the level rises");
     cluster.go_on(secs(1))?;
     Ok(cluster)
@@ -157,7 +157,7 @@ fn slow_a_shard_with_a_lost_file_moves() {
         for copies in [2, 3] {
             let mut change = PlacementChange::default();
             change.copies = Some(copies);
-            cluster.answer_of(engine.set_placement(change, secs(10)))?.expect("the rule changes");
+            cluster.answer_of(engine.admin().set_placement(change, secs(10)))?.expect("the rule changes");
             let is_placed = |cluster: &mut Cluster| {
                 let open: Vec<_> =
                     cluster.nodes().into_iter().filter_map(|node| cluster.shard(node, SHARD)).collect();
@@ -180,7 +180,7 @@ fn a_partial_view_passes_a_lost_file_and_names_it_and_a_complete_view_stays_comp
         assert!(cluster.until(secs(90), |cluster| is_named_everywhere(cluster, "lost"))?);
         let later = put(cluster, THIRD, "later", LARGE)?.index;
         let shard = handle(cluster, OTHER);
-        let view = cluster.answer_of(shard.current_partial_view(secs(5)))?.expect("a view");
+        let view = cluster.answer_of(shard.admin().current_partial_view(secs(5)))?.expect("a view");
         let absent: Vec<_> = view.absent().iter().map(|file| (file.path.as_str(), file.why)).collect();
         assert_eq!(absent, [("lost", Absence::Lost)]);
         let strict = cluster.answer_of(shard.view_from(later, secs(1)))?;
@@ -331,7 +331,8 @@ fn slow_blocked_small_files_are_named_and_delay_neither_other_files_nor_the_cut_
         }
         assert_eq!(problems(cluster, THIRD, ProblemKind::FileBlocked).0, blocked);
         assert!(figures(cluster).purged >= last, "the log is cut");
-        let view = cluster.answer_of(handle(cluster, THIRD).current_partial_view(secs(5)))?.expect("a view");
+        let view =
+            cluster.answer_of(handle(cluster, THIRD).admin().current_partial_view(secs(5)))?.expect("a view");
         assert!(view.absent().iter().map(|file| &file.path).eq(&blocked));
         for path in &blocked {
             cluster.sim.host(THIRD).disk.remove(&file(SHARD, &format!("{path}/stray")));

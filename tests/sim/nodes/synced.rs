@@ -46,7 +46,7 @@ fn slow_while_a_node_comes_back_and_is_synced_no_write_is_refused() {
         };
         let (refused, acknowledged) = (refused_elsewhere(&cluster), cluster.ledger.acknowledged);
         for _ in 0..3 {
-            let mut reply = shard.sync(secs(60));
+            let mut reply = shard.admin().sync(secs(60));
             let done = cluster.until(secs(60), |_| match poll(&mut reply) {
                 None => false,
                 Some(synced) => {

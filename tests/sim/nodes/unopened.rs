@@ -15,6 +15,7 @@ use ringway::{
 };
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::simulator::{Fault, OpKind, Rule};
 
 use super::checks::Found;
@@ -98,7 +99,8 @@ fn unopened(history: &mut History, round: u64) -> Result<bool, Found> {
         let cluster = &mut history.cluster;
         let other = cluster.put(node, ShardId((id.0 + 1) % SHARDS), &format!("other-{round}"), 1);
         check(cluster.answer_of(other)?.is_ok(), "another shard takes a write")?;
-        let (status, refusal) = (cluster.running(node).status(), cluster.handle(node, id).check_open());
+        let (status, refusal) =
+            (cluster.running(node).status(), cluster.handle(node, id).admin().check_open());
         check(cluster.answer_of(status)?.is_ok_and(|status| !status.ready), "the node is not ready")?;
         let refusal = cluster.answer_of(refusal)?;
         check(
@@ -168,7 +170,7 @@ fn slow_a_node_runs_its_other_shards_after_the_log_of_one_has_stopped() {
         }
         let status = cluster.running(node).status();
         check(cluster.answer_as_it_is(status).is_some_and(|status| !status.ready), "the node is not ready")?;
-        let report = cluster.running(node).cluster();
+        let report = cluster.running(node).admin().cluster();
         check(cluster.answer_as_it_is(report).is_some(), "the node reports on the cluster")
     });
 }
@@ -176,7 +178,7 @@ fn slow_a_node_runs_its_other_shards_after_the_log_of_one_has_stopped() {
 fn set_copies(cluster: &mut Cluster, copies: u32) -> Result<(), Found> {
     let mut change = PlacementChange::default();
     change.copies = Some(copies);
-    let asked = cluster.running(NodeId(1)).set_placement(change, secs(20));
+    let asked = cluster.running(NodeId(1)).admin().set_placement(change, secs(20));
     check(cluster.answer_of(asked)?.is_ok(), "the rules change")
 }
 

@@ -82,7 +82,7 @@ impl Upgrade {
             3 => self.replace(node, true),
             4 | 5 => {
                 let engine = self.history.cluster.host(node).engine();
-                self.asked.extend(engine.map(|engine| engine.raise_level(secs(3))));
+                self.asked.extend(engine.map(|engine| engine.admin().raise_level(secs(3))));
             }
             6 => self.history.cluster.power_cut(node, millis(200)),
             _ => {
@@ -113,7 +113,7 @@ fn scene(seed: u64) -> Result<(), Found> {
     upgrade.check()?;
     let nodes = upgrade.history.cluster.nodes();
     let engine = upgrade.history.cluster.host(nodes[0]).engine();
-    let mut raised = engine.map(|engine| engine.raise_level(secs(10))).expect("every node runs");
+    let mut raised = engine.map(|engine| engine.admin().raise_level(secs(10))).expect("every node runs");
     let told = RefCell::new(None);
     upgrade.history.cluster.until(secs(15), |_| {
         told.replace(poll(&mut raised));

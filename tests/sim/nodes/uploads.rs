@@ -232,13 +232,13 @@ fn slow_an_upload_outlives_a_kill_a_power_cut_and_a_wipe_of_any_node_and_a_move(
         let engine = scene.cluster.host(NODES[0]).engine().expect("it runs").clone();
         let mut change = PlacementChange::default();
         change.copies = Some(1);
-        scene.cluster.answer_of(engine.set_placement(change, secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.admin().set_placement(change, secs(20)))?.expect("committed");
         let having = |cluster: &Cluster| {
             Vec::from_iter(NODES.into_iter().filter(|node| cluster.shard(*node, SHARD).is_some()))
         };
         assert!(scene.soon(|cluster| having(cluster).len() == 1)?);
         let to = NodeId(having(&scene.cluster)[0].0 % 3 + 1);
-        scene.cluster.answer_of(engine.pin_shard(SHARD, to, secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.admin().pin_shard(SHARD, to, secs(20)))?.expect("committed");
         assert!(scene.soon(|cluster| having(cluster) == [to])?);
         scene.node = to;
         scene.complete(&upload)?;
@@ -389,9 +389,9 @@ fn slow_a_part_that_has_not_landed_does_not_enter_the_trash() {
         scene.cluster.sim.fault(NODES[2], refused.times(u64::MAX));
         let bytes = scene.put(&upload, 1, &[30_000])?;
         let engine = scene.cluster.host(NODES[0]).engine().expect("it runs").clone();
-        scene.cluster.answer_of(engine.set_placement(rules(3), secs(20)))?.expect("committed");
-        scene.cluster.answer_of(engine.pin_shard(SHARD, NODES[0], secs(20)))?.expect("committed");
-        scene.cluster.answer_of(engine.set_placement(rules(1), secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.admin().set_placement(rules(3), secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.admin().pin_shard(SHARD, NODES[0], secs(20)))?.expect("committed");
+        scene.cluster.answer_of(engine.admin().set_placement(rules(1), secs(20)))?.expect("committed");
         assert!(scene.soon(|cluster| cluster.shard(NODES[2], SHARD).is_none())?);
         scene.cluster.go_on(secs(5))?;
         let disk = &scene.cluster.sim.host(NODES[2]).disk;

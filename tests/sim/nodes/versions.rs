@@ -76,7 +76,7 @@ fn run(seed: u64) -> Result<(), Found> {
     cluster.go_on(secs(3))?;
     // The content of the other side has come, and the engine writes a file with both.
     seal(&mut cluster, one, 4);
-    let mut again = pin!(at_one.update_merged(NewSegment::at(PATH), &mine, options, merge));
+    let mut again = pin!(at_one.admin().update_merged(NewSegment::at(PATH), &mine, options, merge));
     let merged = cluster.answer_of(again.as_mut())?.expect("committed");
     assert_eq!((merged.order, merged.committed.is_some()), (VersionOrder::Newer, true));
     let both = mine.clone().merged(&theirs);

@@ -147,7 +147,7 @@ fn set_copies(nodes: &TestCluster, copies: u32) {
 /// Waits until so many of three nodes have closed a shard, and returns these.
 fn without(nodes: &TestCluster, id: u32, count: usize) -> Vec<usize> {
     until_some("nodes close the shard", || {
-        let closed = (1..=3).filter(|node| of(nodes, *node, id).check_open().wait().is_err());
+        let closed = (1..=3).filter(|node| of(nodes, *node, id).admin().check_open().wait().is_err());
         Some(closed.collect::<Vec<_>>()).filter(|closed| closed.len() == count)
     })
 }
@@ -385,7 +385,7 @@ fn slow_a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_op
     for id in 0..5 {
         seal(&of(&nodes, 1, id), "a", b"x");
         of(&nodes, 1, id).enqueue(Change::register("a")).wait().expect("queued");
-        assert_eq!(of(&nodes, 1, id).drain(PATIENCE).wait(), Ok(0));
+        assert_eq!(of(&nodes, 1, id).admin().drain(PATIENCE).wait(), Ok(0));
     }
     nodes.stop(1);
     let root = nodes.root(1);
@@ -403,7 +403,7 @@ fn slow_a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_op
     };
     assert_eq!(unopened(&nodes), [1, 2, 3, 4]);
     register(&nodes.shard(1), "b", b"x");
-    let refused = of(&nodes, 1, 3).check_open().wait();
+    let refused = of(&nodes, 1, 3).admin().check_open().wait();
     assert!(matches!(refused, Err(ShardError::Elsewhere(holders)) if holders.is_unopened()), "{refused:?}");
     // The queue is read last, when the shard's group runs already.
     until("a failed attempt leaves no file open", || open_below(&root.join("shard-0001")).is_empty());
@@ -464,7 +464,7 @@ fn a_node_that_can_open_no_shard_does_not_start_and_one_that_lacks_a_shard_found
     let refused = text(nodes.open(1).admin().bootstrap_within(BOOTSTRAP_TIMEOUT).wait());
     assert!(refused.contains("cannot open the shard"), "{refused}");
     fs::remove_file(&blocked[1]).expect("ours");
-    until("the shard opens", || of(&nodes, 1, 1).check_open().wait().is_ok());
+    until("the shard opens", || of(&nodes, 1, 1).admin().check_open().wait().is_ok());
     nodes.found();
     register(&of(&nodes, 1, 1), "a", b"x");
 }

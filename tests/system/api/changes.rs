@@ -6,6 +6,7 @@ use std::time::Duration;
 use ringway::testing::TestCluster;
 use ringway::{Change, ChangeOptions, Durability, NewSegment, SegmentId, ShardId};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, with_enough_time};
 

@@ -3,6 +3,7 @@
 use ringway::testing::TestCluster;
 use ringway::{Change, ChangeError, Condition, Durability, LogIndex, NewSegment, Shard};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{is_registered, patient, register, seal};
 use support::wait::{PATIENCE, until};
 

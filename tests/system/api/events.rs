@@ -147,7 +147,7 @@ fn slow_a_consumer_that_is_far_behind_is_served_from_the_disk_and_nothing_is_lef
     for round in 0..EVENTS_MAX / 500 + 1 {
         let paths: Vec<_> = (0..500).map(|at| format!("{round:03}-{at:03}")).collect();
         paths.iter().for_each(|path| seal(&shard, path, path.as_bytes()));
-        let changes = paths.iter().map(|path| Change::Register(NewSegment::at(path))).collect();
+        let changes = paths.iter().map(|path| Change::Register(NewSegment::at(path)));
         let done = shard.batch(changes, patient(Durability::Committed)).wait().expect("committed");
         shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     }

@@ -11,6 +11,7 @@ use ringway::{
     block_on,
 };
 
+use crate::calls::ShortCalls;
 use support::wait::PATIENCE;
 
 #[test]

@@ -14,6 +14,7 @@ use ringway::admin::repair::{OwnData, SegmentChunks};
 use ringway::testing::TestCluster;
 use ringway::{Change, Durability, LocateError, NewSegment, NodeId, Shard, ShardId};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{fetched, patient, register, seal};
 use support::binary::flip_bit;
 use support::wait::{PATIENCE, SetOnDrop, until};
@@ -81,7 +82,7 @@ fn slow_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
         let changed = before.iter().filter(|(path, inode)| after.get(*path) != Some(*inode)).count();
         assert_eq!(changed, [1, 2, 2][node], "only the damaged files are replaced");
     }
-    let health = shards[1].health().wait().expect("it runs");
+    let health = shards[1].admin().health().wait().expect("it runs");
     assert_eq!((health.damaged_segments, health.repaired_segments, health.damaged_chunks), (2, 2, 2));
     assert!(nodes.engine(2).status().wait().expect("it runs").ready);
 }
@@ -139,7 +140,7 @@ fn a_registered_file_that_was_changed_is_kept_and_its_content_is_fetched_beside_
         .expect("there")
         .write_all_at(&changed[9..10], 9)
         .expect("writable");
-    let report = origin.scrub_paths(["a".to_owned()], PATIENCE).wait().expect("it runs");
+    let report = origin.admin().scrub_paths(["a".to_owned()], PATIENCE).wait().expect("it runs");
     assert_eq!((report.segments, report.damaged.len()), (1, 1));
     assert!(report.damaged[0].repaired, "{report:?}");
     let read = || {
@@ -155,9 +156,9 @@ fn a_registered_file_that_was_changed_is_kept_and_its_content_is_fetched_beside_
     };
     assert!(read() == whole, "readers get what was registered");
     assert!(fs::read(&path).expect("there") == changed, "the file stays");
-    assert_eq!(origin.restore_file("a").wait(), Ok(true));
+    assert_eq!(origin.admin().restore_file("a").wait(), Ok(true));
     assert!(fs::read(&path).expect("there") == whole);
-    assert_eq!(origin.restore_file("a").wait(), Ok(false));
+    assert_eq!(origin.admin().restore_file("a").wait(), Ok(false));
     assert!(read() == whole);
 }
 

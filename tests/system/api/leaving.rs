@@ -7,6 +7,7 @@ use ringway::admin::config::{ConfigError, NodeConfig, TransferConfig};
 use ringway::testing::TestCluster;
 use ringway::{Durability, LocateError, Nanos, SegmentRef};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register};
 use support::wait::{PATIENCE, until};
 

@@ -7,6 +7,7 @@ use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
 use ringway::{Durability, NewSegment, block_on};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, seal};
 use support::wait::until;
 

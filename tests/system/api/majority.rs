@@ -10,6 +10,7 @@ use ringway::admin::repair::VersionVector;
 use ringway::testing::TestCluster;
 use ringway::{Change, ChangeError, ChangeOptions, NewSegment, NodeId, block_on};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{Appender, FETCHED_BYTES, fetched, is_registered, paths, seal};
 use support::wait::{PATIENCE, until, until_some};
 

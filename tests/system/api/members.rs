@@ -7,6 +7,7 @@ use ringway::status::{GroupId, MemberStatus};
 use ringway::testing::TestCluster;
 use ringway::{Durability, Engine, NewSegment, NodeId, Shard};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::background::Background;
 use support::wait::{PATIENCE, until};
@@ -134,16 +135,16 @@ fn slow_an_impossible_member_change_is_refused_with_its_reason() {
     let mut nodes = TestCluster::new(1).and_spares(2);
     let one = nodes.engine(1);
     let short = std::time::Duration::from_secs(2);
-    let unreachable = one.add_member(NodeId(3), nodes.address(3), MemberRole::Voter, short).wait();
+    let unreachable = one.admin().add_member(NodeId(3), nodes.address(3), MemberRole::Voter, short).wait();
     assert!(matches!(unreachable, Err(MemberError::Unreachable { node: NodeId(3), .. })), "{unreachable:?}");
-    assert_eq!(one.remove_member(NodeId(1), PATIENCE).wait(), Err(MemberError::LastVoter));
+    assert_eq!(one.admin().remove_member(NodeId(1), PATIENCE).wait(), Err(MemberError::LastVoter));
     let node = NodeId(9);
-    let unknown = one.set_member_role(node, MemberRole::NonVoter, PATIENCE).wait();
+    let unknown = one.admin().set_member_role(node, MemberRole::NonVoter, PATIENCE).wait();
     assert_eq!(unknown, Err(MemberError::Unknown { node }));
-    let demoted = one.set_member_role(NodeId(1), MemberRole::NonVoter, PATIENCE).wait();
+    let demoted = one.admin().set_member_role(NodeId(1), MemberRole::NonVoter, PATIENCE).wait();
     assert_eq!(demoted, Err(MemberError::LastVoter));
     let address = nodes.address(1).to_string();
-    let elsewhere = one.add_member(NodeId(1), nodes.address(2), MemberRole::Voter, PATIENCE).wait();
+    let elsewhere = one.admin().add_member(NodeId(1), nodes.address(2), MemberRole::Voter, PATIENCE).wait();
     assert_eq!(elsewhere, Err(MemberError::OtherAddress { node: NodeId(1), address }));
     nodes.open(2);
     let taken =

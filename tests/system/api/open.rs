@@ -7,6 +7,7 @@ use ringway::internal::WaitError;
 use ringway::testing::TestCluster;
 use ringway::{Durability, LocateError, LogIndex, NewSegment, Segment, SegmentId, SegmentRef, block_on};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal, seal_in};
 use support::wait::{PATIENCE, until};
 

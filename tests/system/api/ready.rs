@@ -39,7 +39,7 @@ fn slow_a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanw
         let shard = nodes.shard(1);
         let paths: Vec<String> = (0..50).map(|number| format!("{round}/{number}")).collect();
         paths.iter().for_each(|path| seal(&shard, path, path.as_bytes()));
-        let changes = paths.iter().map(Change::register).collect();
+        let changes = paths.iter().map(Change::register);
         let done = shard.batch(changes, patient(Durability::Landed(2))).wait().expect("committed");
         expected += 50;
         let engine = nodes.open(3).clone();

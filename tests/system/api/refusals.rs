@@ -7,6 +7,7 @@ use ringway::internal::BOOTSTRAP_TIMEOUT;
 use ringway::testing::TestCluster;
 use ringway::{Change, ChangeError, ChangeOptions, Digest, Durability, NewSegment, Shard};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 

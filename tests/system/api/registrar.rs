@@ -13,6 +13,7 @@ use ringway::status::{RefusedChange, RegistrarStatus, SegmentStatus};
 use ringway::testing::TestCluster;
 use ringway::{Change, Digest, Durability, EnqueueError, NewSegment, Shard, Ticket};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{paths, patient, register, seal};
 use support::wait::{PATIENCE, until};
 

@@ -3,6 +3,7 @@
 use ringway::testing::TestCluster;
 use ringway::{Durability, NewSegment};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{SECRET, patient, seal};
 
 const NEXT: &str = "fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210";

@@ -6,6 +6,7 @@ use std::fs;
 use ringway::testing::TestCluster;
 use ringway::{ChangeError, Durability, NewSegment};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 

@@ -6,6 +6,7 @@ use std::io::Read;
 use ringway::testing::TestCluster;
 use ringway::{Change, Durability, NewSegment, Shard};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, seal};
 use support::wait::{PATIENCE, until};
 
@@ -31,7 +32,7 @@ fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
             .expect("it is committed");
         fs::remove_file(file).expect("it exists");
     }
-    origin.sync(PATIENCE).wait().expect("nothing is missing");
+    origin.admin().sync(PATIENCE).wait().expect("nothing is missing");
     nodes.stop(2);
     nodes.open(2);
     for shard in (1..=3).map(|node| nodes.shard(node)) {
@@ -74,7 +75,7 @@ fn a_long_batch_with_a_missing_file_keeps_none_of_the_others() {
     let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     (0..200).filter(|number| *number != 100).for_each(|number| seal(&shard, &number.to_string(), b"content"));
-    let changes = (0..200).map(|number| Change::register(number.to_string())).collect();
+    let changes = (0..200).map(|number| Change::register(number.to_string()));
     let error = shard.batch(changes, patient(Durability::Committed)).wait().expect_err("one is missing");
     assert!(error.to_string().contains("100"), "{error}");
     assert_eq!(fs::read_dir(nodes.root(1).join("shard-0000/.ringway/pins")).expect("it exists").count(), 0);

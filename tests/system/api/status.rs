@@ -5,6 +5,7 @@ use ringway::status::{ConnectionStatus, NodeStatus, Sent};
 use ringway::testing::TestCluster;
 use ringway::{Durability, NewSegment};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, seal};
 
 /// Returns the number of payload bytes sent in any way.

@@ -8,6 +8,7 @@ use ringway::admin::trash::{TrashCause, TrashRules, TrashSelection, TrashSource}
 use ringway::testing::TestCluster;
 use ringway::{Change, Durability, NewSegment, SegmentFilter, ShardId, TailOptions};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::binary::content;
 use support::wait::{PATIENCE, until, until_some};
@@ -52,7 +53,7 @@ fn an_embedded_node_has_a_trash_whose_files_come_back_or_expire() {
     nodes.stop(1);
 
     let plain = ringway::Engine::builder().config(nodes.config(1)).secret(TestCluster::SECRET);
-    let status = nodes.open_as(1, |_| plain).trash_status().wait().expect("it answers");
+    let status = nodes.open_as(1, |_| plain).admin().trash_status().wait().expect("it answers");
     assert_eq!(status.keep_seconds, 24 * 3600);
     nodes.stop(1);
     nodes.open_as(1, |builder| builder.trash(keeping(Duration::from_secs(1))));
@@ -91,7 +92,7 @@ fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_
         origin.batch(paths.iter().map(new), all).wait().expect("it is committed");
     }
     register(&origin, "source", b"source");
-    replica.sync(PATIENCE).wait().expect("nothing is missing");
+    replica.admin().sync(PATIENCE).wait().expect("nothing is missing");
     seal(&origin, "merged", b"merged");
     origin
         .compact("job", vec![NewSegment::at("merged")], vec!["source".to_owned()], all)

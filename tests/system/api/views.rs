@@ -7,6 +7,7 @@ use ringway::admin::config::Rates;
 use ringway::testing::TestCluster;
 use ringway::{Change, Durability, LogIndex, SegmentFilter, Shard, View, ViewError, block_on};
 
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 

@@ -229,8 +229,8 @@ fn continues(packed: &[u8]) {
     let engines = [1, 2, 3].map(|node| open(config(scene.path(), node, 3)));
     engines.iter().for_each(ready);
     let first = shard(&engines[0], 0);
-    assert_eq!(first.drain(PATIENCE).wait(), Ok(0));
-    let refused = first.refused(Ticket(0)).wait().expect("it runs");
+    assert_eq!(first.admin().drain(PATIENCE).wait(), Ok(0));
+    let refused = first.admin().refused(Ticket(0)).wait().expect("it runs");
     assert_eq!(refused.iter().map(|change| &*change.path).collect::<Vec<_>>(), ["never written"]);
 
     // One of the ten segments was updated and one deleted. Four are new.
@@ -291,10 +291,10 @@ fn has_unflushed(packed: &[u8]) {
 
 /// Raises the level of a stored cluster, and waits until its growing file has an entry.
 fn adopt(engines: &[Engine]) {
-    until("the level rises", || engines[0].raise_level(PATIENCE).wait().is_ok());
+    until("the level rises", || engines[0].admin().raise_level(PATIENCE).wait().is_ok());
     let first = shard(&engines[0], 0);
-    until("the file has an entry", || first.catch_up_tail(GROWING, PATIENCE).wait().is_ok());
-    assert_eq!(first.growing_files(PATIENCE).wait(), Ok(vec![GROWING.to_owned()]));
+    until("the file has an entry", || first.admin().catch_up_tail(GROWING, PATIENCE).wait().is_ok());
+    assert_eq!(first.admin().growing_files(PATIENCE).wait(), Ok(vec![GROWING.to_owned()]));
 }
 
 #[cfg(feature = "all-tests")]
@@ -319,7 +319,7 @@ fn slow_the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
     let engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
     let (second, all) = (shard(&engines[1], 0), content(GROWING, 40 * APPEND_BYTES));
     let tail = second.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a majority");
-    assert_eq!(second.growing_files(PATIENCE).wait(), Err(TailError::LevelTooLow));
+    assert_eq!(second.admin().growing_files(PATIENCE).wait(), Err(TailError::LevelTooLow));
     let mut file = fs::File::options().append(true).open(second.directory().join(GROWING)).expect("opened");
     for (count, append) in (1..).zip(all.chunks(APPEND_BYTES)).skip(20) {
         file.write_all(append).expect("written");

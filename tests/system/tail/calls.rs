@@ -13,6 +13,7 @@ use ringway::{
 };
 
 use super::{Log, PATH, read_to};
+use crate::calls::ShortCalls;
 use crate::nodes::{paths, patient, register, seal};
 use support::wait::{NEVER, PATIENCE, until, until_some};
 
@@ -167,7 +168,7 @@ fn a_reader_learns_that_its_path_is_bad_or_its_file_has_ended() {
         if is_sealed {
             log.tail.seal(NewSegment::at(PATH), options).wait().expect("registered");
             shard.delete(PATH, "done", options).wait().expect("committed");
-            replica.sync(PATIENCE).wait().expect("a leader");
+            replica.admin().sync(PATIENCE).wait().expect("a leader");
             assert_eq!(block_on(reader.next(NEVER)), Err(FollowError::Removed));
         } else {
             let removal = std::thread::scope(|scope| {

@@ -99,8 +99,8 @@ fn only_a_removal_ends_an_open_path_and_the_next_file_begins_empty() {
             "{refused:?}"
         );
     }
-    assert_eq!(other.remove_tail(PATH, PATIENCE).wait(), Ok(true));
-    assert_eq!(other.remove_tail(PATH, PATIENCE).wait(), Ok(false));
+    assert_eq!(other.admin().remove_tail(PATH, PATIENCE).wait(), Ok(true));
+    assert_eq!(other.admin().remove_tail(PATH, PATIENCE).wait(), Ok(false));
     until("every copy is gone", || (1..=3).all(|node| durable_on(&nodes, node) == 0));
     assert_eq!(Log::open(&nodes.shard(1), 0).len, 0, "the former writer's file is no part of the new one");
 }

@@ -174,7 +174,7 @@ impl DirectoryAdapter {
         shard: &Shard,
         options: ChangeOptions,
     ) -> Result<Option<Committed>, CommitError> {
-        let generation = shard.generation();
+        let generation = shard.admin().generation();
         if *self.generation.get_or_insert(generation) != generation {
             shard.are_registered(Vec::new(), options.timeout).await.map_err(CommitError::Change)?;
             self.known = known_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
@@ -448,7 +448,7 @@ async fn note_removed(shard: &Shard, known: &mut BTreeMap<String, Known>) {
 
 /// Returns the paths of the growing files. A former writer's file counts until the sealed segment has replaced it.
 async fn growing_paths(shard: &Shard) -> Result<BTreeSet<String>, NoAnswer> {
-    Ok(shard.tails().await?.tails.into_iter().map(|tail| tail.path).collect())
+    Ok(shard.admin().tails().await?.tails.into_iter().map(|tail| tail.path).collect())
 }
 
 /// Takes the paths of objects out of a cut. A scan may show an older version, which must not replace the object.

@@ -1,5 +1,4 @@
 //! Calls for the directory and the own data of an engine.
 
 pub(crate) mod adapter;
-mod former;
 pub(crate) mod replica_data;

@@ -106,7 +106,7 @@ impl Files {
                     self.shard.batch(changes, ChangeOptions::default().within(left(until))).await?;
                 }
                 // The file has ended, and is not sealed yet.
-                Some(number) => match self.shard.remove_tail(self.path(number), left(until)).await {
+                Some(number) => match self.shard.admin().remove_tail(self.path(number), left(until)).await {
                     Ok(_) | Err(TailError::Registered) => {}
                     Err(error) => return Err(error.into()),
                 },

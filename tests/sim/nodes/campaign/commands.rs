@@ -59,17 +59,17 @@ impl Run {
         if item == Item::Leave {
             self.orders.away = Some(node);
             self.orders.leavers.insert(node);
-            self.keep(kept, engine.remove_member(node, within));
+            self.keep(kept, engine.admin().remove_member(node, within));
         } else if item == Item::Vote {
             self.orders.away = Some(node);
-            self.keep(kept, engine.set_member_role(node, MemberRole::NonVoter, within));
+            self.keep(kept, engine.admin().set_member_role(node, MemberRole::NonVoter, within));
         } else if item == Item::Join {
             // Without a node that is away, one leaves first.
             if self.orders.away.is_none() {
                 self.command(Item::Leave, Aim { node, ..aim })?;
             }
             let address = self.cluster.config(node).listen;
-            self.keep(kept, trusting(&engine).add_member(node, address, MemberRole::Voter, within));
+            self.keep(kept, trusting(&engine).admin().add_member(node, address, MemberRole::Voter, within));
             self.plan_member(kept, &engine, node, self.orders.drained.contains(&node));
         } else if item == Item::Drain {
             // One node at a time is drained, as far as the commands succeed.
@@ -81,10 +81,10 @@ impl Run {
         } else if item == Item::Replicas {
             self.orders.copies =
                 [0, 3, 4, 1, 1, 2][self.choose(if self.plan.allows_few_copies { 6 } else { 3 }) as usize];
-            self.keep(kept, engine.set_placement(rules(self.orders.copies), within));
+            self.keep(kept, engine.admin().set_placement(rules(self.orders.copies), within));
         } else if item == Item::PinShard {
             self.orders.pins.insert((aim.shard, node));
-            self.keep(kept, engine.pin_shard(aim.shard, node, within));
+            self.keep(kept, engine.admin().pin_shard(aim.shard, node, within));
         } else {
             self.hand_over(&engine, aim);
         }
@@ -95,7 +95,7 @@ impl Run {
         for change in
             [PlanChange::Drained(is_drained), PlanChange::Priority(if is_drained { 0 } else { 100 })]
         {
-            self.keep(item, engine.plan_member(node, change, secs(5)));
+            self.keep(item, engine.admin().plan_member(node, change, secs(5)));
         }
     }
 
@@ -105,18 +105,23 @@ impl Run {
                 [usize::from(self.choose(3) == 0)];
         let (kept, to) = (Some(Item::HandOver), (self.choose(2) == 0).then_some(other));
         if self.has_cuts(shard) && kind == LeaseKind::Writer {
-            return self.keep(kept, engine.hand_shard_lease_over(shard, kind, to, secs(5)));
+            return self.keep(kept, engine.admin().hand_shard_lease_over(shard, kind, to, secs(5)));
         }
         match self.choose(if self.plan.has(needs) { 8 } else { 2 }) {
-            0 => self.keep(kept, engine.transfer_leader(GroupId::CLUSTER, other)),
-            1 => self.keep(kept, engine.transfer_leader(shard.group(), other)),
-            2..5 => self.keep(kept, engine.hand_lease_over(kind, to, secs(5))),
-            5 | 6 => self.keep(kept, engine.hand_shard_lease_over(shard, kind, to, secs(5))),
+            0 => self.keep(kept, engine.admin().transfer_leader(GroupId::CLUSTER, other)),
+            1 => self.keep(kept, engine.admin().transfer_leader(shard.group(), other)),
+            2..5 => self.keep(kept, engine.admin().hand_lease_over(kind, to, secs(5))),
+            5 | 6 => self.keep(kept, engine.admin().hand_shard_lease_over(shard, kind, to, secs(5))),
             _ => {
                 let mode = if to.is_some() { LeaseMode::Automatic } else { LeaseMode::Off };
                 self.keep(
                     kept,
-                    engine.set_shard_lease(shard, kind, LeaseRule { mode, ..LeaseRule::default() }, secs(5)),
+                    engine.admin().set_shard_lease(
+                        shard,
+                        kind,
+                        LeaseRule { mode, ..LeaseRule::default() },
+                        secs(5),
+                    ),
                 );
             }
         }
@@ -132,25 +137,27 @@ impl Run {
             if let Some(node) = self.orders.away {
                 let address = self.cluster.config(node).listen;
                 self.insist("a node returns", |engine| {
-                    trusting(engine).add_member(node, address, MemberRole::Voter, secs(3))
+                    trusting(engine).admin().add_member(node, address, MemberRole::Voter, secs(3))
                 })?;
             }
             for node in self.orders.drained.clone().into_iter().chain(self.orders.away) {
                 for change in [PlanChange::Drained(false), PlanChange::Priority(100)] {
                     self.insist("a node is not drained", |engine| {
-                        engine.plan_member(node, change.clone(), secs(3))
+                        engine.admin().plan_member(node, change.clone(), secs(3))
                     })?;
                 }
             }
             self.work(secs(if self.orders.away.is_some() { pause } else { 0 }))?;
         }
         for (shard, node) in std::mem::take(&mut self.orders.pins) {
-            self.insist("a shard has no pin", |engine| engine.unpin_shard(shard, node, secs(3)))?;
+            self.insist("a shard has no pin", |engine| engine.admin().unpin_shard(shard, node, secs(3)))?;
         }
         (self.orders.away, self.orders.drained) = (None, BTreeSet::new());
         if self.plan.has(Item::Replicas) {
             let copies = self.orders.copies;
-            self.insist("the shards are placed", |engine| engine.set_placement(rules(copies), secs(3)))?;
+            self.insist("the shards are placed", |engine| {
+                engine.admin().set_placement(rules(copies), secs(3))
+            })?;
         }
         Ok(())
     }

@@ -190,7 +190,8 @@ impl Run {
         self.calm()?;
         self.tell(format_args!("the level is raised"));
         self.soon(|run| {
-            let raised = run.cluster.host(run.any_member(SHARD)).engine().map(|one| one.raise_level(secs(5)));
+            let raised =
+                run.cluster.host(run.any_member(SHARD)).engine().map(|one| one.admin().raise_level(secs(5)));
             let shard = run.any_shard();
             run.begin_large_puts(run.any_writer(shard), shard);
             run.load(millis(500))?;
@@ -218,7 +219,7 @@ impl Run {
             }
         }
         self.tell(format_args!("the level is raised"));
-        let level = self.insist("the level rises", |engine| engine.raise_level(secs(5)))?;
+        let level = self.insist("the level rises", |engine| engine.admin().raise_level(secs(5)))?;
         assert_eq!(level, Level::READ.0);
         self.is_upgraded = true;
         // A loss has to wait until the growing files are listed.

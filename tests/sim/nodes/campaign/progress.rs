@@ -9,6 +9,7 @@ use ringway::cluster::ReplicaState;
 use ringway::status::{GroupId, ProblemKind};
 use ringway::{ChangeOptions, Nanos, NewSegment, NodeId, ShardId};
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::markers::confirm;
 use crate::nodes::tails::found;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringway::status::UnixNanos;
 use ringway::{Change, ChangeOptions, EnqueueError, NewSegment, NodeId, Reply, ShardId, Ticket};
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::host::poll;
 use crate::nodes::secs;
@@ -95,8 +96,9 @@ impl Run {
     /// Replaces the last compaction by another one.
     fn compact(&mut self) {
         let shard = self.any_shard();
-        let compacts =
-            |node: &NodeId| self.handle(*node, shard).is_some_and(|(_, handle)| handle.compactor().is_some());
+        let compacts = |node: &NodeId| {
+            self.handle(*node, shard).is_some_and(|(_, handle)| handle.admin().compactor().is_some())
+        };
         let Some(node) = self.cluster.nodes().into_iter().find(compacts) else { return };
         let output = NewSegment::at(self.seal_new(node, shard, COMPACTED));
         let (_, handle) = self.handle(node, shard).expect("it compacts");

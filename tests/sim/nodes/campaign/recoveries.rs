@@ -10,6 +10,7 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::status::{GroupId, ProblemKind};
 use ringway::{ChangeOptions, Durability, LogIndex, NewSegment, NodeId, ShardId};
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::ledger::file;
 use crate::nodes::markers::{Markers, make_equal};
@@ -90,7 +91,7 @@ impl Run {
         self.until_started()?;
         if !is_whole {
             let engine = self.cluster.host(survivor).engine().expect("it has started");
-            self.keep(Some(item), engine.recover_shard(aim.shard, confirmed(), secs(10)));
+            self.keep(Some(item), engine.admin().recover_shard(aim.shard, confirmed(), secs(10)));
         }
         self.rests_until = self.now();
         self.abandoned.clear();
@@ -243,14 +244,15 @@ impl Run {
     fn recover_shard(&mut self, shard: ShardId) -> Result<(), Found> {
         self.lasts(Item::RecoverShard, NodeId(0), FOREVER);
         self.insist("a shard is recovered", |engine| {
-            let (reply, engine) = (engine.recover_shard(shard, confirmed(), secs(15)), engine.clone());
+            let (reply, engine) =
+                (engine.admin().recover_shard(shard, confirmed(), secs(15)), engine.clone());
             async move {
                 let mut answer = reply.await.map(drop);
                 // Each writer may have left last bytes of its own. The loss of an acknowledged one fails the run.
                 if matches!(answer, Err(ShardRecoveryError::FurtherAppends(_))) {
                     let mut options = confirmed();
                     options.accept_loss = true;
-                    answer = engine.recover_shard(shard, options, secs(15)).await.map(drop);
+                    answer = engine.admin().recover_shard(shard, options, secs(15)).await.map(drop);
                 }
                 if matches!(answer, Err(ShardRecoveryError::HasMajority(_))) { Ok(()) } else { answer }
             }

@@ -12,6 +12,7 @@ use ringway::{
 };
 use support::history::{self, Call, Op};
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::poll_call;
 use crate::nodes::host::poll;
@@ -83,7 +84,7 @@ impl Registers {
     fn read(&mut self, shard: Shard, lists: bool) {
         let (id, began, values) = (shard.id(), self.tick(), self.values[&shard.id()].clone());
         let read: Read = if lists {
-            let synced = shard.sync(secs(2));
+            let synced = shard.admin().sync(secs(2));
             Box::pin(async move {
                 synced.await.ok()?;
                 let page = shard.segments(Some(KEY.to_owned()), 2).await.ok()?;

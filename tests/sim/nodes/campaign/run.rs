@@ -194,7 +194,7 @@ impl Run {
         {
             let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
             if self.plan.has(item) {
-                self.insist("a lease is on", |engine| engine.set_lease(kind, rule, secs(5)))?;
+                self.insist("a lease is on", |engine| engine.admin().set_lease(kind, rule, secs(5)))?;
             }
         }
         self.load(millis(300))?;
@@ -206,13 +206,13 @@ impl Run {
             self.cluster.nodes().into_iter().filter(|_| self.plan.has(Item::Zones)).collect::<Vec<_>>()
         {
             let zone = || PlanChange::Zone(format!("zone-{}", node.0 % 3));
-            self.insist("a node has a zone", |engine| engine.plan_member(node, zone(), secs(5)))?;
+            self.insist("a node has a zone", |engine| engine.admin().plan_member(node, zone(), secs(5)))?;
         }
         if self.plan.has(Item::Copies) {
             let mut change = PlacementChange::default();
             (change.copies, change.moves, change.replace_after_seconds) =
                 (Some(3), Some(self.plan.moves), Some(4));
-            self.insist("the shards are placed", |engine| engine.set_placement(change, secs(5)))?;
+            self.insist("the shards are placed", |engine| engine.admin().set_placement(change, secs(5)))?;
             self.orders.copies = 3;
         }
         if self.markers.is_some() {
@@ -315,7 +315,7 @@ impl Run {
         };
         for node in self.cluster.nodes() {
             if let Some((_, handle)) = self.handle(node, ShardId(shard)) {
-                self.keep(None, handle.scrub(secs(10)));
+                self.keep(None, handle.admin().scrub(secs(10)));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use ringway::raft::GroupRole;
 use ringway::status::{GroupId, PlacedShard, Problem, ProblemKind};
-use ringway::{Change, ChangeOptions, Engine, Nanos, NodeId, ShardId};
+use ringway::{Change, ChangeOptions, Nanos, NodeId, ShardId};
 
 use crate::nodes::checks::{BUCKET_RECORD, Found};
 use crate::nodes::leases::check_epochs;
@@ -98,7 +98,7 @@ impl Run {
                 lost.retain(|path| !KEYS.contains(&path.as_str()));
                 lost.extend(KEYS.map(str::to_owned));
             }
-            let changes = lost.into_iter().map(|path| Change::delete(path, "lost")).collect();
+            let changes = lost.into_iter().map(|path| Change::delete(path, "lost"));
             let call = run
                 .handle(run.any_writer(shard), shard)
                 .map(|(_, one)| one.batch(changes, ChangeOptions::default().within(secs(2))));
@@ -146,7 +146,7 @@ impl Run {
         let unsettled = |what: String| Ok(Some(found("voters", what)));
         self.accept_emptied();
         if self.is_placed() {
-            let report = self.insist("placement is reported", Engine::placement)?;
+            let report = self.insist("placement is reported", |engine| engine.admin().placement())?;
             let is_moving = |placed: &&PlacedShard| {
                 placed.waits_for.is_some() || placed.replicas.iter().any(|replica| replica.state != "present")
             };

@@ -86,6 +86,7 @@ fn slow_a_node_with_the_last_copy_in_a_draft_is_not_removed() {
                 .host(scene.leader)
                 .engine()
                 .expect("it runs")
+                .admin()
                 .remove_member(scene.third, secs(15));
             let answer = scene.cluster.answer_of(removal)?;
             assert_eq!(answer.is_ok(), is_mended, "{answer:?}");
@@ -129,11 +130,14 @@ fn slow_a_shard_that_leaves_a_node_takes_its_drafts_to_the_trash() {
         scene.refuse(scene.third, "/staging/");
         scene.put()?;
         let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
-        scene.cluster.answer_of(engine.set_placement(rules(3), secs(20)))?.expect("it is committed");
+        scene.cluster.answer_of(engine.admin().set_placement(rules(3), secs(20)))?.expect("it is committed");
         let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
-        scene.cluster.answer_of(engine.pin_shard(SHARD, scene.leader, secs(20)))?.expect("it is committed");
+        scene
+            .cluster
+            .answer_of(engine.admin().pin_shard(SHARD, scene.leader, secs(20)))?
+            .expect("it is committed");
         let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
-        scene.cluster.answer_of(engine.set_placement(rules(1), secs(20)))?.expect("it is committed");
+        scene.cluster.answer_of(engine.admin().set_placement(rules(1), secs(20)))?.expect("it is committed");
         scene.expect_no_drafts(&[scene.third])?;
         Ok(scene.has_private(scene.third, "trash", &scene.bytes))
     });
@@ -174,14 +178,17 @@ fn slow_a_removed_holder_that_is_added_again_offers_the_last_copy_in_its_draft()
         scene.mend();
         let mut options = RemovalOptions::default();
         options.accept_loss = true;
-        scene.cluster.answer_of(engine.remove_member_with(scene.third, options, secs(60)))?.expect("removed");
+        scene
+            .cluster
+            .answer_of(engine.admin().remove_member_with(scene.third, options, secs(60)))?
+            .expect("removed");
         let mut change = rules(2);
         change.held = Some(true);
-        scene.cluster.answer_of(engine.set_placement(change, secs(20)))?.expect("it is committed");
+        scene.cluster.answer_of(engine.admin().set_placement(change, secs(20)))?.expect("it is committed");
         scene.cluster.kill(scene.third, millis(10));
         scene.cluster.go_on(secs(1))?;
         let address = scene.cluster.config(scene.third).listen;
-        let added = engine.add_member(scene.third, address, MemberRole::Voter, secs(20));
+        let added = engine.admin().add_member(scene.third, address, MemberRole::Voter, secs(20));
         scene.cluster.answer_of(added)?.expect("added");
         scene.lands_on(&[scene.leader, scene.writer])
     });

@@ -82,7 +82,7 @@ fn slow_confirmations_from_before_a_change_of_voters_do_not_count() {
         scene.refuse(scene.leader, "/drafts/");
         let put = scene.confirm(secs(8))?;
         let engine = scene.cluster.host(scene.leader).engine().expect("it runs");
-        let _change = engine.set_member_role(scene.third, MemberRole::NonVoter, secs(20));
+        let _change = engine.admin().set_member_role(scene.third, MemberRole::NonVoter, secs(20));
         assert!(scene.until(7, |scene| {
             scene.cluster.shard(scene.leader, SHARD).expect("it runs").group().voters().len() == 2
         })?);

@@ -120,7 +120,8 @@ fn hand_over(driver: &mut impl Driver) -> Result<(), Found> {
             return None;
         } else if reply.as_mut().is_none_or(|reply| poll(reply).is_some()) {
             let engine = cluster.host(to).engine();
-            reply = engine.map(|one| one.hand_shard_lease_over(shard, LeaseKind::Writer, Some(to), secs(10)));
+            reply = engine
+                .map(|one| one.admin().hand_shard_lease_over(shard, LeaseKind::Writer, Some(to), secs(10)));
         }
         Some(found("takes_writes", format!("the engine does not move from node {from} to node {to}")))
     })?;

@@ -45,7 +45,12 @@ impl Scene {
         tracing::info!(%node, way, length, "an event begins");
         match (way, cluster.host(node).engine()) {
             (0, Some(engine)) => {
-                reply = Some(engine.hand_shard_lease_over(markers.shard, LeaseKind::Writer, None, secs(5)))
+                reply = Some(engine.admin().hand_shard_lease_over(
+                    markers.shard,
+                    LeaseKind::Writer,
+                    None,
+                    secs(5),
+                ))
             }
             (1, _) => cluster.sim.partition(&[node], &others),
             (2, _) => cluster.power_cut(node, millis(length)),

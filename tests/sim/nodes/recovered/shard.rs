@@ -12,6 +12,7 @@ use ringway::status::{GroupId, ProblemKind, ShardRecovery};
 use ringway::{ChangeOptions, Durability, Engine, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::nodes::broken::found_by;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
@@ -58,10 +59,13 @@ impl Scene {
         })?;
         let (engine, mut change) = (scene.engine(NodeId(1))?, PlacementChange::default());
         change.copies = Some(copies);
-        assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
+        assert_eq!(scene.cluster.answer_of(engine.admin().set_placement(change, secs(10)))?, Ok(()));
         if has_lease {
             let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-            assert_eq!(scene.cluster.answer_of(engine.set_lease(LeaseKind::Writer, rule, secs(10)))?, Ok(()));
+            assert_eq!(
+                scene.cluster.answer_of(engine.admin().set_lease(LeaseKind::Writer, rule, secs(10)))?,
+                Ok(())
+            );
         }
         scene.settle(NodeId(1), copies as usize)?;
         Ok(scene)
@@ -89,7 +93,7 @@ impl Scene {
     fn settle(&mut self, asked: NodeId, copies: usize) -> Result<Vec<NodeId>, Found> {
         let (engine, mut holders) = (self.engine(asked)?, Vec::new());
         self.wait("the shard has its copies", |scene| {
-            let Ok(Ok(report)) = scene.cluster.answer_of(engine.placement()) else { return false };
+            let Ok(Ok(report)) = scene.cluster.answer_of(engine.admin().placement()) else { return false };
             let Some(placed) = report.shard(SHARD) else { return false };
             let runs = |node: u64| scene.cluster.host(NodeId(node)).engine().is_some();
             holders = placed.holders().collect();
@@ -170,7 +174,7 @@ impl Scene {
     ) -> Result<Result<ShardRecovery, ShardRecoveryError>, Found> {
         let mut options = ShardRecoveryOptions::default();
         (options.confirmed, options.accept_loss) = (yes, loss);
-        let reply = self.engine(node)?.recover_shard(SHARD, options, secs(30));
+        let reply = self.engine(node)?.admin().recover_shard(SHARD, options, secs(30));
         self.cluster.answer_of(reply)
     }
 
@@ -178,7 +182,7 @@ impl Scene {
     fn recover_from(&mut self, asked: NodeId, survivor: NodeId) -> Result<(), Found> {
         let mut options = ShardRecoveryOptions::default();
         options.confirmed = true;
-        let mut reply = self.engine(asked)?.recover_shard(SHARD, options, secs(30));
+        let mut reply = self.engine(asked)?.admin().recover_shard(SHARD, options, secs(30));
         let mut answer = None;
         if self.cluster.sim.draw(2) == 0 {
             self.cluster.until(secs(20), |cluster| {
@@ -384,7 +388,7 @@ fn scene_with_second_loss(seed: u64) -> Result<(), Found> {
     let (survivor, old) = (holders[0], &holders[1..]);
     let (engine, mut change) = (scene.engine(survivor)?, PlacementChange::default());
     change.held = Some(true);
-    assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
+    assert_eq!(scene.cluster.answer_of(engine.admin().set_placement(change, secs(10)))?, Ok(()));
     old.iter().for_each(|node| scene.cluster.power_cut(*node, secs(1000)));
     scene.recover(survivor, true, false)?.map_err(|error| found(error.to_string()))?;
     scene.theirs = scene.write(&[survivor], SHARD, LARGE, 1)?.1;
@@ -396,7 +400,7 @@ fn scene_with_second_loss(seed: u64) -> Result<(), Found> {
         return Err(found(format!("{done:?}")));
     }
     change.held = Some(false);
-    let reply = scene.engine(old[0])?.set_placement(change, secs(10));
+    let reply = scene.engine(old[0])?.admin().set_placement(change, secs(10));
     assert_eq!(scene.cluster.answer_of(reply)?, Ok(()));
     scene.return_together(&[survivor], &[], false)?;
     scene.keeps_its_files(survivor, false)?;
@@ -411,7 +415,7 @@ fn scene_with_lost_update(seed: u64) -> Result<(), Found> {
     scene.kept = scene.write(&old[..1], SHARD, LARGE, 3)?.1;
     let (engine, mut change) = (scene.engine(survivor)?, PlacementChange::default());
     change.held = Some(true);
-    assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
+    assert_eq!(scene.cluster.answer_of(engine.admin().set_placement(change, secs(10)))?, Ok(()));
     scene.cluster.power_cut(survivor, secs(1000));
     let path = scene.kept.keys().next().expect("one file").clone();
     scene.replace(old[0], &path)?;
@@ -462,7 +466,7 @@ fn slow_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given
         }
         let (engine, mut change) = (scene.engine(NodeId(1))?, PlacementChange::default());
         change.copies = Some(1);
-        assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
+        assert_eq!(scene.cluster.answer_of(engine.admin().set_placement(change, secs(10)))?, Ok(()));
         let closed = |scene: &Scene| {
             before
                 .iter()

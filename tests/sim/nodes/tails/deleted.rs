@@ -3,6 +3,7 @@
 use ringway::{ChangeOptions, NewSegment, NodeId};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
@@ -42,7 +43,7 @@ impl Tails {
 
     pub(super) fn has_no_copy(&mut self) -> Result<(), Found> {
         for node in self.cluster.nodes() {
-            let listed = self.shard(node).tails();
+            let listed = self.shard(node).admin().tails();
             let listed = self.cluster.answer_of(listed)?.expect("it runs").tails;
             if !listed.is_empty() || self.has_in(node, "/tails/", b"") {
                 return Err(found("ended", format!("{node} has {listed:?}")));

@@ -87,7 +87,7 @@ fn a_record_stays_until_the_removal_of_its_copy_is_durable() {
         assert!(cluster.until(secs(5), |cluster| has(cluster, ".data"))?);
         let slow = Rule::new(Fault::Slow(millis(200))).on(OpKind::Sync).path(&tails_folder());
         cluster.sim.fault(replica, slow.times(u64::MAX));
-        let _removal = shard.remove_tail(PATH, secs(5));
+        let _removal = shard.admin().remove_tail(PATH, secs(5));
         assert!(cluster.until(secs(5), |cluster| !has(cluster, ".data"))?);
         cluster.go_on(millis(100))?;
         assert!(has(&cluster, ".record"), "the folder is not flushed yet");
@@ -101,7 +101,7 @@ fn each_step(crash: Option<How>) {
         let (mut tails, [writer, other, late]) = Tails::written(seed)?;
         tails.closed()?;
         let (shard, mut cluster) = (tails.shard(writer), tails.cluster);
-        cluster.answer_of(shard.remove_tail(PATH, secs(5)))?.expect("all nodes run");
+        cluster.answer_of(shard.admin().remove_tail(PATH, secs(5)))?.expect("all nodes run");
         cluster.go_on(secs(1))?;
         // A node that notes a loss draws a new id.
         let id_path = format!("{ROOT}/shard-0000/tails-id");
@@ -120,7 +120,7 @@ fn each_step(crash: Option<How>) {
             let fault = cluster.sim.fault(late, full.skip(step).times(u64::MAX));
             cluster.sim.heal();
             let copies = cluster.answer_of(tail.wait_durable(3, secs(3)))?;
-            cluster.answer_of(shard.remove_tail(&path, secs(5)))?.expect("all nodes run");
+            cluster.answer_of(shard.admin().remove_tail(&path, secs(5)))?.expect("all nodes run");
             cluster.go_on(millis(300))?;
             if cluster.sim.hits(late, fault) == 0 {
                 assert_eq!(copies, Ok(3), "step {step} is beyond the last one");

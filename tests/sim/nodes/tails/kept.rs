@@ -28,7 +28,7 @@ fn slow_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
             empty(&mut tails.cluster, node);
             tails.cluster.go_on(secs(12))?;
         }
-        let accepting = tails.shard(writer).accept_tail_loss(PATH);
+        let accepting = tails.shard(writer).admin().accept_tail_loss(PATH);
         assert_eq!(tails.cluster.answer_of(accepting)?, Ok(true));
         assert!(tails.votes_within(other, secs(10))?);
         tails.cluster.kill(writer, millis(100));

@@ -5,6 +5,7 @@ use ringway::admin::members::PlacementChange;
 use ringway::{ChangeOptions, NewSegment, NodeId, ShardId, TailError, TailOptions};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
 use crate::nodes::host::{Shape, three};
@@ -27,7 +28,7 @@ impl Tails {
         let mut change = PlacementChange::default();
         (change.copies, change.replace_after_seconds) = (Some(3), Some(4));
         let placing =
-            tails.cluster.host(NodeId(1)).engine().expect("it runs").set_placement(change, secs(10));
+            tails.cluster.host(NodeId(1)).engine().expect("it runs").admin().set_placement(change, secs(10));
         tails.cluster.answer_of(placing)?.expect("a majority runs");
         tails.cluster.until(secs(30), |cluster| holders(cluster).len() == 3)?;
         let nodes: [NodeId; 3] = holders(&tails.cluster).try_into().expect("three holders");
@@ -72,7 +73,7 @@ fn slow_a_file_without_a_writer_moves_with_its_shard() {
             for vacated in [PlanChange::Drained(true), PlanChange::Priority(0)] {
                 tails
                     .cluster
-                    .answer_of(engine.plan_member(node, vacated, secs(10)))?
+                    .answer_of(engine.admin().plan_member(node, vacated, secs(10)))?
                     .expect("a majority runs");
             }
             assert!(tails.cluster.until(secs(40), |cluster| !holders(cluster).contains(&node))?, "it moves");
@@ -201,7 +202,7 @@ fn slow_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
         tails.loses(first, ".data");
         tails.cluster.go_on(secs(10))?;
         assert!(tails.has_acknowledged_copy(first));
-        let removing = tails.shard(second).remove_tail(PATH, secs(5));
+        let removing = tails.shard(second).admin().remove_tail(PATH, secs(5));
         assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
         tails.opened_by(first)?;
         assert_eq!(tails.cluster.sim.host(first).disk.file(&file()).map(|log| log.len()), Some(0));
@@ -218,7 +219,7 @@ fn a_removed_file_is_no_part_of_the_next_one_while_a_deleted_segment_of_its_path
         let tail = tails.opened_by(writer)?;
         tails.cluster.sim.host(writer).disk.append(&file(), b"removed");
         tail.advance(7);
-        let removing = tails.shard(other).remove_tail(PATH, secs(5));
+        let removing = tails.shard(other).admin().remove_tail(PATH, secs(5));
         assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
         tails.opened_by(writer)?;
         assert_eq!(tails.cluster.sim.host(writer).disk.file(&file()), Some(Vec::new()));
@@ -249,7 +250,7 @@ fn slow_a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_de
                 later.advance(later.start().offset + 5);
                 tails.cluster.answer_of(later.wait_durable(3, secs(5)))?.expect("all nodes run");
             }
-            let removing = tails.shard(other).remove_tail(PATH, secs(5));
+            let removing = tails.shard(other).admin().remove_tail(PATH, secs(5));
             assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
             tails.opened_by(writer)?;
             assert_eq!(tails.cluster.sim.host(writer).disk.file(&file()), Some(Vec::new()));
@@ -307,7 +308,7 @@ fn slow_a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
             let refused = tails.cluster.answer_of(opening)?;
             assert!(matches!(refused, Err(TailError::Lost)), "{refused:?}");
         }
-        let removing = tails.shard(nodes[1]).remove_tail(PATH, secs(5));
+        let removing = tails.shard(nodes[1]).admin().remove_tail(PATH, secs(5));
         assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
         assert_eq!(tails.opened_by(nodes[2])?.start().offset, 0);
         Ok(())

@@ -476,7 +476,7 @@ fn slow_a_file_that_was_named_for_a_seal_goes_with_its_shard() {
         // The shard must not move back.
         let mut change = PlacementChange::default();
         change.held = Some(true);
-        let holding = cluster.host(one).engine().expect("it runs").set_placement(change, secs(5));
+        let holding = cluster.host(one).engine().expect("it runs").admin().set_placement(change, secs(5));
         cluster.answer_of(holding)?.expect("a majority runs");
         assert!(cluster.until(secs(40), |cluster| !is_named(cluster))?, "the file stays");
         Ok(())

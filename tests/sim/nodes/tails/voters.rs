@@ -64,13 +64,13 @@ fn slow_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_
         assert!(tails.reports(leader, BEHIND, PATH) && tails.reports(leader, BEHIND, "second"));
         let follower = if leader == writer { one } else { writer };
         for (path, is_known) in [("second", true), ("none", false)] {
-            let accepting = tails.shard(follower).accept_tail_loss(path);
+            let accepting = tails.shard(follower).admin().accept_tail_loss(path);
             assert_eq!(tails.cluster.answer_of(accepting)?, Ok(is_known));
         }
         assert!(!tails.votes_within(other, secs(3))?, "one file is left");
         assert!(tails.reports(leader, BEHIND, PATH) && !tails.reports(leader, BEHIND, "second"));
         if seed.is_multiple_of(2) {
-            let accepting = tails.shard(leader).accept_tail_loss(PATH);
+            let accepting = tails.shard(leader).admin().accept_tail_loss(PATH);
             assert_eq!(tails.cluster.answer_of(accepting)?, Ok(true));
         } else {
             let tail = tails.opened_by(one)?;
@@ -95,7 +95,7 @@ fn slow_a_move_waits_for_a_file_without_a_writer() {
         let engine = tails.cluster.host(NodeId(1)).engine().expect("it runs").clone();
         let mut change = PlacementChange::default();
         change.copies = Some(3);
-        tails.cluster.answer_of(engine.set_placement(change, secs(10)))?.expect("a majority runs");
+        tails.cluster.answer_of(engine.admin().set_placement(change, secs(10)))?.expect("a majority runs");
         let holders = |tails: &Tails| -> Vec<NodeId> {
             let holds = |node: &NodeId| tails.cluster.shard(*node, ShardId(0)).is_some();
             tails.cluster.nodes().into_iter().filter(holds).collect()
@@ -108,7 +108,7 @@ fn slow_a_move_waits_for_a_file_without_a_writer() {
             for vacated in [PlanChange::Drained(true), PlanChange::Priority(0)] {
                 tails
                     .cluster
-                    .answer_of(engine.plan_member(node, vacated, secs(10)))?
+                    .answer_of(engine.admin().plan_member(node, vacated, secs(10)))?
                     .expect("a majority runs");
             }
             tails.cluster.go_on(time)?;
@@ -144,7 +144,7 @@ fn slow_a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowled
         tails.cluster.sim.heal();
         tails.cluster.go_on(secs(8))?;
         let engine = tails.cluster.host(one).engine().expect("it runs").clone();
-        let demoted = engine.set_member_role(other, MemberRole::NonVoter, secs(10));
+        let demoted = engine.admin().set_member_role(other, MemberRole::NonVoter, secs(10));
         tails.cluster.answer_of(demoted)?.expect("a majority runs");
         let is_done = tails.cluster.until(secs(5), |cluster| {
             cluster.shard(one, ShardId(0)).is_some_and(|shard| shard.group().voters().len() == 2)

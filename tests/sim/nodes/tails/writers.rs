@@ -4,6 +4,7 @@ use ringway::admin::members::MemberRole;
 use ringway::{ChangeError, ChangeOptions, NewSegment, NodeId, ShardId, TailOptions};
 use support::seeds::Seeds;
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
@@ -166,7 +167,7 @@ fn an_opening_whose_reply_is_dropped_leaves_no_writer() {
         tails.cluster.go_on(millis(300))?;
         drop(late);
         tails.cluster.go_on(secs(1))?;
-        let listed = tails.cluster.answer_of(shard.tails())?.expect("it runs").tails;
+        let listed = tails.cluster.answer_of(shard.admin().tails())?.expect("it runs").tails;
         let written: Vec<_> = listed.iter().filter(|tail| tail.is_writer).map(|tail| &tail.path).collect();
         assert_eq!(written, [PATH]);
         Ok(())
@@ -190,9 +191,12 @@ fn slow_an_opening_succeeds_although_the_voters_change_meanwhile() {
         // The opening node has no time to list its copies. The other two are a majority without it.
         let engine = tails.cluster.host(other).engine().expect("it runs").clone();
         if tails.cluster.leader_of(ShardId(0).group()) == Some(next) {
-            tails.cluster.answer_of(engine.transfer_leader(ShardId(0).group(), writer))?.expect("it leads");
+            tails
+                .cluster
+                .answer_of(engine.admin().transfer_leader(ShardId(0).group(), writer))?
+                .expect("it leads");
         }
-        let demoted = engine.set_member_role(next, MemberRole::NonVoter, secs(10));
+        let demoted = engine.admin().set_member_role(next, MemberRole::NonVoter, secs(10));
         tails.cluster.answer_of(demoted)?.expect("a majority runs");
         let tail = tails.cluster.answer_of(opening)?.expect("it opens");
         tails.opened(next, tail)?;

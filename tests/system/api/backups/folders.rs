@@ -15,6 +15,7 @@ use super::{
     all_stored, back_up, cluster_with, document, edit, incomplete, keep, names, open, partly, restored,
     scratch, stored,
 };
+use crate::calls::ShortCalls;
 use crate::nodes::register;
 use support::binary::{files, write};
 

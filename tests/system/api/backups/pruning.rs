@@ -9,6 +9,7 @@ use ringway::admin::backup::{
 use ringway::{Durability, Engine, ShardId};
 
 use super::{all_stored, back_up, cluster_with, dated, document, keep, names, open, restored, scratch};
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register};
 use support::binary::{copy_tree, write};
 

@@ -11,6 +11,7 @@ use ringway::status::PlacementReport;
 use ringway::{Durability, Engine, NewSegment, SegmentFilter, ShardId};
 
 use super::{back_up, cluster_with, document, edit, keep, open, partly, restored, scratch, stored};
+use crate::calls::ShortCalls;
 use crate::nodes::{patient, register, seal};
 use support::binary::{chmod, files, write};
 use support::without::Forbidden;

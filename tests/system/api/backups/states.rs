@@ -7,6 +7,7 @@ use ringway::testing::TestCluster;
 use ringway::{ClusterId, Durability, NewSegment, NodeId};
 
 use super::{back_up, cluster_with, incomplete, keep, names, open, restored, scratch};
+use crate::calls::ShortCalls;
 use crate::nodes::{FETCHED_BYTES, patient, register, seal};
 use support::binary::{content, files};
 use support::wait::{PATIENCE, until, until_some};

@@ -39,7 +39,7 @@ pub(crate) struct PinBody {
 
 /// Returns the nodes that have a complete copy of a shard if this node has none open, and the refusal that says so.
 pub(super) fn elsewhere(engine: &Engine, shard: ShardId) -> Option<(Vec<u64>, Refusal)> {
-    if let Err(ShardError::Elsewhere(holders)) = engine.shard(shard).ok()?.check_open().wait() {
+    if let Err(ShardError::Elsewhere(holders)) = engine.shard(shard).ok()?.admin().check_open().wait() {
         let is_cause = |one: &Problem| one.kind == ProblemKind::ShardUnopened && one.shard == Some(shard.0);
         let why = match engine.problems().into_iter().find(is_cause).filter(|_| holders.is_unopened()) {
             Some(problem) => format!("{holders}. {problem}"),

@@ -6,6 +6,7 @@ use ringway::{
     TailPlace,
 };
 
+use crate::calls::ShortCalls;
 use crate::nodes::checks::Found;
 use crate::nodes::host::poll;
 use crate::nodes::tails::{file_at, found, record, whole};
@@ -274,7 +275,7 @@ impl Run {
         let Some((process, shard)) = self.handle(self.any_writer(SHARD), SHARD) else { return };
         self.tell(format_args!("{process:?} removes {path}"));
         self.ledger.borrow_mut().removes(path, process.node);
-        self.keep(None, shard.remove_tail(path, secs(3)));
+        self.keep(None, shard.admin().remove_tail(path, secs(3)));
     }
 
     fn delete(&mut self, path: &'static str) {

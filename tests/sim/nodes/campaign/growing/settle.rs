@@ -114,7 +114,7 @@ impl Run {
                 one.kind == ProblemKind::FileLost && one.path.as_deref() == Some(path)
             };
             if is_alone && is_empty && self.problems().iter().any(is_lost) {
-                self.keep(None, handle.accept_tail_loss(path));
+                self.keep(None, handle.admin().accept_tail_loss(path));
             }
         }
     }
@@ -139,7 +139,7 @@ impl Run {
 
     fn listed_on(&mut self, node: NodeId) -> Result<Vec<TailStatus>, Found> {
         let Some((_, shard)) = self.handle(node, SHARD) else { return Ok(Vec::new()) };
-        Ok(self.answer(shard.tails())?.map(|listed| listed.tails).unwrap_or_default())
+        Ok(self.answer(shard.admin().tails())?.map(|listed| listed.tails).unwrap_or_default())
     }
 
     /// Finds a copy or a record of a file that has ended.
