@@ -69,7 +69,7 @@ pub mod copy {
 
 /// Registration of the files of an engine that does not call Ringway. Begin with `DirectoryAdapter`.
 pub mod directory {
-    pub use crate::api::engine::legacy::adapter::{
+    pub use crate::api::engine::directory::{
         CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule,
     };
     pub use crate::flows::pull::walk::{Facts, SkipReason, Skipped};
@@ -135,10 +135,10 @@ pub mod parse {
 
 /// Repair of replicas that lag or differ: shards, versions of a file, and the engine's own data.
 pub mod repair {
-    pub use crate::api::engine::legacy::replica_data::{
+    pub use crate::api::engine::replica_data::{
         DataError, FetchedData, ReplicaData, SyncManager, SyncedData,
     };
-    pub use crate::handles::legacy::versioned::{VERSION_LABEL, VersionedUpdate};
+    pub use crate::handles::versioned::{VERSION_LABEL, VersionedUpdate};
     pub use crate::shard::types::health::OwnData;
     pub use crate::shard::types::recovery::{ShardRecoveryError, ShardRecoveryOptions};
     pub use crate::shard::types::sync::SyncError;

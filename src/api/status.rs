@@ -4,7 +4,7 @@
 //! [`ClusterReport`] all of them. The other types are their parts, and the reports of single operations.
 
 pub use crate::api::engine::hooks::HookStats;
-pub use crate::api::engine::legacy::replica_data::DataStatus;
+pub use crate::api::engine::replica_data::DataStatus;
 pub use crate::base::ids::{GroupId, Incarnation, LogEnd, ServerId, SessionId, StreamId, Term, UnixNanos};
 pub use crate::base::problems::{Problem, ProblemKind, ProblemReporter, Severity};
 pub use crate::base::stats::Sent;

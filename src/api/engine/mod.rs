@@ -1,10 +1,12 @@
-//! Embedding API: the builder, guests, logs, checkpoints, and the operations of the command line.
+//! Embedding API: the builder, guests, logs, checkpoints, the calls for an engine's directory and its own data, and the
+//! operations of the command line.
 
 pub(crate) mod builder;
 pub(crate) mod checkpoint;
 pub(crate) mod commands;
+pub(crate) mod directory;
 pub(crate) mod guest;
 pub(crate) mod hooks;
-pub(crate) mod legacy;
 pub(crate) mod log;
+pub(crate) mod replica_data;
 pub(crate) mod token;

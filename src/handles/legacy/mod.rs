@@ -1,3 +1,0 @@
-//! Updates that name a version.
-
-pub(crate) mod versioned;
