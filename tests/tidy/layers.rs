@@ -21,7 +21,7 @@ const APART: [(&str, &[&str]); 10] = [
 ];
 
 /// Modules of the library that the program may name. The feature `sim` opens further ones to the compiler.
-const PUBLIC: [&str; 8] = ["admin", "config", "engine", "ids", "internal", "limits", "stats", "status"];
+const PUBLIC: [&str; 3] = ["admin", "internal", "status"];
 
 /// Folders of `src`, each with its place from the bottom up.
 pub type Layers = BTreeMap<String, usize>;
@@ -135,7 +135,7 @@ fn an_import_between_folders_that_stay_apart_is_found() {
 
 #[test]
 fn the_program_names_public_modules_only() {
-    import("src/bin/ringway/main.rs", "use crate::cli::A; use ringway::{Node, ids::NodeId, repeat};", 0);
+    import("src/bin/ringway/main.rs", "use crate::cli::A; use ringway::{Node, status::Problem, repeat};", 0);
     import("src/bin/ringway/cli/mod.rs", "use ringway::segment::A;", 1);
 }
 

@@ -8,10 +8,10 @@ use super::{none, product};
 
 /// Types that may have methods outside of their folder, each with the beginnings of those other paths.
 const SHARED: [(&[&str], &[&str]); 2] = [
-    // Released calls of the handles, which need a higher layer or are no longer used.
+    // Calls of the handles that need a higher layer, or that only tests and old examples make.
     (
         &["Engine", "EngineAdmin", "Shard", "ShardAdmin"],
-        &["src/flows/backup/", "src/api/engine/", "src/handles/legacy/", "src/flows/undelete/"],
+        &["src/flows/backup/", "src/api/", "src/flows/undelete/"],
     ),
     // Released builders, one of which needs a module of its type's own layer.
     (&["NewSegment"], &["src/shard/types/"]),

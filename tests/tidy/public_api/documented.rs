@@ -8,13 +8,12 @@ use super::types::{Document, list, text};
 
 /// Modules whose names an embedder need not read.
 const ASIDE: [&str; 2] = ["admin::", "status::"];
-/// Hidden modules with the former paths. Each of their names has a page elsewhere, unless it is hidden itself.
-const FORMER: [&str; 3] = ["config", "engine", "ids"];
+/// Second paths that an example of 0.1.19 uses (`src/api/old_examples.rs`).
+const OLD_PATHS: [&str; 3] = ["engine", "engine::ChangeOptions", "engine::Durability"];
 /// Handles that have hidden methods.
 const HANDLES: [&str; 3] = ["Engine", "Shard", "View"];
 /// Methods of std, of executors and of storage engines that share their name with a hidden method.
-const FOREIGN: [&str; 8] =
-    ["batch", "checkpoint", "chunks", "drain", "find", "read_at", "sync_all", "warnings"];
+const FOREIGN: [&str; 3] = ["batch", "checkpoint", "find"];
 
 pub struct Documented<'a> {
     document: &'a Document,
@@ -24,7 +23,7 @@ pub struct Documented<'a> {
 
 impl<'a> Documented<'a> {
     pub fn new(document: &'a Document) -> Self {
-        Self { document, pages: pages(document, document.root(), "") }
+        Self { document, pages: exported(document, document.root(), "", |item| !is_hidden(item)) }
     }
 
     /// Returns the paths of all pages outside of `admin` and `status`.
@@ -46,15 +45,12 @@ impl<'a> Documented<'a> {
         names
     }
 
-    /// Returns the signatures and links that lead to no page, and the names that have no page or two.
+    /// Returns the signatures and links that lead to no page, and the names with a wrong path.
     pub fn gaps(&self) -> BTreeSet<String> {
-        let (document, mut found) = (self.document, BTreeSet::new());
+        let (document, mut found) = (self.document, self.wrong_paths());
         let mut shown = vec![("the crate".to_owned(), document.root())];
         for (path, page) in &self.pages {
             self.add_shown(path, page, &mut shown);
-            if self.pages.iter().any(|(other, item)| other < path && item["id"] == page["id"]) {
-                found.insert(format!("{path} has two pages"));
-            }
         }
         let ids: BTreeSet<_> = shown.iter().map(|(_, item)| item["id"].as_u64()).collect();
         let lacks_page = |id: &Value| !document.is_foreign(id) && !ids.contains(&id.as_u64());
@@ -64,22 +60,32 @@ impl<'a> Documented<'a> {
             let links = item["links"].as_object().into_iter().flatten().filter(|(_, id)| lacks_page(id));
             found.extend(links.map(|(link, _)| format!("{path} links to {link}")));
         }
-        let modules = document.items(&document.root()["inner"]["module"]["items"]);
-        for module in modules.filter(|module| FORMER.iter().any(|name| module["name"] == *name)) {
-            let names = pages(document, module, "").into_iter().filter(|(_, item)| lacks_page(&item["id"]));
-            found.extend(names.map(|(name, _)| format!("{name} has no page")));
+        found
+    }
+
+    /// Returns the names that have two paths, and the hidden ones outside of `internal`.
+    fn wrong_paths(&self) -> BTreeSet<String> {
+        let mut all = exported(self.document, self.document.root(), "", |_| true);
+        all.retain(|(path, _)| !OLD_PATHS.contains(&path.as_str()));
+        let mut found = BTreeSet::new();
+        for (path, item) in &all {
+            let others = all.iter().filter(|(other, same)| other < path && same["id"] == item["id"]);
+            found.extend(others.map(|(other, _)| format!("{path} is also {other}")));
+            if path.split("::").next() != Some("internal") && self.pages.iter().all(|page| page.0 != *path) {
+                found.insert(format!("{path} is hidden outside of `internal`"));
+            }
         }
         found
     }
 
-    /// Returns the former paths and hidden methods in a program or a manual. The text tells no types, so a method name
+    /// Returns the old paths and hidden methods in a program or a manual. The text tells no types, so a method name
     /// that other types have too counts only on a variable that is named after the handle.
     pub fn doubles_in(&self, text: &str) -> Vec<String> {
         let text: String = text.lines().map(str::trim).collect();
         let text = text.replace("admin().", " ").replace("admin.", " ");
         let others = self.pages.iter().filter(|(path, _)| !path.ends_with("Admin"));
         let shown: BTreeSet<_> = others.flat_map(|(path, _)| self.methods(path, false)).collect();
-        let mut doubles = FORMER.map(|module| format!("ringway::{module}::")).to_vec();
+        let mut doubles = vec!["ringway::engine::".to_owned()];
         for handle in HANDLES {
             for name in self.methods(handle, true) {
                 let is_shared = shown.contains(&name) || FOREIGN.contains(&name.as_str());
@@ -116,17 +122,22 @@ fn is_hidden(item: &Value) -> bool {
     list(&item["attrs"]).iter().any(|attribute| text(attribute).contains("doc(hidden)"))
 }
 
-/// Returns the items in and below a module that are not hidden.
-fn pages<'a>(document: &'a Document, module: &'a Value, above: &str) -> Vec<(String, &'a Value)> {
+/// Returns the items in and below a module that `counts` accepts, with their paths.
+fn exported<'a>(
+    document: &'a Document,
+    module: &'a Value,
+    above: &str,
+    counts: fn(&Value) -> bool,
+) -> Vec<(String, &'a Value)> {
     let mut found = Vec::new();
-    for entry in document.items(&module["inner"]["module"]["items"]).filter(|entry| !is_hidden(entry)) {
+    for entry in document.items(&module["inner"]["module"]["items"]).filter(|entry| counts(entry)) {
         let import = entry["inner"].get("use");
         let item = import.and_then(|import| document.item(&import["id"])).unwrap_or(entry);
         let path = format!("{above}{}", text(&import.unwrap_or(entry)["name"]));
         if import.is_some_and(|import| import["is_glob"] == true) {
-            found.extend(pages(document, item, above));
-        } else if !is_hidden(item) {
-            found.extend(pages(document, item, &format!("{path}::")));
+            found.extend(exported(document, item, above, counts));
+        } else if counts(item) {
+            found.extend(exported(document, item, &format!("{path}::"), counts));
             found.push((path, item));
         }
     }

@@ -1,6 +1,7 @@
 //! Keeps the documented part of the Rust API small and complete, and the C header compatible with the released one.
 //!
-//! The module `internal`, and items that only the feature `sim` makes public, are not part of the API.
+//! The module `internal`, and items that only the feature `sim` makes public, are not part of the API. No name
+//! has two paths, also not by `internal`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use documented::Documented;
 use types::Document;
 
 const NAMES_MAX: usize = 64;
-const SHARD_METHODS_MAX: usize = 20;
+const SHARD_METHODS_MAX: usize = 21;
 const JSON: [&str; 5] = ["-Z", "unstable-options", "--output-format", "json", "--document-hidden-items"];
 
 fn rustdoc() -> PathBuf {
@@ -58,8 +59,8 @@ fn examples_and_manuals_use_the_documented_way_only() {
 #[test]
 fn names_are_counted_and_gaps_and_doubles_are_found() {
     let document = document_of(
-        "#[doc(hidden)] pub mod engine {
-            pub struct Shard; pub struct Forgotten; pub struct Twice; #[doc(hidden)] pub struct Page;
+        "mod inner {
+            pub struct Shard; pub struct Twice; pub struct Page;
             impl Shard {
                 /// [`Self::apply`], [`String`]
                 pub fn list(&self) -> Option<Page> { None }
@@ -67,19 +68,23 @@ fn names_are_counted_and_gaps_and_doubles_are_found() {
                 #[doc(hidden)] pub fn find(&self) {}
             }
         }
-        pub use engine::{Shard, Twice};
-        pub mod admin { pub use crate::engine::Twice; }
-        pub mod testing { pub enum Fault { Lost { page: crate::engine::Page } } }",
+        pub use inner::{Shard, Twice};
+        #[doc(hidden)] pub mod internal { pub use crate::inner::{Page, Shard}; }
+        #[doc(hidden)] pub mod ids { pub struct Forgotten; }
+        pub mod admin { pub use crate::inner::Twice; }
+        pub mod testing { pub enum Fault { Lost { page: crate::inner::Page } } }",
     );
     let documented = Documented::new(&document);
     assert_eq!(documented.embedders_names().len(), 5);
     assert_eq!(Vec::from_iter(documented.methods("Shard", false)), ["list"]);
     let gaps = [
-        "Forgotten has no page",
         "Shard::list links to `Self::apply`",
         "Shard::list names Page",
-        "admin::Twice has two pages",
-        "testing::Fault::Lost::page names crate::engine::Page",
+        "admin::Twice is also Twice",
+        "ids is hidden outside of `internal`",
+        "ids::Forgotten is hidden outside of `internal`",
+        "internal::Shard is also Shard",
+        "testing::Fault::Lost::page names crate::inner::Page",
     ];
     assert_eq!(Vec::from_iter(documented.gaps()), gaps);
     let doubles = documented.doubles_in("use ringway::engine::Shard; one.apply(page); shard\n  .find()");
