@@ -46,7 +46,7 @@ fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
     let mut fleet = Fleet::founded(3);
     write(&segments(&fleet, 2, 0), "file-0", &content(0, BYTES));
     assert!(fleet.run(2, &["register", "--durability", "all", "file-0"]).status.success());
-    fleet.wait("the cluster has its level", |_| {
+    fleet.wait("the node refuses the recovery", |_| {
         errors(&recover(&fleet, 1, 0, &["--yes"])).contains("needs no recovery")
     });
     assert!(errors(&recover(&fleet, 1, 1, &[])).contains("there is no shard 1"));

@@ -196,7 +196,7 @@ fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
     edit_config(&pair.root, 2, "dead_millis = 60000", "dead_millis = '1m'\nregister.0 = {}");
     assert_eq!(pair.told(2, &["reload"])["needs_restart"], json!(["register.0"]));
     let replicas = ["cluster", "replicas", "7", "--yes", "--replace-after", "1.5h"];
-    let set = until_some("the level permits it", || {
+    let set = until_some("the rules are set", || {
         Some(pair.run_json(2, &replicas)).filter(|set| set.status.success())
     });
     warned(&set, "each shard has at most 2 until more nodes join");

@@ -180,7 +180,8 @@ async fn read(
 /// Refuses a position whose records will never come.
 fn locate(files: &Files, shard: &shard::Shard, at: LogPosition) -> Result<(), LogError> {
     let path = files.path(at.file);
-    let state = shard.group().machine().borrow();
+    let machine = shard.group().machine();
+    let state = machine.borrow();
     match state.by_path(&path) {
         _ if at.file == ANCHOR => return Err(LogError::Position { position: at }),
         Some(entry) if at.offset > entry.bytes => return Err(LogError::Position { position: at }),

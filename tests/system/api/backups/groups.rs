@@ -76,7 +76,7 @@ fn small_files_share_requests_and_one_that_its_group_does_not_bring_comes_alone(
     // Each of the four copiers has ten files.
     assert_eq!(requests(|_| ()), 4);
     assert_eq!(requests(|answer| answer[300] ^= 1), 4 + 4, "one file of each group is damaged");
-    assert_eq!(requests(|answer| answer.truncate(150)), 40, "an older node sends one file");
+    assert_eq!(requests(|answer| answer.truncate(150)), 40, "a short answer has one file");
     assert_eq!(requests(|answer| answer.clear()), 4 + 40);
 }
 

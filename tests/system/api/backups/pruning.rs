@@ -20,7 +20,7 @@ fn old_directory(dir: &Path) {
     copy_tree(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/system/released/backups"), dir);
 }
 
-/// Node of a cluster below level 9.
+/// Source that gives backups without a founding, as early releases have made them.
 struct WithoutFounding<'a>(&'a Engine);
 
 impl BackupSource for WithoutFounding<'_> {

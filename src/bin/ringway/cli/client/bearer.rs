@@ -10,7 +10,7 @@ use crate::daemon::{EndedBody, time_proof};
 
 /// Time for which the token of one request is valid.
 pub(crate) const TOKEN_TIME: Duration = Duration::from_secs(300);
-/// Largest lead of a clock that is believed without a proof. Nodes of level 19 give none, and a listener that is no
+/// Largest lead of a clock that is believed without a proof. Nodes of 0.1.19 give none, and a listener that is no
 /// node can get a token for this much more time.
 const UNPROVEN_LEAD_MAX: Duration = Duration::from_secs(3600);
 

@@ -65,7 +65,7 @@ pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Fail
         let body = DeletionsBody { shard, action, timeout_millis: of.within.millis(), cut: *cut, list_id };
         Ok(endpoint.post("/v1/deletions", &body)?)
     };
-    // A watched directory has no cuts, and would take a request about one for one about all deletions.
+    // A node lists nothing for a cut that it does not keep.
     let listed = || match post(DeletionsAction::List, None)? {
         listed if listed.cuts.is_empty() && cut.is_some() => Err(no_cut(shard)),
         listed => Ok(listed),
