@@ -116,7 +116,7 @@ impl ShardAdmin<'_> {
     /// # use std::time::Duration;
     /// # use ringway::{LocateError, Shard};
     /// # fn scrub(shard: &Shard) -> Result<(), LocateError> {
-    /// let report = shard.scrub(Duration::from_secs(3600)).wait()?;
+    /// let report = shard.admin().scrub(Duration::from_secs(3600)).wait()?;
     /// report.damaged.iter().for_each(|found| println!("{} had {} damaged chunks", found.path, found.chunks));
     /// # Ok(())
     /// # }

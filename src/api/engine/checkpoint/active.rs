@@ -43,7 +43,7 @@ use crate::state::manifest::SafePath;
 /// fn checkpoint(shard: &ringway::Shard, log: std::sync::Arc<Log>) {
 ///     use ringway::{ChangeOptions, Durability};
 ///     let lease = std::time::Duration::from_millis(200);
-///     match shard.checkpoint(log, lease, ChangeOptions::durable(Durability::Landed(3))).wait() {
+///     match shard.admin().checkpoint(log, lease, ChangeOptions::durable(Durability::Landed(3))).wait() {
 ///         Ok(done) => println!("{} files at {}", done.files, done.committed.index),
 ///         Err(error) => println!("no checkpoint: {error}"),
 ///     }
