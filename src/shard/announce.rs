@@ -16,7 +16,7 @@ use crate::uring::{Core, Priority, Task, sleep, timeout};
 const INTERVAL: Nanos = Nanos::from_secs(1);
 /// Longest such time while the shard's group sleeps.
 const SLEEP_INTERVAL: Nanos = Nanos::from_secs(30);
-/// Time for which changes are gathered into one announcement, unless a large put waits for it.
+/// Time for which changes are gathered into one announcement, unless a call waits for it.
 const GATHER: Nanos = Nanos::from_millis(2);
 /// Pause before a node that does not answer is tried again.
 const REST: Nanos = Nanos::from_millis(500);

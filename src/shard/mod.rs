@@ -17,7 +17,7 @@
 //! | `streams` | brings the contents of puts into drafts on all holders |
 //! | `commits` | digests the files of a batch, proposes it, and waits for its durability |
 //! | `copies` | asks the holders what they have before a node gives its copy up |
-//! | `hidden` | brings large puts to a majority while the cluster is below level 16 |
+//! | `hidden` | brings the results of compactions to a majority |
 //! | `objects` | commits puts, copies and renames, once a majority has their bytes |
 //! | `uploads` | knows the open uploads in parts, and deletes the parts of those that have ended |
 //! | `buckets` | counts the objects of each bucket, and tells the trash which removals are theirs |

@@ -94,7 +94,7 @@ impl Commits {
         let add_all = async {
             for (at, change) in asked.iter().enumerate() {
                 pending
-                    .add(change, names.get(at).map_or(FileSource::File, |name| FileSource::Captured(name)))
+                    .add(change, names.get(at).map_or(FileSource::File, |name| FileSource::Private(name)))
                     .await?;
             }
             Ok(())

@@ -37,10 +37,8 @@ pub(crate) enum FileSource<'a> {
     /// The engine's file. If it is small, its content travels in the log, for the change at this position. The
     /// second list gets each `SmallFile::keeping`.
     Inline(&'a mut Vec<InlineFile>, &'a mut Vec<Keeping>, u32),
-    /// A checkpoint's file of this name.
-    Captured(&'a str),
-    /// The private file of a put, and the CRC-32 that its bytes had on arrival.
-    Put(&'a str, Option<u32>),
+    /// A private file of this name, such as that of a checkpoint.
+    Private(&'a str),
 }
 
 impl Commits {
@@ -93,12 +91,8 @@ impl Commits {
                 Box::pin(self.replica.store.registration.digest_among(&relative, with_flat, Some(readers)))
                     .await
             }
-            FileSource::Captured(name) => {
+            FileSource::Private(name) => {
                 Box::pin(self.replica.store.registration.digest_taken(&relative, name, with_flat)).await
-            }
-            FileSource::Put(name, crc) => {
-                Box::pin(self.replica.store.registration.digest_checked(&relative, name, with_flat, crc))
-                    .await
             }
             FileSource::Inline(files, tasks, ordinal) => {
                 let digested = self

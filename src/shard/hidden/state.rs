@@ -1,4 +1,4 @@
-//! Hidden paths of the puts that are under way on this node.
+//! Hidden paths of the compactions that are under way on this node.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ pub(crate) struct Hidden {
     pub(super) proposals: Rc<Proposals>,
     pub(super) replication: Rc<Replication>,
     pub(super) commits: Rc<Commits>,
-    /// Hidden paths that a call may still rename.
+    /// Hidden paths that a call still needs.
     pub(super) claimed: RefCell<BTreeSet<String>>,
     /// Notified when a call gives up its hidden paths.
     pub(super) released: Notify,
@@ -41,7 +41,7 @@ impl Hidden {
         }
     }
 
-    /// Returns whether a call may still rename a hidden path.
+    /// Returns whether a call still needs a hidden path.
     pub(crate) fn is_claimed(&self, path: &str) -> bool {
         self.claimed.borrow().contains(path)
     }

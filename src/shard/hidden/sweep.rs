@@ -1,7 +1,7 @@
-//! Deletes the hidden segments that no call will rename. Until then, other nodes count them as missing.
+//! Deletes the hidden segments that no call needs. Until then, other nodes count them as missing.
 //!
 //! The origin knows its calls. The leader acts for an origin that has left or is silent. A wrong guess loses no data:
-//! the put has no answer yet, and fails.
+//! the call has no answer yet, and fails.
 
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ use crate::uring::{Core, Priority, timeout};
 
 /// Longest pause between two looks at the hidden segments.
 const INTERVAL: Nanos = Nanos::from_millis(500);
-/// Time without an answer of a node after which the leader ends the large puts of that node.
+/// Time without an answer of a node after which the leader ends the compactions of that node.
 const SILENCE_MAX: Nanos = Nanos::from_secs(5);
 
 impl Hidden {
@@ -40,7 +40,7 @@ impl Hidden {
                 let bytes = CommandV13::Discard(ids).encode();
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
                 let error = self.proposals.propose_until_answered(Encoded::v13(&bytes), until).await.err();
-                tracing::debug!(shard = %self.replica.id, count, ?error, "proposed to delete the files of failed puts");
+                tracing::debug!(shard = %self.replica.id, count, ?error, "proposed to delete hidden segments");
             }
             let _either = timeout(INTERVAL, released).await;
             if listens_since.is_some() && self.replica.manifest().hidden().next().is_some() {

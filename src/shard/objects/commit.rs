@@ -51,7 +51,6 @@ impl Objects {
         self.check_private(batch)?;
         let bytes = batch.contents.iter().map(PutContent::memory_bytes).sum();
         let _claim = Claim::new(self, bytes).ok_or(ChangeError::TooMany)?;
-        let mut hidden_paths = HiddenPaths::new(&self.hidden);
         let lost_before = self.proposals.rights_lost();
         // The rare steps are boxed, to keep the future of a small put small.
         if batch.has_files() && self.replica.level() < Level::OBJECTS {
@@ -82,22 +81,13 @@ impl Objects {
                 Box::pin(self.apply_committed(timeout)).await?;
                 self.check_conditions(batch)?;
             }
-            if self.proposals.has_streams() {
-                streams = Box::pin(self.stream_large(batch, &mut uploaded, timeout)).await?;
-            } else {
-                let is_large = |at: usize| uploaded[at].is_none();
-                let entries =
-                    Box::pin(self.hidden.register(batch, is_large, &mut hidden_paths, timeout)).await?;
-                for (place, entry) in uploaded.iter_mut().filter(|one| one.is_none()).zip(entries) {
-                    *place = Some(Uploaded::Hidden(entry));
-                }
-            }
+            streams = Box::pin(self.stream_large(batch, &mut uploaded, timeout)).await?;
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
         if let Some((cell, first)) = batch.root.as_ref().zip(uploaded.first()) {
-            cell.get_or_init(|| first.root());
+            cell.get_or_init(|| first.content().root);
         }
-        if batch.known_roots.iter().any(|(at, root)| uploaded[*at].root() != *root) {
+        if batch.known_roots.iter().any(|(at, root)| uploaded[*at].content().root != *root) {
             return Err(Damage::default().report(&self.replica.store.private_files.checkpoints_folder()));
         }
         self.propose_steps(batch, &uploaded, &streams, lost_before, timeout).await
@@ -156,11 +146,7 @@ impl Objects {
         plan.date(&batch.times, now, &self.replica.manifest());
         let prepared = Prepared {
             conditions: batch.conditions.iter().cloned().chain(plan.conditions()).collect(),
-            rules: if batch.has_files() || self.proposals.has_streams() {
-                Rules::Objects
-            } else {
-                Rules::Files
-            },
+            rules: Rules::Objects,
             compacts: batch.compacts,
             recognition: batch.token.clone().map_or(Recognition::Results, Recognition::Token),
             mark: batch.mark,

@@ -11,12 +11,15 @@ use super::state::Objects;
 use crate::base::ids::Nanos;
 use crate::base::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::shard::commits::Patience;
-use crate::shard::hidden::{HiddenPaths, UPLOADS_MAX};
+use crate::shard::hidden::HiddenPaths;
 use crate::shard::replica::{FullDisks, Recognition, disk_failure};
 use crate::shard::types::change::{BatchRequest, Change, ChangeError, Committed, Durability};
 use crate::state::cluster::Level;
 use crate::store::segment::RelativePath;
 use crate::uring::Core;
+
+/// Results of one compaction that are registered at a time.
+const UPLOADS_MAX: usize = 16;
 
 /// Files that a compaction registers.
 pub(super) struct Results<'a> {
@@ -79,9 +82,7 @@ impl Objects {
                 .await
                 .map_err(disk_failure)?
             {
-                Some(name) => {
-                    self.hidden.upload_private(name, None, path, hidden, true, timeout).await.map(Some)
-                }
+                Some(name) => self.hidden.register(name, path, hidden, timeout).await.map(Some),
                 None => Ok(None),
             }
         };

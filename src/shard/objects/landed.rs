@@ -1,9 +1,5 @@
 //! Waits for segments to land on other nodes: the sources of a batch before its commit, and its files after it.
 
-use std::pin::pin;
-
-use futures_util::future::{Either, select};
-
 use super::plan::Plan;
 use super::state::Objects;
 use crate::base::ids::Nanos;
@@ -13,12 +9,9 @@ use crate::shard::replica::FullDisks;
 use crate::shard::replication::time_to_hash;
 use crate::shard::types::batch::{Batch, Step};
 use crate::shard::types::change::{ChangeError, Committed, Durability};
-use crate::uring;
 
 /// Wait for the announcements of a source, after which the voters are asked for it.
 const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
-/// Time for which the other voters have to be full before a put that waits for them fails.
-const FULL_FOR: Nanos = Nanos::from_millis(500);
 
 impl Objects {
     /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
@@ -37,7 +30,7 @@ impl Objects {
         }
         let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
         // Announcements go by log entries, so a file that stays missing hides the others of its entry.
-        if plan.sources.values().any(|source| !source.is_hidden()) && timeout > ANNOUNCED_WITHIN {
+        if timeout > ANNOUNCED_WITHIN {
             let announced = self
                 .replication
                 .wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN)
@@ -49,34 +42,12 @@ impl Objects {
         // A node that has equal bytes hashes them, and fetches nothing.
         let bytes: u64 = plan.sources.values().map(|source| source.bytes).sum();
         let timeout = timeout.plus(time_to_hash(bytes));
-        let landed = {
-            let landed =
-                pin!(self.replication.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout));
-            match select(landed, pin!(self.until_full(plan))).await {
-                Either::Left((landed, _)) => landed,
-                Either::Right(_) => Err(0),
-            }
-        };
+        let landed = self.replication.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await;
         landed.map_err(|at| match self.replication.lacks_majority_with_space() {
             true if self.replica.is_reserve_reached() => ChangeError::from(FullDisks::Own),
             true => ChangeError::from(FullDisks::Others),
             false => ChangeError::NoMajority { path: paths[at].to_owned() },
         })
-    }
-
-    /// Waits until no majority can take the new contents of a plan. A refusal has to last: a trash may give way.
-    async fn until_full(&self, plan: &Plan) {
-        let has_new = plan.sources.values().any(|source| source.is_hidden());
-        let is_full = || has_new && self.replication.lacks_majority_with_space();
-        loop {
-            self.replica.changed.until(|| is_full().then_some(())).await;
-            if uring::timeout(FULL_FOR, self.replica.changed.until(|| (!is_full()).then_some(())))
-                .await
-                .is_err()
-            {
-                return;
-            }
-        }
     }
 
     /// Waits until a majority has the segments of these paths. The time-out limits each wait in which no bytes move.

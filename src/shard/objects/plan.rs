@@ -38,8 +38,6 @@ pub(super) enum Uploaded {
     Inline(ObjectContent),
     /// Drafts on the holders have the content.
     Drafted(ObjectContent),
-    /// This hidden segment has the content.
-    Hidden(Rc<Entry>),
 }
 
 /// Changes that perform a batch, for as long as the manifest has their sources.
@@ -65,11 +63,9 @@ impl ObjectContent {
 }
 
 impl Uploaded {
-    pub(super) fn root(&self) -> Digest {
-        match self {
-            Self::Inline(content) | Self::Drafted(content) => content.root,
-            Self::Hidden(entry) => entry.root,
-        }
+    pub(super) fn content(&self) -> &ObjectContent {
+        let (Self::Inline(content) | Self::Drafted(content)) = self;
+        content
     }
 }
 
@@ -79,23 +75,14 @@ impl Plan {
         let mut plan = Self::default();
         let mut uploaded = uploaded.iter();
         let mut last_changes = BTreeMap::new();
-        let mut hidden = Vec::new();
         for (at, step) in (0..).zip(steps) {
             match step {
                 Step::Register(new) => plan.push(at, Change::Update(new.clone()), None),
                 Step::Delete { path, reason } => plan.push(at, Change::delete(path, reason), None),
-                Step::Put(new) => match uploaded.next().expect("each put has a content") {
-                    Uploaded::Inline(content) | Uploaded::Drafted(content) => {
-                        plan.push_object(at, (new.clone(), content.clone(), None))
-                    }
-                    Uploaded::Hidden(entry) if state.entry(&entry.id).is_none() => {
-                        return Err(ChangeError::NoMajority { path: new.path.clone() });
-                    }
-                    Uploaded::Hidden(entry) => {
-                        plan.push_object(at, (new.clone(), content_of(entry), Some(Rc::clone(entry))));
-                        hidden.push((at, entry));
-                    }
-                },
+                Step::Put(new) => {
+                    let content = uploaded.next().expect("each put has a content").content();
+                    plan.push_object(at, (new.clone(), content.clone(), None));
+                }
                 Step::Copy { from, to, .. } | Step::Rename { from, to } => {
                     let found = match last_changes.get(from.as_str()) {
                         Some(change) => plan.result_of(*change),
@@ -117,10 +104,6 @@ impl Plan {
                 }
             }
             last_changes.insert(step.path(), plan.changes.len() - 1);
-        }
-        // These come last, so that the ids of the targets do not depend on them.
-        for (at, entry) in hidden {
-            plan.push(at, Change::delete(entry.path().as_str(), "put"), None);
         }
         Ok(plan)
     }
@@ -230,12 +213,8 @@ fn find(path: &str, state: &State) -> Result<Option<Found>, String> {
         let labels = entry.labels().filter(|(name, _)| *name != TAIL_LABEL);
         let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let old = NewSegment { flat: entry.flat(), tier: entry.tier.0, labels, ..NewSegment::at(path) };
-        (old, content_of(entry), Some(Rc::clone(entry)))
+        (old, ObjectContent::of(entry.bytes, entry.root), Some(Rc::clone(entry)))
     }))
-}
-
-fn content_of(entry: &Entry) -> ObjectContent {
-    ObjectContent::of(entry.bytes, entry.root)
 }
 
 /// Returns the description of a copy. Its own labels replace those of the source that have the same names.

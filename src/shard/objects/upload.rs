@@ -130,7 +130,7 @@ impl Objects {
         }
         let sizes = uploaded.iter().map(|one| match one {
             Some(Uploaded::Inline(content)) => content.bytes,
-            Some(Uploaded::Drafted(_) | Uploaded::Hidden(_)) | None => 0,
+            Some(Uploaded::Drafted(_)) | None => 0,
         });
         let files = sizes.clone().map(Room::of_file).fold(Room::default(), Room::plus);
         match self.replication.admit_puts(files, sizes.sum()).await {

@@ -369,7 +369,7 @@ fn is_lost(outcome: Outcome, is_first: bool) -> bool {
 
 /// Returns the bytes of a batch. The registrar sends them by itself, because it records their number first.
 fn batch(id: ProposalId, operations: Vec<Operation>) -> ValueBytes {
-    Prepared { operations, ..Prepared::default() }.encode(id, None, false).0
+    Prepared { operations, ..Prepared::default() }.encode(id, None).0
 }
 
 /// Returns the reason for which a proposal is repeated.

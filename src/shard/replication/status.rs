@@ -125,7 +125,7 @@ impl Replication {
             true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
             false => installed.held(),
         };
-        // A large put waits for the announcement of its hidden segment, which a backlog would push out of reach.
+        // A compaction waits for the announcement of its hidden segment, which a backlog would push out of reach.
         if held_to < installed.applied_to()
             && let Some(hidden) = self.first_held_hidden().filter(|hidden| *hidden > held_to)
         {
@@ -144,7 +144,7 @@ impl Replication {
         }
     }
 
-    /// Returns the index of the oldest hidden segment that is here. Every level with such segments knows ranges.
+    /// Returns the index of the oldest hidden segment that is here.
     fn first_held_hidden(&self) -> Option<LogIndex> {
         let state = self.replica.manifest();
         let installed = self.installed();

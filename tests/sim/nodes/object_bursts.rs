@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use ringway::cluster::Level;
 use ringway::engine::ChangeError;
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::PUTS_UNLANDED_MAX;
@@ -22,19 +21,8 @@ const SHARD: ShardId = ShardId(0);
 const WRITER: NodeId = NodeId(1);
 
 fn found(seed: u64, nodes: u64) -> Result<(Cluster, Shard), Found> {
-    found_at(Level::STREAMS, seed, nodes)
-}
-
-/// Runs a scene with hidden segments, and with streams.
-fn in_both_ways(seeds: Seeds, scene: impl Fn(Level, u64) -> Result<(), Found>) {
-    let levels = [Level(Level::STREAMS.0 - 1), Level::STREAMS];
-    seeds::campaign(seeds, |seed| levels.into_iter().try_for_each(|level| scene(level, seed)));
-}
-
-fn found_at(level: Level, seed: u64, nodes: u64) -> Result<(Cluster, Shard), Found> {
     let shape = Shape { nodes, shards: 1, has_placement: true, ..three() };
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-    cluster.hosts.iter_mut().for_each(|host| host.held_at = Some(level));
     cluster.working = false;
     cluster.go_on(secs(5))?;
     let shard = cluster.host(WRITER).engine().expect("it runs").shard(SHARD).expect("it exists");
@@ -169,8 +157,8 @@ fn slow_empty_puts_and_copies_are_refused_while_too_many_wait_to_land() {
 /// objects, although the replicas had its content.
 #[test]
 fn a_large_put_does_not_wait_for_earlier_objects_that_the_replicas_lack() {
-    in_both_ways(Seeds::one_of(1..=3), |level, seed| {
-        let (mut cluster, shard) = found_at(level, seed, 3)?;
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut cluster, shard) = found(seed, 3)?;
         for node in [NodeId(2), NodeId(3)] {
             cluster.sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).path("earlier").times(u64::MAX));
         }
@@ -184,12 +172,12 @@ fn a_large_put_does_not_wait_for_earlier_objects_that_the_replicas_lack() {
 }
 
 #[test]
-fn a_large_put_needs_no_hidden_name_at_its_origin_and_outlasts_a_power_cut_after_its_answer() {
-    in_both_ways(Seeds::two_of(1..=8), |level, seed| {
-        let ((mut cluster, shard), bytes) = (found_at(level, seed, 1)?, vec![7_u8; 20_000]);
+fn a_large_put_needs_no_final_name_at_its_origin_and_outlasts_a_power_cut_after_its_answer() {
+    seeds::campaign(Seeds::two_of(1..=8), |seed| {
+        let ((mut cluster, shard), bytes) = (found(seed, 1)?, vec![7_u8; 20_000]);
         // No file gets a final name without this folder.
         cluster.sim.fault(WRITER, Rule::new(Fault::Fail(Errno::IO)).path("staging/").times(u64::MAX));
-        cluster.answer_of(shard.put("large", bytes.clone()))?.expect("a private file has its content");
+        cluster.answer_of(shard.put("large", bytes.clone()))?.expect("a draft has its content");
         cluster.power_cut_with(WRITER, if seed % 2 == 0 { Loss::All } else { Loss::Drawn }, millis(10));
         cluster.sim.clear_faults(WRITER);
         let lands = |cluster: &mut Cluster| {

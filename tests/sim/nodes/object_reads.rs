@@ -2,7 +2,6 @@
 //! scene also runs with the injected fault that it has to find.
 
 use ringway::broken::Broken;
-use ringway::cluster::Level;
 use ringway::engine::Durability;
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
@@ -27,13 +26,8 @@ const READER: NodeId = NodeId(2);
 const THIRD: NodeId = NodeId(3);
 
 pub(super) fn found(seed: u64) -> Result<Cluster, Found> {
-    found_at(Level::STREAMS, seed)
-}
-
-fn found_at(level: Level, seed: u64) -> Result<Cluster, Found> {
     let shape = Shape { shards: 1, snapshot_entries: 16, has_placement: true, ..three() };
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-    cluster.hosts.iter_mut().for_each(|host| host.held_at = Some(level));
     cluster.working = false;
     cluster.go_on(secs(5))?;
     Ok(cluster)
@@ -159,8 +153,7 @@ fn slow_no_range_of_an_object_or_of_its_copy_has_a_damaged_byte_and_the_file_is_
 #[test]
 fn a_large_put_waits_for_replicas_that_land_earlier_objects() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        // Odd seeds have hidden segments.
-        let mut cluster = found_at(if seed % 2 == 0 { Level::STREAMS } else { Level(15) }, seed)?;
+        let mut cluster = found(seed)?;
         for node in [READER, THIRD] {
             let slow = Rule::new(Fault::Slow(millis(100))).on(OpKind::Sync).path("inventory");
             cluster.sim.fault(node, slow.times(u64::MAX));

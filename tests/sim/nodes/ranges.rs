@@ -5,7 +5,6 @@
 use std::ops::Range;
 
 use ringway::broken::Broken;
-use ringway::cluster::Level;
 use ringway::digest::Kernel;
 use ringway::ids::{NodeId, ShardId};
 use ringway::internal::get_at_once;
@@ -38,7 +37,6 @@ fn with_object(seed: u64) -> Result<(Cluster, Vec<u8>), Found> {
     let cores = if seed.is_multiple_of(2) { 1 } else { 3 };
     let mut cluster =
         Cluster::new(seed, SimOptions::default(), Shape { shards: 1, cores, has_placement: true, ..three() });
-    cluster.hosts.iter_mut().for_each(|host| host.held_at = Some(Level::STREAMS));
     cluster.working = false;
     cluster.go_on(secs(5))?;
     let bytes = content(1, BYTES).to_vec();

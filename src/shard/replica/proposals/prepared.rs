@@ -10,8 +10,8 @@ use crate::raft::CommandFormat;
 use crate::shard::types::caller::Caller;
 use crate::shard::types::condition::Condition;
 use crate::state::manifest::{
-    Batch, BatchName, CallAttempt, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13,
-    CommandV16, InlineFile, Operation, Terms,
+    Batch, BatchName, CallAttempt, Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV16,
+    InlineFile, Operation, Terms,
 };
 use crate::uring::Core;
 
@@ -36,7 +36,7 @@ pub(crate) struct Prepared {
     pub(crate) copies: Vec<(usize, String)>,
     /// Index for which a majority has confirmed the drafts, if the batch makes objects from any.
     pub(crate) since: Option<LogIndex>,
-    /// Attempts of the calls that the batch performs. Below level 16 they have no effect.
+    /// Attempts of the calls that the batch performs.
     pub(crate) attempts: Vec<CallAttempt>,
     /// Whether the objects may be older than the versions that they replace.
     pub(crate) restores: bool,
@@ -59,12 +59,7 @@ pub(crate) type FileIdentity = (u64, UnixNanos);
 
 impl Prepared {
     /// Returns the bytes of one attempt. The operations and files are lent to the command, which saves their copy.
-    pub(crate) fn encode(
-        &mut self,
-        id: ProposalId,
-        name: Option<BatchName>,
-        has_streams: bool,
-    ) -> (ValueBytes, CommandFormat) {
+    pub(crate) fn encode(&mut self, id: ProposalId, name: Option<BatchName>) -> (ValueBytes, CommandFormat) {
         debug_assert!(self.files.is_sorted_by(|one, next| one.ordinal < next.ordinal));
         debug_assert!(self.files.last().is_none_or(|file| (file.ordinal as usize) < self.operations.len()));
         assert!(self.since.is_none() || self.rules == Rules::Objects, "only objects are made from drafts");
@@ -83,19 +78,13 @@ impl Prepared {
                     command,
                 )
             }
-            (Rules::Objects, name) if has_streams || self.since.is_some() => {
+            (Rules::Objects, name) => {
                 let terms =
                     Terms { since: self.since, attempts: self.attempts.clone(), restores: self.restores };
                 let whole = CommandV16::Batch { name, terms, command };
                 let bytes = whole.encode();
                 let CommandV16::Batch { command, .. } = whole else { unreachable!("it was made as one") };
                 (bytes, if has_files { CommandFormat::V16Inline } else { CommandFormat::V16 }, command)
-            }
-            (Rules::Objects, name) => {
-                let whole = CommandV13::Batch { name, command };
-                let bytes = whole.encode();
-                let CommandV13::Batch { command, .. } = whole else { unreachable!("it was made as one") };
-                (bytes, if has_files { CommandFormat::V13Inline } else { CommandFormat::V13 }, command)
             }
             (Rules::Files, Some(name)) => {
                 let named = CommandV9 { name, command };

@@ -81,7 +81,7 @@ impl Proposals {
         let mut name = self.name_of(batch);
         loop {
             let id = self.ticket_for(batch.compacts, until).await?;
-            let (bytes, format) = batch.encode(id, name, self.has_streams());
+            let (bytes, format) = batch.encode(id, name);
             let is_taken = |index| match &batch.recognition {
                 Recognition::Files(caller) => !self.winners.claim(index, caller),
                 Recognition::Results | Recognition::Token(_) => false,

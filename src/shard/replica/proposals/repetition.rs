@@ -15,7 +15,7 @@ use crate::base::ids::{Digest, LogIndex, Nanos};
 use crate::base::limits::RECEIPTS_MAX;
 use crate::shard::types::change::ChangeError;
 use crate::state::cluster::Level;
-use crate::state::manifest::{self, BatchName, Label, Operation, Outcome, Tier, is_hidden};
+use crate::state::manifest::{self, BatchName, Label, Operation, Outcome, Tier};
 use crate::store::records::Change;
 
 /// Function that returns whether a caller has stopped waiting without its answer.
@@ -93,7 +93,7 @@ impl Proposals {
         if !self.replica.has_applied(due, until).await {
             return Err(ChangeError::OutcomeUnknown);
         }
-        let paths = changes.iter().filter(|change| !is_hidden(change.path())).map(|change| match change {
+        let paths = changes.iter().map(|change| match change {
             Change::Register(new) | Change::Update(new) => (new.path.as_str(), true),
             Change::Delete { path, .. } => (path.as_str(), false),
         });
@@ -103,8 +103,7 @@ impl Proposals {
     }
 }
 
-/// Returns the operations without the parts in which a repetition differs: hidden paths, and what a copy finds at its
-/// source.
+/// Returns the operations without the parts in which a repetition differs: what a copy finds at its source.
 fn as_asked(operations: &[Operation], copies: &[(usize, String)]) -> Vec<Operation> {
     let mut asked = operations.to_vec();
     for (at, source) in copies {
@@ -113,6 +112,5 @@ fn as_asked(operations: &[Operation], copies: &[(usize, String)]) -> Vec<Operati
             new.labels = vec![Label { name: String::new(), value: source.clone() }];
         }
     }
-    asked.retain(|operation| !matches!(operation, Operation::Delete { path, .. } if is_hidden(path)));
     asked
 }

@@ -77,7 +77,7 @@ impl Digests {
         len: u64,
     ) -> Result<Tree, DiskError> {
         if (1..=SHORT_BYTES_MAX).contains(&len) {
-            return Ok(Box::pin(self.digest_short(file, path, len, false, None)).await?.0);
+            return Ok(Box::pin(self.digest_short(file, path, len, false)).await?.0);
         }
         let chunks = bounded(path, len)?;
         let mut hasher = TreeHasher::with_chunks(self.disk.options.kernel, chunks);
@@ -91,7 +91,6 @@ impl Digests {
         path: &str,
         len: u64,
         with_flat: bool,
-        crc: Option<u32>,
     ) -> Result<(Tree, Option<Digest>), DiskError> {
         let buffer = || match len > INLINE_FILE_BYTES_MAX {
             true => Core::current().slab().spare_or_scratch(len as usize),
@@ -101,7 +100,6 @@ impl Digests {
         let (count, mut content) =
             if with_flat { Box::pin(self.lanes.read_together(read())).await } else { read().await };
         content.set_filled(count?);
-        check_crc(path, crc, crc.map(|_| crc32fast::hash(content.filled())))?;
         let len = content.filled().len() as u64;
         let (chunks, flat) = if len == 0 {
             (Vec::new(), with_flat.then(|| FlatHasher::new().finish()))
@@ -115,8 +113,6 @@ impl Digests {
 
     /// Returns the digest tree of an open file, and its flat one if asked. For more than one chunk this runs at bulk
     /// priority, whatever the caller's own priority is, so that urgent work goes first.
-    ///
-    /// The error is `EBADMSG` if the very bytes that are hashed do not have the given CRC-32.
     pub(in crate::store::segment) async fn tree_and_flat(
         &self,
         file: File,
@@ -124,23 +120,19 @@ impl Digests {
         path: &str,
         len: u64,
         with_flat: bool,
-        crc: Option<u32>,
     ) -> Result<(Tree, Option<Digest>), DiskError> {
         if (1..=SHORT_BYTES_MAX).contains(&len) {
-            return self.digest_short(&(file, direct), path, len, with_flat, crc).await;
+            return self.digest_short(&(file, direct), path, len, with_flat).await;
         }
         let mut tree = TreeHasher::with_chunks(self.disk.options.kernel, bounded(path, len)?);
         let mut flat = with_flat.then(FlatHasher::new);
-        let mut sum = crc.map(|_| crc32fast::Hasher::new());
         let name = path.to_owned();
         let digesting = async move {
             let update = |bytes: &[u8]| {
                 tree.update(bytes);
                 flat.iter_mut().for_each(|flat| flat.update(bytes));
-                sum.iter_mut().for_each(|sum| sum.update(bytes));
             };
             scan(&file, direct, &name, len, update).await?;
-            check_crc(&name, crc, sum.map(crc32fast::Hasher::finalize))?;
             Ok((tree.finish(), flat.map(FlatHasher::finish)))
         };
         if len <= CHUNK_BYTES as u64 {
@@ -172,9 +164,4 @@ impl<T> Drop for AbortOnDrop<T> {
 /// error for it.
 fn bounded(path: &str, len: u64) -> Result<u32, DiskError> {
     chunk_count(len).ok_or_else(|| failed_at(Doing::Read, path, SEGMENT_BYTES_MAX)(Errno(libc::EFBIG)))
-}
-
-/// Fails as a file system does whose own checksum is wrong.
-fn check_crc(path: &str, expected: Option<u32>, found: Option<u32>) -> Result<(), DiskError> {
-    if found == expected { Ok(()) } else { Err(failed(Doing::Read, path)(Errno(libc::EBADMSG))) }
 }

@@ -31,7 +31,12 @@ impl Registration {
         from: &str,
         with_flat: bool,
     ) -> Result<Digested, DigestError> {
-        self.digest_checked(path, from, with_flat, None).await
+        {
+            let _name = self.directory.lock_name(path.clone()).await;
+            self.check_ours(path).await?;
+        }
+        let member = self.drafting.join([0]);
+        self.digest_kept(path, self.keep_taken(from).await?, with_flat, member, None).await
     }
 
     /// Gives an engine's file a second name in `checkpoints/`, and returns that name. Returns `None` if the path has no
@@ -64,22 +69,6 @@ impl Registration {
             tracing::warn!(%error, "a file cannot be linked");
             Ok(None)
         })
-    }
-
-    /// Digests a file as `digest_taken` does. Fails with `EBADMSG` if the digested bytes have another CRC-32.
-    pub(crate) async fn digest_checked(
-        &self,
-        path: &RelativePath,
-        from: &str,
-        with_flat: bool,
-        crc: Option<u32>,
-    ) -> Result<Digested, DigestError> {
-        {
-            let _name = self.directory.lock_name(path.clone()).await;
-            self.check_ours(path).await?;
-        }
-        let member = self.drafting.join([0]);
-        self.digest_kept(path, self.keep_taken(from).await?, with_flat, crc, member, None).await
     }
 
     async fn keep_taken(&self, from: &str) -> Result<PinnedFile, DigestError> {

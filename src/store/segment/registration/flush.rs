@@ -139,14 +139,8 @@ impl Registration {
         path: &RelativePath,
         expected: Identity,
     ) -> Result<Digest, DigestError> {
-        let hashing = self.digests.tree_and_flat(
-            file.clone(),
-            file.is_direct(),
-            path.as_str(),
-            expected.bytes,
-            false,
-            None,
-        );
+        let hashing =
+            self.digests.tree_and_flat(file.clone(), file.is_direct(), path.as_str(), expected.bytes, false);
         let (tree, _) = hashing.await?;
         let found = identity_of(&file, path.as_str()).await?;
         if found == expected { Ok(tree.root) } else { Err(DigestError::Changed { expected, found }) }

@@ -98,7 +98,7 @@ impl Registration {
         if let Some(opening) = opening {
             Box::pin(opening.arrive()).await;
         }
-        self.digest_kept(path, kept, with_flat, None, member, readers).await
+        self.digest_kept(path, kept, with_flat, member, readers).await
     }
 
     /// Returns whether a file of the engine is being read for its digest.
@@ -112,7 +112,6 @@ impl Registration {
         path: &RelativePath,
         PinnedFile { file, direct, identity, name }: PinnedFile,
         with_flat: bool,
-        crc: Option<u32>,
         member: Member,
         readers: Option<&Semaphore>,
     ) -> Result<Digested, DigestError> {
@@ -126,7 +125,7 @@ impl Registration {
                 Box::pin(self.trust_unflushed(path, name.as_deref(), identity)).await?;
             }
             let reader = permit().await;
-            let digests = self.hash_kept(&file, direct, path, identity, with_flat, crc).await?;
+            let digests = self.hash_kept(&file, direct, path, identity, with_flat).await?;
             drop(reader);
             if let Some(member) = member {
                 member.arrive().await;
@@ -320,25 +319,17 @@ impl Registration {
         path: &RelativePath,
         expected: Identity,
         with_flat: bool,
-        crc: Option<u32>,
     ) -> Result<(VerifiedChunks, Option<Digest>), DigestError> {
         check_same(expected, identity_at_open(file, path.as_str()).await?)?;
         let digests = if !with_flat
-            && crc.is_none()
             && expected.bytes >= IMPORTED_BYTES_MIN
             && let Some(chunks) = Box::pin(self.imported_list(file)).await
         {
             (chunks, None)
         } else {
             let _counted = Rc::clone(&self.digesting);
-            let digesting = self.digests.tree_and_flat(
-                file.clone(),
-                direct,
-                path.as_str(),
-                expected.bytes,
-                with_flat,
-                crc,
-            );
+            let digesting =
+                self.digests.tree_and_flat(file.clone(), direct, path.as_str(), expected.bytes, with_flat);
             let (tree, flat) = digesting.await?;
             let root = tree.root;
             (ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root"), flat)
