@@ -30,7 +30,7 @@ use crate::node::state::request::ask_control;
 use crate::raft::Member;
 use crate::shard::Shard;
 use crate::shard::types::reply::Reply;
-use crate::state::cluster::{Level, MoveReason, Replica, ReplicaChange, ReplicaState};
+use crate::state::cluster::{MoveReason, Replica, ReplicaChange, ReplicaState};
 use crate::uring::{Core, Priority, Semaphore, timeout};
 
 /// Interval between two comparisons without a change.
@@ -224,10 +224,9 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         let none = Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
         let has_files = shard.store().inventory.next_held(None).is_some();
         // The removal of a node ends its replicas. If it is added again, its log shows that it has had the shard.
-        // Below the level at which the holders answer file by file, it may have the only copy of a file.
         let has_log = shard.group().figures().last.index > LogIndex(0);
         let has_drafts = shard.store().drafts.draft_count() > 0;
-        let has_returned = (has_files || has_drafts) && has_log && now.level >= Level::HOLDINGS;
+        let has_returned = (has_files || has_drafts) && has_log;
         if has_returned && has_drafts && replica.is_none() {
             // A draft may be the last copy of an object. Only a member learns which entries name its drafts.
             report(node, id, Some(none), Some(ReplicaState::Copying));
@@ -301,22 +300,11 @@ fn may_delete(
         return true;
     }
     let id = shard.id();
-    let is_exact = shard.copies.has_exact_holdings();
-    if !is_exact && now.level >= Level::HOLDINGS {
-        // The shard hears of the level in a moment.
-        return false;
-    }
     let member = |holder: NodeId| Some((holder, now.nodes.get(&holder)?.member()));
     let holders: BTreeMap<NodeId, Member> = now.holders(id).into_iter().filter_map(member).collect();
     if holders.is_empty() {
         inquiry.keeps("no other node has a complete copy", "the node becomes a holder again");
         report(node, id, Some(replica), Some(ReplicaState::Copying));
-        return false;
-    }
-    let mut replicas = now.replicas.get(&id).into_iter().flatten();
-    if !is_exact && replicas.any(|(_, other)| other.state == ReplicaState::Copying) {
-        let remedy = "wait for that copy; from level 9 of the cluster on, the holders are asked file by file";
-        inquiry.keeps("another node is still fetching the shard", remedy);
         return false;
     }
     let shard = shard.clone();

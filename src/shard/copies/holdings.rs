@@ -1,7 +1,6 @@
 //! Tells other nodes which files this one has, and gets the same from them.
 //!
-//! From level 9 on a node answers file by file, from its inventory. Below that level its announcement is the evidence.
-//! An announcement names log entries instead of files, and at most `ANNOUNCE_EXCEPTIONS_MAX` of them.
+//! A node answers file by file, from its inventory.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -13,15 +12,14 @@ use super::state::{ChangeUnderWay, Copies};
 use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::base::wire::{decode_value, encode_value};
-use crate::net::transfer::Announced;
 use crate::raft::{Member, MemberState};
-use crate::state::cluster::{Has, Holding, HoldingBuilder, Level};
+use crate::state::cluster::{Has, Holding, HoldingBuilder};
 use crate::state::manifest::Entry;
 use crate::uring::{Core, timeout, yield_now};
 
 /// Longest time for which an answer waits for files that are on their way. Under load there are always some.
 const ARRIVAL: Nanos = Nanos::from_secs(1);
-/// Time-out of a read barrier, and of a sign of life.
+/// Time-out of a read barrier.
 pub(super) const ROUND_TRIP: Nanos = Nanos::from_secs(2);
 /// Longest time for which an answer waits for the verification of the files.
 const VERIFIED_WITHIN: Nanos = Nanos::from_millis(1500);
@@ -52,7 +50,7 @@ pub(crate) struct HoldingQuestion {
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
 pub(crate) struct HoldingAnswer {
     pub(super) holding: Holding,
-    /// Whether the holder may still commit a change. An announcement does not tell, and gives false.
+    /// Whether the holder may still commit a change.
     pub(super) may_change: bool,
     /// Growing files with bytes that none of the remaining nodes has. For a question without an index, all growing
     /// files of the manifest. An empty path tells that the holder still verifies its files.
@@ -103,10 +101,6 @@ impl Copies {
         if (node, member.incarnation) == (self.replica.node, self.replica.incarnation) {
             return self.own_holding(question).await;
         }
-        if !self.has_exact_holdings() {
-            let holding = self.announced_holding(node, member, question.index?).await?;
-            return Some(HoldingAnswer { holding, may_change: false, growing: Vec::new() });
-        }
         let files = self.replica.manifest().len() as u64;
         let per_file = if question.looks { PER_FILE_ON_DISK } else { PER_FILE };
         let within = ANSWER.plus(Nanos(files.saturating_mul(per_file.0)));
@@ -128,11 +122,6 @@ impl Copies {
             && sets
                 .iter()
                 .all(|set| good.iter().flatten().filter(|node| set.contains(*node)).count() > set.len() / 2)
-    }
-
-    /// Returns whether the cluster's level lets the nodes answer file by file.
-    pub(crate) fn has_exact_holdings(&self) -> bool {
-        self.replica.level() >= Level::HOLDINGS
     }
 
     async fn own_holding(&self, question: &HoldingQuestion) -> Option<HoldingAnswer> {
@@ -224,34 +213,5 @@ impl Copies {
             yield_now().await;
         }
         Some(())
-    }
-
-    /// Returns the files of a node by its latest announcement, if the node gives a sign of life.
-    async fn announced_holding(&self, node: NodeId, member: &Member, index: LogIndex) -> Option<Holding> {
-        self.replica.group().answers((node, member), ROUND_TRIP).await.then_some(())?;
-        let latest = || {
-            let told = self.replication.driver()?.with_sources(|sources| sources.announced(node).cloned());
-            told.filter(|told| told.incarnation == member.incarnation)
-        };
-        let has_all =
-            |told: &Announced| told.held_to >= index && told.exceptions.iter().all(|at| *at > index.0);
-        let _either = timeout(ARRIVAL, self.replica.changed.until(|| latest().filter(has_all))).await;
-        let told = latest()?;
-        let index = index.min(told.held_to);
-        let mut builder = HoldingBuilder::default();
-        let has = |entry: &Entry| match told.holds(entry.id) {
-            true => Has::Good,
-            // The exception may stand for another file of the batch, or for one that its origin is about to pin.
-            false if entry.origin == node || !self.is_alone_in_batch(entry.id) => Has::Unsure,
-            false => Has::No,
-        };
-        self.replica.each_entry(index, &mut |entry| builder.note(entry.id, has(entry))).await;
-        Some(builder.finish(index))
-    }
-
-    fn is_alone_in_batch(&self, id: SegmentId) -> bool {
-        let before = SegmentId { index: LogIndex(id.index.0.saturating_sub(1)), ordinal: u32::MAX };
-        let state = self.replica.manifest();
-        state.entries(Some(before)).nth(1).is_none_or(|second| second.id.index != id.index)
     }
 }

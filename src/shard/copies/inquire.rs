@@ -14,7 +14,7 @@ use crate::base::broken::{self, Broken};
 use crate::base::ids::{LogIndex, Nanos, NodeId};
 use crate::base::limits::PAGE_ENTRIES_MAX;
 use crate::raft::{Member, MemberState};
-use crate::state::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
+use crate::state::cluster::{Evidence, Fate, Holding, HoldingBuilder, Witness};
 use crate::state::manifest::Entry;
 use crate::uring::{Core, yield_now};
 
@@ -81,26 +81,14 @@ impl Copies {
             return CopyVerdict::hindered(Obstacle::Silent);
         }
         let mut listed = BTreeSet::new();
-        let mut verdict = match self.has_exact_holdings() {
-            true => match self.judge_stored(holders, false, &mut listed).await {
-                clear if clear.is_clear() => self.judge_stored(holders, true, &mut listed).await,
-                verdict => verdict,
-            },
-            // Only members get announcements. The leader had judged by these before the node left.
-            false => {
-                let asked = holders
-                    .iter()
-                    .map(|(node, member)| self.replica.group().leads_quorum((*node, member), ROUND_TRIP));
-                let is_led = join_all(asked).await.contains(&true);
-                CopyVerdict { obstacle: (!is_led).then_some(Obstacle::NoLeader), ..CopyVerdict::default() }
-            }
+        let mut verdict = match self.judge_stored(holders, false, &mut listed).await {
+            clear if clear.is_clear() => self.judge_stored(holders, true, &mut listed).await,
+            verdict => verdict,
         };
         if verdict.obstacle.is_none() {
             let mut only_here = self.tails.only_here(&holders.keys().copied().collect()).await;
             // A file that the holders no longer list was sealed or removed after this node had left the group.
-            only_here.retain(|path| {
-                !self.has_exact_holdings() || !self.tails.has_listed_copy(path) || listed.contains(path)
-            });
+            only_here.retain(|path| !self.tails.has_listed_copy(path) || listed.contains(path));
             only_here.iter().for_each(|path| verdict.growing.add(path, 0));
         }
         verdict
@@ -153,9 +141,7 @@ impl Copies {
 
     /// Returns an obstacle if the leaving node may still commit a change.
     async fn still_changes(&self, question: &CopyQuestion) -> Option<Obstacle> {
-        // Below the level of plans, no node learns that it is about to be removed.
-        let is_told = self.replica.level() >= Level::DUTIES;
-        (is_told && matches!(question.departure, Departure::Leave | Departure::Move)).then_some(())?;
+        matches!(question.departure, Departure::Leave | Departure::Move).then_some(())?;
         let leaving =
             self.replica.group().members().into_iter().find(|member| member.node == question.node)?;
         let without_files = HoldingQuestion { index: Some(LogIndex(0)), ..HoldingQuestion::default() };

@@ -1,5 +1,5 @@
-//! Question about the copy of one node, and its verdict. Both travel between nodes from level 9 on, so their archived
-//! forms never change.
+//! Question about the copy of one node, and its verdict. Both travel between nodes, so their archived forms never
+//! change.
 
 use std::fmt;
 

@@ -39,7 +39,7 @@ pub struct CopyReport {
     pub waits: Vec<String>,
     /// Number of shards that are still being moved away from the node.
     pub moving: u64,
-    /// Whether the nodes were asked file by file. That needs level 9 of the cluster.
+    /// Whether the nodes were asked file by file. This version always does so.
     pub exact: bool,
 }
 
@@ -84,15 +84,9 @@ impl fmt::Display for CopyReport {
         let hidden =
             self.waits.len().saturating_sub(SHOWN_MAX) + self.at_risk.len().saturating_sub(SHOWN_MAX);
         match self.more_at_risk.saturating_add(hidden as u64) {
-            0 => {}
-            more => write!(f, "\n  and {more} more")?,
+            0 => Ok(()),
+            more => write!(f, "\n  and {more} more"),
         }
-        if !self.exact {
-            f.write_str(
-                "\n  below level 9 of the cluster, this rests on announcements and may name too much",
-            )?;
-        }
-        Ok(())
     }
 }
 
@@ -102,9 +96,7 @@ impl fmt::Display for FileAtRisk {
         match (self.growing, self.good_copies) {
             _ if self.written => f.write_str("an engine on the node still appends to this growing file"),
             (true, 0) => f.write_str("no other node has all bytes of this growing file"),
-            (true, _) => {
-                f.write_str("too few nodes have all bytes of this growing file yet; below level 10, open it")
-            }
+            (true, _) => f.write_str("too few nodes have all bytes of this growing file yet"),
             (false, 0) => f.write_str("no other node has a good copy"),
             (false, 1) => f.write_str("only 1 other node has a good copy"),
             (false, good) => write!(f, "only {good} other nodes have a good copy"),

@@ -24,9 +24,6 @@ const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(2);
 const REPEAT_AFTER: Nanos = Nanos::from_secs(1);
 /// Time-out of the proof that this node still leads.
 const CONFIRM_TIMEOUT: Nanos = Nanos::from_secs(2);
-/// Time before the first question about a node that has to leave, below level 9. There the node cannot confirm that it
-/// has heard of that and takes no new changes.
-pub(super) const FAREWELL: Nanos = Nanos::from_secs(1);
 
 /// Observations of one shard's leader.
 #[derive(Default)]
@@ -40,8 +37,6 @@ pub(crate) struct ProgressReporter {
 struct Leaver {
     /// Log index of the cluster group at which the replica began to leave.
     since: LogIndex,
-    /// Time at which this leader first saw that.
-    seen: Nanos,
     step: Step,
     inquiry: Inquiry,
 }
@@ -63,12 +58,6 @@ impl Leaver {
     /// Takes the next step that the evidence allows.
     fn advance(&mut self, shard: &Shard, mut question: CopyQuestion) {
         question.cleared = match self.step {
-            Step::Serves
-                if !shard.copies.has_exact_holdings()
-                    && Core::current().now().since(self.seen) < FAREWELL =>
-            {
-                return;
-            }
             Step::Serves => LogIndex(0),
             Step::Departs(index) if has_left(shard, question.node) => index,
             Step::Left(index) => index,
@@ -98,7 +87,6 @@ impl ProgressReporter {
         for (node, since) in &leaving {
             let leaver = self.leaving.entry(*node).or_insert_with(|| Leaver {
                 since: *since,
-                seen: Core::current().now(),
                 step: Step::Serves,
                 inquiry: Inquiry::new(&shard.replica.problems, shard.id(), *node),
             });
